@@ -1,107 +1,14 @@
-"""New series are rejected at ``[data] series-limit`` and when the series index is full; existing ones are not."""
+"""New series and names are rejected when they have used their share of the memory budget."""
 
 from __future__ import annotations
 
 import itertools
-import json
-import socket
-from concurrent.futures import ThreadPoolExecutor
 
-import pyarrow as pa
 import pytest
 
-from tests.inputs.prometheus.requests import request_1, series
-from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
+from tests.live.daemons import Cluster, wait_until
 
 pytestmark = pytest.mark.slow
-
-
-def lines(hosts: range, time_s: int = 1, name: str = "cpu") -> str:
-    return "\n".join(f"{name},host=h{host} value=1 {time_s}" for host in hosts)
-
-
-def write(node: Daemon, body: str, database: str = "d", **params: str) -> int:
-    """Return the number of dropped points."""
-    response = node.write(body, db=database, precision="s", **params)
-    if response.status == 204:
-        return 0
-    assert response.status == 400 and "cannot create" in response.json["error"], response.body
-    return int(response.json["error"].rpartition("dropped=")[2])
-
-
-def series_count(node: Daemon) -> int:
-    return len(node.rows("SHOW SERIES", db="d"))
-
-
-def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
-    node = cluster.add(settings={"data": ["series-limit = 10", "max-series-per-database = 1"]}).start()
-    node.rows("CREATE DATABASE d; CREATE DATABASE other")
-    with ThreadPoolExecutor(8) as pool:
-        dropped = list(pool.map(lambda host: write(node, lines(range(host, host + 2))), range(0, 16, 2)))
-    assert sum(dropped) == 6 and series_count(node) == 10
-    assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") == 6
-    # The limit also applies in another shard and after a restart.
-    node.kill()
-    node.start()
-    assert write(node, lines(range(16), 1_000_000)) == 6
-    assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 20
-    assert write(node, lines(range(1), name="new")) == 1
-    assert node.rows("SHOW FIELD KEYS FROM new", db="d") == []
-    assert write(node, lines(range(10)), "other") == 0
-    # Small requests are stored together. A rejection must not store the points of the other requests twice.
-    with ThreadPoolExecutor(8) as pool:
-        bodies = [f"cpu,host=h{0 if number % 2 else 99} once=1" for number in range(40)]
-        assert sum(pool.map(lambda body: node.write(body, db="other").status == 204, bodies)) == 20
-    assert node.metric("dsdb_storage_points_total") == 10 + 10 + 20
-
-    host = node.rows("SHOW TAG VALUES WITH KEY = host", db="d")[0][1]
-    node.rows(f"DROP SERIES WHERE host = '{host}'", db="d")
-    assert write(node, lines(range(100, 103))) == 2
-    node.rows("DROP DATABASE d; CREATE DATABASE d")
-    assert write(node, lines(range(200, 211))) == 1
-
-
-def test_every_input_reports_the_limit(cluster: Cluster) -> None:
-    port, opentsdb_port = free_port(), free_port()
-    opentsdb = ["enabled = true", f'bind-address = "127.0.0.1:{opentsdb_port}"', 'database = "d"']
-    graphite = ["enabled = true", f'bind-address = "127.0.0.1:{port}"', 'database = "d"', 'batch-timeout = "10ms"']
-    node = cluster.add(settings={"data": ["series-limit = 1"], "[graphite]": graphite, "[opentsdb]": opentsdb}).start()
-    node.rows("CREATE DATABASE d")
-    assert write(node, lines(range(1))) == 0
-    metric = {"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": "1", "asDouble": 1}]}}
-    bodies = {
-        "/api/v1/prom/write": pa.compress(request_1(series({"__name__": "m"}, (1, 1.0))), "snappy", asbytes=True),
-        "/api/v2/write": b"m value=1",
-        "/api/put": json.dumps({"metric": "m", "timestamp": 1, "value": 1, "tags": {"a": "b"}}).encode(),
-        "/otlp/d/v1/metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).encode(),
-    }
-    urls = {"/api/put": f"http://127.0.0.1:{opentsdb_port}/api/put"}
-    for path, body in bodies.items():
-        headers = {"Content-Type": "application/x-protobuf" if "prom" in path else "application/json"}
-        response = request("POST", urls.get(path) or node.url(path, db="d", bucket="d"), body, headers)
-        # OTLP reports rejected points as a partial success, which clients do not retry either.
-        assert response.status == (200 if "otlp" in path else 400), (path, response.body)
-        assert b"has reached the limit of 1 series" in response.body, path
-    with socket.create_connection(("127.0.0.1", port)) as connection:
-        connection.sendall(b"a.b 1 1\n")
-    wait_until(lambda: "has reached the limit of 1 series" in node.log, "the listener logs the rejection")
-    assert series_count(node) == 1
-
-
-def test_replicas_store_the_same_points_and_hints_are_not_rejected(cluster: Cluster) -> None:
-    first, second = cluster.grow(2, settings={"data": ["series-limit = 100"]})
-    limited = cluster.add(join=[first.meta_address], settings={"data": ["series-limit = 5"]}).start()
-    first.rows("CREATE DATABASE d WITH REPLICATION 3")
-    write(limited, lines(range(5)), consistency="all")
-    assert write(first, lines(range(8), 2), consistency="all") == 3
-
-    limited.kill()
-    assert write(first, lines(range(8), 3), consistency="quorum") == 0
-    limited.start()
-    for node in (first, second, limited):
-        wait_until(lambda node=node: node.metric("dsdb_database_series", database="d") == 8, "replicas are equal", 60)
-    assert write(limited, lines(range(9), 4), consistency="quorum") == 1
-    assert second.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 5 + 5 + 8 + 8
 
 
 def test_names_in_the_metadata_are_limited(cluster: Cluster) -> None:
@@ -139,17 +46,3 @@ def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Clus
     node.rows("DROP SERIES WHERE batch != 'b0'", db="d")
     wait_until(lambda: not is_rejected(batch(accepted)), "the dropped series are released", 60)
     assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 600
-
-
-def test_concurrent_coordinators_fill_the_limit_exactly(cluster: Cluster) -> None:
-    nodes = cluster.grow(3, settings={"data": ["series-limit = 101"]})
-    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
-    for node in nodes:
-        write(node, lines(range(1)), consistency="all")
-
-    def write_new_series(number: int) -> int:
-        return write(nodes[number % 3], lines(range(1 + 20 * number, 21 + 20 * number)), consistency="all")
-
-    with ThreadPoolExecutor(12) as pool:
-        assert sum(pool.map(write_new_series, range(12))) == 140
-    assert series_count(nodes[0]) == 101

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import subprocess
-from typing import TYPE_CHECKING
 
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
 
-
-def shown(daemon: Daemon) -> subprocess.CompletedProcess[str]:
+def shown(daemon: Node) -> subprocess.CompletedProcess[str]:
     return run_cli("status", "-host", daemon.host, "-port", daemon.http_port)
 
 
-def test_status_distinguishes_healthy_and_degraded_cluster(cluster: Cluster) -> None:
+def test_status_distinguishes_healthy_and_degraded_cluster(cluster: InProcessCluster) -> None:
     first, second, third = cluster.grow(3)
     first.query("CREATE DATABASE one WITH REPLICATION 1")
     lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))

@@ -2,30 +2,28 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.helpers.databases import create
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
 
-pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 DONE = {"results": [{"statement_id": 0}]}
 
 
-def fill(node: Daemon, database: str) -> None:
+def fill(node: Node, database: str) -> None:
     lines = "\n".join(f"cpu,host=h{host} v={hour} {hour * HOUR_NS}" for host in range(6) for hour in range(4))
     assert node.write(lines + "\nmem,host=h0 f=1i 5", db=database, consistency="all").status == 204
 
 
-def counts(node: Daemon, database: str) -> dict[str, int]:
+def counts(node: Node, database: str) -> dict[str, int]:
     """Return the number of points per host."""
     answer = node.query("SELECT count(v) FROM cpu GROUP BY host", db=database)
     series = answer["results"][0].get("series", [])
     return {one["tags"]["host"]: one["values"][0][1] for one in series}
 
 
-def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: Cluster) -> None:
+def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     for replication in (1, 3):
         name = f"d{replication}"
@@ -67,7 +65,7 @@ def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: Cluster) 
         assert nodes[0].rows("SHOW SERIES", db=name) == [["cpu,host=h9"], ["mem,host=h0"]]
 
 
-def test_owner_applies_missed_delete_after_restart(cluster: Cluster) -> None:
+def test_owner_applies_missed_delete_after_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings={"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']})
     create(nodes, "d", "REPLICATION 3")
     fill(nodes[0], "d")
@@ -96,7 +94,7 @@ def test_owner_applies_missed_delete_after_restart(cluster: Cluster) -> None:
     assert counts(victim, "d") == left, "from its own files, alone"
 
 
-def test_delete_fails_if_only_owner_is_down(cluster: Cluster) -> None:
+def test_delete_fails_if_only_owner_is_down(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 1")
     fill(nodes[0], "d")
@@ -116,7 +114,7 @@ def test_delete_fails_if_only_owner_is_down(cluster: Cluster) -> None:
         assert node.rows("SHOW FIELD KEYS FROM cpu", db="d") == [["v", "string"]]
 
 
-def test_drop_shard_removes_points_and_files(cluster: Cluster) -> None:
+def test_drop_shard_removes_points_and_files(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3 SHARD DURATION 1h")
     fill(nodes[0], "d")
@@ -132,7 +130,7 @@ def test_drop_shard_removes_points_and_files(cluster: Cluster) -> None:
     assert gone not in {row[0] for row in nodes[2].rows("SHOW SHARDS") if row[1] == "d"}
 
 
-def test_delete_by_value_reaches_every_replica(cluster: Cluster) -> None:
+def test_delete_by_value_reaches_every_replica(cluster: InProcessCluster) -> None:
     settings = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
     nodes = cluster.grow(3, settings=settings)
     create(nodes, "d", "REPLICATION 3 SHARD DURATION 1h")
@@ -151,7 +149,7 @@ def test_delete_by_value_reaches_every_replica(cluster: Cluster) -> None:
     assert nodes[0].rows("SHOW MEASUREMENTS", db="d") == [["cpu"]]
 
 
-def test_neighbouring_points_are_deleted_together(cluster: Cluster) -> None:
+def test_neighbouring_points_are_deleted_together(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE d")
     lines = "\n".join(f"cpu,host=h{at % 2} v={at} {at}" for at in range(40_000))

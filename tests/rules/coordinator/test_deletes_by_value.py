@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Iterator
 
 import pytest
 
 from tests.helpers.databases import create
-from tests.live.daemons import Cluster, Daemon, request
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import request
 
-pytestmark = [pytest.mark.slow]
 WEEK_S = 7 * 86_400
 _names = (f"d{number}" for number in itertools.count())
 
@@ -19,7 +18,7 @@ _names = (f"d{number}" for number in itertools.count())
 class Database:
     """A new database whose requests are sent to the nodes in turn."""
 
-    def __init__(self, nodes: list[Daemon]) -> None:
+    def __init__(self, nodes: list[Node]) -> None:
         self.name, self.nodes = next(_names), nodes
         self._next = itertools.cycle(nodes)
         create(nodes, self.name, "REPLICATION 2 NAME raw")
@@ -53,16 +52,12 @@ class Database:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    cluster = Cluster(tmp_path_factory.mktemp("deletes"))
-    try:
-        yield cluster.grow(3)
-    finally:
-        cluster.close()
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
+    return shared_cluster.grow(3)
 
 
 @pytest.fixture
-def db(nodes: list[Daemon]) -> Database:
+def db(nodes: list[Node]) -> Database:
     return Database(nodes)
 
 

@@ -2,27 +2,19 @@
 
 from __future__ import annotations
 
-import os
 import signal
-from typing import TYPE_CHECKING
 
-import pytest
-
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
-
-
-def send(number: signal.Signals, *nodes: Daemon) -> None:
+def send(number: signal.Signals, *nodes: Node) -> None:
     for node in nodes:
         assert node.process is not None
-        os.kill(node.process.pid, number)
+        node.process.send_signal(number)
 
 
-def test_no_election_is_expected_while_all_voters_hang(cluster: Cluster) -> None:
+def test_no_election_is_expected_while_all_voters_hang(cluster: InProcessCluster) -> None:
     voters = cluster.grow(2)
     # With three of five nodes reachable, a follower does not consider itself partitioned.
     followers = [cluster.add(join=[voters[0].meta_address], settings={"meta": ["enabled = false"]}) for _ in range(3)]

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
-from tests.live.coordinator.test_deletes import HOUR_NS
-from tests.live.coordinator.test_marker_fields import create
-from tests.live.daemons import Cluster, Daemon, request
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import request
+from tests.rules.coordinator.test_deletes import HOUR_NS
+from tests.rules.coordinator.test_marker_fields import create
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-pytestmark = pytest.mark.slow
 QUERIES = (
     "SELECT * FROM m GROUP BY *",
     "SELECT v::string, x::string, v::boolean, x::boolean FROM m GROUP BY *",
@@ -31,13 +27,12 @@ def replaced(lines: list[str], old: str, new: str) -> tuple[list[str], list[str]
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def node(shared_cluster: InProcessCluster) -> Node:
     """One of two nodes, so that a changed series can move to a remote shard."""
-    with contextlib.closing(Cluster(tmp_path_factory.mktemp("schema"))) as cluster:
-        yield cluster.grow(2)[0]
+    return shared_cluster.grow(2)[0]
 
 
-def results(node: Daemon, database: str) -> list[Any]:
+def results(node: Node, database: str) -> list[Any]:
     promql = node.get(
         f"/prometheus/{database}/api/v1/query_range", query='{__name__=~".+"}', start="0", end="3", step="1"
     )
@@ -64,7 +59,7 @@ def results(node: Daemon, database: str) -> list[Any]:
         ("RENAME TAG k VALUE 'a' TO 'b'", *replaced(["m,j=a,k=a v=1 1", "m,j=b v=2 1"], "k=a", "k=b")),
     ],
 )
-def test_all_query_languages_see_the_change(node: Daemon, change: str, before: list[str], after: list[str]) -> None:
+def test_all_query_languages_see_the_change(node: Node, change: str, before: list[str], after: list[str]) -> None:
     database, expected = create(node, before), results(node, create(node, after))
     assert results(node, database) != expected
     node.rows(f"ALTER MEASUREMENT m {change}", db=database)
@@ -75,7 +70,7 @@ def test_all_query_languages_see_the_change(node: Daemon, change: str, before: l
     assert results(node, database) == expected
 
 
-def test_rejected_statement_changes_nothing(node: Daemon) -> None:
+def test_rejected_statement_changes_nothing(node: Node) -> None:
     database = create(node, ["m,k=a v=1 1", f"m,k=a,long={'x' * 40_000} v=1 {HOUR_NS}"])
     node.rows(f"CREATE RETENTION POLICY other ON {database} DURATION INF REPLICATION 1")
     assert node.write("m,j=c,k=b w=1,__nonfinite__n=0 1", db=database, rp="other").status == 204
@@ -107,7 +102,7 @@ def test_rejected_statement_changes_nothing(node: Daemon) -> None:
     assert results(node, database) == before
 
 
-def test_old_field_names_can_return_with_another_type(node: Daemon) -> None:
+def test_old_field_names_can_return_with_another_type(node: Node) -> None:
     database = create(node, ['m v=1,w="a" 1'])
     node.rows("ALTER MEASUREMENT m DROP FIELD v; ALTER MEASUREMENT m RENAME FIELD w TO v", db=database)
     assert node.write('m v="b",w=t 2', db=database).status == 204
@@ -115,7 +110,7 @@ def test_old_field_names_can_return_with_another_type(node: Daemon) -> None:
     assert results(node, database) == results(node, create(node, ['m v="a" 1', 'm v="b",w=t 2']))
 
 
-def test_undrop_restores_old_names_but_not_dropped_fields(node: Daemon) -> None:
+def test_undrop_restores_old_names_but_not_dropped_fields(node: Node) -> None:
     database = create(node, ["m v=1,w=2 1"])
     node.rows(f"CREATE RETENTION POLICY other ON {database} DURATION INF REPLICATION 1")
     assert node.write("m v=3,w=4 1", db=database, rp="other").status == 204

@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster
-
-pytestmark = pytest.mark.slow
+from tests.inprocess.cluster import InProcessCluster
 
 LINES = 5_000
 
@@ -23,7 +18,7 @@ LINES = 5_000
         ("m,t={n} v=1 1", "SHOW SERIES"),
     ],
 )
-def test_every_new_name_is_stored(cluster: Cluster, line: str, listing: str) -> None:
+def test_every_new_name_is_stored(cluster: InProcessCluster, line: str, listing: str) -> None:
     (daemon,) = cluster.grow(1)
     daemon.query("CREATE DATABASE d")
     body = "\n".join(line.format(n=number) for number in range(LINES))
@@ -31,7 +26,7 @@ def test_every_new_name_is_stored(cluster: Cluster, line: str, listing: str) -> 
     assert len(daemon.rows(listing, db="d")) == LINES
 
 
-def test_type_conflicts_in_many_measurements_are_rejected(cluster: Cluster) -> None:
+def test_type_conflicts_in_many_measurements_are_rejected(cluster: InProcessCluster) -> None:
     (daemon,) = cluster.grow(1)
     daemon.query("CREATE DATABASE d")
     for value, time, status in (("1", 1, 204), ('"a"', 2, 400)):

@@ -3,20 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from dsdbd.limits import MAX_TYPE_COMBINATIONS
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.live.daemons import Daemon
-
-pytestmark = pytest.mark.slow
+from tests.inprocess.cluster import InProcessCluster, Node
 
 WEEK_S = 7 * 24 * 3600
 VALUES = (("1.5", "2.5", "1.5"), ('"on"', '"off"', '"on"'), ("7i", "8i", "7i"), ("true", "false", "true"))
@@ -25,30 +18,26 @@ NAMES = [f"m{number:02}" for number in range(68)]
 
 
 @pytest.fixture(scope="module", params=[(1, 1), (2, 1), (3, 2)], ids=["one node", "two nodes", "two replicas"])
-def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+def nodes(request: pytest.FixtureRequest, shared_cluster: InProcessCluster) -> list[Node]:
     size, replicas = request.param
-    cluster = Cluster(tmp_path_factory.mktemp("mixed"))
-    try:
-        daemons = cluster.grow(size)
-        for database in ("d", "e"):
-            daemons[0].query(f"CREATE DATABASE {database} WITH REPLICATION {replicas}")
-        lines = [
-            f"{name},host={'ab'[step % 2]} value={value},n={step}i {10 + step * WEEK_S}"
-            for number, name in enumerate(NAMES)
-            for step, value in enumerate(VALUES[number % 4])
-        ]
-        assert daemons[0].write("\n".join(lines), db="d", precision="s", consistency="all").status == 204
-        yield daemons
-    finally:
-        cluster.close()
+    daemons = shared_cluster.grow(size)
+    for database in ("d", "e"):
+        daemons[0].query(f"CREATE DATABASE {database} WITH REPLICATION {replicas}")
+    lines = [
+        f"{name},host={'ab'[step % 2]} value={value},n={step}i {10 + step * WEEK_S}"
+        for number, name in enumerate(NAMES)
+        for step, value in enumerate(VALUES[number % 4])
+    ]
+    assert daemons[0].write("\n".join(lines), db="d", precision="s", consistency="all").status == 204
+    return daemons
 
 
-def result(node: Daemon, statement: str, db: str = "d", **params: str) -> dict[str, Any]:
+def result(node: Node, statement: str, db: str = "d", **params: str) -> dict[str, Any]:
     (found,) = node.get("/query", q=statement, db=db, epoch="s", **params).json["results"]
     return found
 
 
-def write(node: Daemon, *lines: str) -> None:
+def write(node: Node, *lines: str) -> None:
     assert node.write("\n".join(lines), db="e", precision="s", consistency="all").status == 204
 
 
@@ -74,7 +63,7 @@ def write(node: Daemon, *lines: str) -> None:
         "SELECT * FROM (SELECT last(x) FROM (SELECT value AS x FROM {}) GROUP BY host) ORDER BY time DESC",
     ],
 )
-def test_multi_measurement_result_matches_individual_queries(nodes: list[Daemon], statement: str) -> None:
+def test_multi_measurement_result_matches_individual_queries(nodes: list[Node], statement: str) -> None:
     # Measurements of one type have the same points.
     alone = [result(nodes[0], statement.format(name))["series"] for name in NAMES[:4]]
     # In the quick profile, the statements are spread over the nodes.
@@ -90,7 +79,7 @@ def by_name(found: dict[str, Any]) -> dict[str, list[list[Any]]]:
     return {series["name"]: [row[1:] for row in series["values"]] for series in found.get("series", [])}
 
 
-def test_functions_skip_measurements_whose_type_they_do_not_accept(nodes: list[Daemon]) -> None:
+def test_functions_skip_measurements_whose_type_they_do_not_accept(nodes: list[Node]) -> None:
     found = result(nodes[-1], "SELECT count(value), sum(value), max(value), last(value) + 1 FROM /m0[0-3]/")
     assert by_name(found) == {
         "m00": [[3, 5.5, 2.5, 2.5]],
@@ -100,29 +89,29 @@ def test_functions_skip_measurements_whose_type_they_do_not_accept(nodes: list[D
     }
 
 
-def test_casts_select_one_type(nodes: list[Daemon]) -> None:
+def test_casts_select_one_type(nodes: list[Node]) -> None:
     found = by_name(result(nodes[-1], "SELECT last(value::string), last(value::boolean) FROM /.*/"))
     assert found == {name: [["on", None]] for name in NAMES[1::4]} | {name: [[None, True]] for name in NAMES[3::4]}
 
 
-def test_subqueries_with_columns_of_different_types(nodes: list[Daemon]) -> None:
+def test_subqueries_with_columns_of_different_types(nodes: list[Node]) -> None:
     found = result(nodes[-1], "SELECT last(x) FROM (SELECT value AS x FROM m01, m02), (SELECT n AS x FROM m00)")
     assert by_name(found) == {"m00": [[2]], "m01": [["on"]], "m02": [[7]]}
 
 
-def test_select_into_from_a_subquery_copies_every_type(nodes: list[Daemon]) -> None:
+def test_select_into_from_a_subquery_copies_every_type(nodes: list[Node]) -> None:
     nodes[0].query("SELECT * INTO e..:MEASUREMENT FROM (SELECT last(value) FROM m00, m01, m03)", db="d")
     found = result(nodes[0], "SELECT last FROM /^m0/", db="e", consistency="quorum")
     assert by_name(found) == {"m00": [[1.5]], "m01": [["on"]], "m03": [[True]]}
 
 
-def test_name_can_be_tag_in_one_measurement_and_field_in_another(nodes: list[Daemon]) -> None:
+def test_name_can_be_tag_in_one_measurement_and_field_in_another(nodes: list[Node]) -> None:
     write(nodes[0], "room_a,room=hall v=1 1", 'room_b room="attic",v=2 1')
     found = result(nodes[-1], "SELECT room, v FROM /^room_/", db="e")
     assert by_name(found) == {"room_a": [["hall", 1]], "room_b": [["attic", 2]]}
 
 
-def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nodes: list[Daemon]) -> None:
+def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nodes: list[Node]) -> None:
     write(nodes[0], "power value=1.5 10", f"power value=2i {2 * WEEK_S}", f'power value="off" {4 * WEEK_S}')
     for node in nodes * 4:  # repeated statements use cached plans and schemas
         for statement, rows, is_incomplete in (
@@ -143,7 +132,7 @@ def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nod
             assert found.get("messages") == ([{"level": "warning", "text": warning}] if is_incomplete else None)
 
 
-def test_large_results_are_interleaved_in_chunks(nodes: list[Daemon]) -> None:
+def test_large_results_are_interleaved_in_chunks(nodes: list[Node]) -> None:
     count = 70_000
     for name, value in (("big_a", '"x"'), ("big_b", "1"), ("big_c", '"y"')):
         write(nodes[0], *(f"{name} value={value} {second}" for second in range(count)))
@@ -154,7 +143,7 @@ def test_large_results_are_interleaved_in_chunks(nodes: list[Daemon]) -> None:
     assert rows == [(name, second, value) for name, value in values.items() for second in range(count)]
 
 
-def test_too_many_combinations_of_types_are_rejected(nodes: list[Daemon]) -> None:
+def test_too_many_combinations_of_types_are_rejected(nodes: list[Node]) -> None:
     write(
         nodes[0],
         *(
@@ -166,7 +155,7 @@ def test_too_many_combinations_of_types_are_rejected(nodes: list[Daemon]) -> Non
     assert len(result(nodes[-1], "SELECT f0, f1 FROM /^many_/", db="e")["series"]) == MAX_TYPE_COMBINATIONS + 1
 
 
-def test_multi_measurement_count_includes_shards_with_only_earlier_type(nodes: list[Daemon]) -> None:
+def test_multi_measurement_count_includes_shards_with_only_earlier_type(nodes: list[Node]) -> None:
     """A node that holds only the strings of a field cannot know from its own shards that the type has changed."""
     names = [f"early{number:02}" for number in range(40)]
     write(nodes[0], *(f'{name} value="off" {10 + week * WEEK_S}' for name in names for week in (0, 1)))
@@ -181,7 +170,7 @@ def test_multi_measurement_count_includes_shards_with_only_earlier_type(nodes: l
         assert [one["values"][0][1] for one in found] == [10_002] + [5_002] * 39
 
 
-def test_select_into_downsamples_numbers_despite_string_fields(nodes: list[Daemon]) -> None:
+def test_select_into_downsamples_numbers_despite_string_fields(nodes: list[Node]) -> None:
     write(nodes[0], "raw_a value=1.5,n=1i 1", 'raw_b value="on",n=2i 1', "raw_c value=3i,n=3i 1")
     nodes[0].query("CREATE RETENTION POLICY hourly ON e DURATION INF REPLICATION 1")
     into = "SELECT max(value), sum(n) INTO hourly.:MEASUREMENT FROM /^raw_/"
@@ -191,7 +180,7 @@ def test_select_into_downsamples_numbers_despite_string_fields(nodes: list[Daemo
     assert nodes[0].rows("SHOW FIELD KEYS FROM hourly.raw_c", db="e") == [["max", "integer"], ["sum", "integer"]]
 
 
-def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Daemon]) -> None:
+def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Node]) -> None:
     write(nodes[0], 'has_a f=1,status="ok" 1', 'has_a f=2,status="bad" 2', "has_b f=3 1", 'has_c f="on" 1')
     write(nodes[0], f'has_a f="off" {WEEK_S}')
     for node in nodes:
@@ -202,7 +191,7 @@ def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Daemon
     assert nodes[0].rows("SELECT f FROM /^has_/ WHERE status != 'ok'", db="e", epoch="s") == [[2, 2], [3, 4]]
 
 
-def test_a_cast_previews_a_delete_of_another_type(nodes: list[Daemon]) -> None:
+def test_a_cast_previews_a_delete_of_another_type(nodes: list[Node]) -> None:
     write(nodes[0], "preview value=1 10", f"preview value=true {WEEK_S}", f"preview value=false {WEEK_S + 1}")
     preview = "SELECT value::boolean FROM preview WHERE value = true"
     assert nodes[0].rows(preview, db="e", epoch="s") == [[WEEK_S, True]]

@@ -10,15 +10,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd.limits import SLICE_ROWS
-from tests.live.daemons import META_ONLY, Cluster, request, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import META_ONLY, request, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+    from tests.live.daemons import Answer
 
-    from tests.live.daemons import Answer, Daemon
-
-pytestmark = pytest.mark.slow
 MANY = SLICE_ROWS + 5_000
 SECOND_NS = 1_000_000_000
 WINDOW = "time >= '1970-01-01T00:00:10Z' AND time < '1970-01-01T00:03:00Z'"
@@ -36,29 +33,25 @@ def lines() -> str:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Daemon]]:
+def nodes(shared_cluster: InProcessCluster) -> tuple[Node, Node]:
     """The owner of all points, and a meta-only node of the same cluster."""
-    made = Cluster(tmp_path_factory.mktemp("owner_and_other"))
-    try:
-        owner = made.add().start()
-        other = made.add(join=[owner.meta_address], settings=META_ONLY).start()
-        owner.query("CREATE DATABASE d")
-        assert owner.write(lines(), db="d").status == 204
-        yield owner, other
-    finally:
-        made.close()
+    owner = shared_cluster.add().start()
+    other = shared_cluster.add(join=[owner.meta_address], settings=META_ONLY).start()
+    owner.query("CREATE DATABASE d")
+    assert owner.write(lines(), db="d").status == 204
+    return owner, other
 
 
-def ask(node: Daemon, statement: str, **params: str) -> Answer:
+def ask(node: Node, statement: str, **params: str) -> Answer:
     return request("GET", node.url("/query", q=statement, db="d", **params), timeout_s=60)
 
 
-def reads_served(node: Daemon) -> int:
-    """Return the number of read requests that a node has served for its peers."""
-    return node.request_count("/internal/read")
+def reads_served(node: Node) -> int:
+    """Return the number of read requests that a node has received from its peers."""
+    return node.network.count("/internal/read", target=node)
 
 
-def requests_of(owner: Daemon, other: Daemon, statement: str, **params: str) -> int:
+def requests_of(owner: Node, other: Node, statement: str, **params: str) -> int:
     before = reads_served(owner)
     answer = ask(other, statement, **params)
     assert answer.status == 200
@@ -93,7 +86,7 @@ FORMS: list[dict[str, str]] = [{}, {"epoch": "ms", "chunked": "true", "chunk_siz
 
 
 @pytest.mark.parametrize("statement", STATEMENTS)
-def test_remote_result_equals_local_result(nodes: tuple[Daemon, Daemon], statement: str) -> None:
+def test_remote_result_equals_local_result(nodes: tuple[Node, Node], statement: str) -> None:
     owner, other = nodes
     forms = FORMS[:1] if statement.endswith("FROM many") else FORMS
     # The first query requests the schema separately.
@@ -103,7 +96,7 @@ def test_remote_result_equals_local_result(nodes: tuple[Daemon, Daemon], stateme
         assert found.headers["Content-Type"] == expected.headers["Content-Type"]
 
 
-def test_bound_parameters_apply_to_remote_reads(nodes: tuple[Daemon, Daemon]) -> None:
+def test_bound_parameters_apply_to_remote_reads(nodes: tuple[Node, Node]) -> None:
     bound = json.dumps({"host": "it's", "most": 2})
     for node in nodes:
         found = node.rows("SELECT used FROM mem WHERE host = $host LIMIT $most", db="d", params=bound)
@@ -111,19 +104,19 @@ def test_bound_parameters_apply_to_remote_reads(nodes: tuple[Daemon, Daemon]) ->
 
 
 @pytest.mark.parametrize("statement", [*STATEMENTS[:3], *STATEMENTS[4:9], STATEMENTS[12]])
-def test_remote_query_needs_one_request(nodes: tuple[Daemon, Daemon], statement: str) -> None:
+def test_remote_query_needs_one_request(nodes: tuple[Node, Node], statement: str) -> None:
     owner, other = nodes
     assert requests_of(owner, other, statement) <= 2
     for _ in range(3):
         assert requests_of(owner, other, statement) == 1
 
 
-def test_a_large_result_takes_several_requests(nodes: tuple[Daemon, Daemon]) -> None:
+def test_a_large_result_takes_several_requests(nodes: tuple[Node, Node]) -> None:
     owner, other = nodes
     assert requests_of(owner, other, "SELECT v FROM many") > 2
 
 
-def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daemon]) -> None:
+def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Node, Node]) -> None:
     """Each week has different fields, types and tags, so the schema from the previous query is often wrong."""
     owner, other = nodes
     rng, week_s = random.Random(33), 7 * 86_400
@@ -150,36 +143,30 @@ def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daem
             # The other node may not know a new shard group yet.
             other.query("SHOW DATABASES", consistency="linearizable")
             assert ask(other, text).body == ask(owner, text).body, text
-            # Reading the metrics costs more than the queries, so stop counting once both cases are covered.
-            if min(requests[1], requests[2]) <= 10:
-                before, served = served, reads_served(owner)
-                requests[served - before] += 1
+            before, served = served, reads_served(owner)
+            requests[served - before] += 1
     assert requests[1] > 10 and requests[2] > 10
 
 
-def test_read_fails_over_to_other_replica_immediately(tmp_path: Path) -> None:
-    made = Cluster(tmp_path)
-    try:
-        nodes = made.grow(3)
-        other = made.add(join=[nodes[0].meta_address], settings=META_ONLY).start()
-        nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
-        assert nodes[0].write("m v=1 1\nm v=2 2", db="d", consistency="all").status == 204
-        wait_until(lambda: b"series" in ask(other, "SELECT v FROM m").body, "the other node knows the schema")
-        before = [reads_served(node) for node in nodes]
-        expected = ask(other, "SELECT v FROM m").body
-        assert b"series" in expected
-        answered = [reads_served(node) - count for node, count in zip(nodes, before, strict=True)]
-        assert sum(answered) == 1
-        nodes[answered.index(1)].kill()
-        for _ in range(5):
-            found = ask(other, "SELECT v FROM m")
-            assert (found.status, found.body) == (200, expected)
-        wait_until(lambda: ask(other, "SELECT v FROM m").body == expected, "the others answer")
-    finally:
-        made.close()
+def test_read_fails_over_to_other_replica_immediately(cluster: InProcessCluster) -> None:
+    nodes = cluster.grow(3)
+    other = cluster.add(join=[nodes[0].meta_address], settings=META_ONLY).start()
+    nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
+    assert nodes[0].write("m v=1 1\nm v=2 2", db="d", consistency="all").status == 204
+    wait_until(lambda: b"series" in ask(other, "SELECT v FROM m").body, "the other node knows the schema")
+    before = [reads_served(node) for node in nodes]
+    expected = ask(other, "SELECT v FROM m").body
+    assert b"series" in expected
+    answered = [reads_served(node) - count for node, count in zip(nodes, before, strict=True)]
+    assert sum(answered) == 1
+    nodes[answered.index(1)].kill()
+    for _ in range(5):
+        found = ask(other, "SELECT v FROM m")
+        assert (found.status, found.body) == (200, expected)
+    wait_until(lambda: ask(other, "SELECT v FROM m").body == expected, "the others answer")
 
 
-def test_schema_changes_are_visible_immediately(nodes: tuple[Daemon, Daemon]) -> None:
+def test_schema_changes_are_visible_immediately(nodes: tuple[Node, Node]) -> None:
     owner, other = nodes
     for turn, fields in enumerate(("a=1", "b=1", "c=1i"), 1):
         assert owner.write(f"grown {fields} {turn}", db="d").status == 204

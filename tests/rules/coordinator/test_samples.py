@@ -3,27 +3,19 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Daemon
+from tests.inprocess.cluster import InProcessCluster, Node
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 DAY_NS = 24 * HOUR_NS
 ITEMS = 12
 
 
 @pytest.fixture
-def daemon(tmp_path: Path) -> Iterator[Daemon]:
-    running = Daemon(tmp_path).start()
-    yield running
-    running.kill()
+def daemon(cluster: InProcessCluster) -> Node:
+    return cluster.add().start()
 
 
 def lines(day_ns: int, changed: str = "") -> list[str]:
@@ -36,7 +28,7 @@ def lines(day_ns: int, changed: str = "") -> list[str]:
     ]
 
 
-def test_batch_matches_single_lines_with_expired_points_and_type_changes(daemon: Daemon) -> None:
+def test_batch_matches_single_lines_with_expired_points_and_type_changes(daemon: Node) -> None:
     today_ns = time.time_ns() // DAY_NS * DAY_NS
     bodies = [
         lines(today_ns - 9 * DAY_NS),
@@ -67,7 +59,7 @@ def test_batch_matches_single_lines_with_expired_points_and_type_changes(daemon:
         assert found[0]["results"][0]["series"]
 
 
-def test_many_days_of_few_items_in_one_body(daemon: Daemon) -> None:
+def test_many_days_of_few_items_in_one_body(daemon: Node) -> None:
     """The body is split into many small batches, which must store the same points as one request per day."""
     days = range(40)
     values = ("{n}", "{n},ok=t", '{n},text="at {n}"')

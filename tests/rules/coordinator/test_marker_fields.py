@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
-from dsdb_cli.main import run
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_cli
 from tests.live.backup.programs import must_run
-from tests.live.daemons import Cluster, Daemon, free_port, wait_until
+from tests.live.daemons import free_port, wait_until
 from tests.rules.services.sinks import HttpSink
-
-pytestmark = pytest.mark.slow
 
 MINUTE_NS = 60 * 10**9
 MARKERS = ("__stale__", "__nonfinite__value", "__histogram__")
@@ -86,7 +84,7 @@ def sample_lines(seed: int) -> tuple[list[str], list[str]]:
 ORDINARY, MARKED = sample_lines(35)
 
 
-def create(node: Daemon, lines: list[str]) -> str:
+def create(node: Node, lines: list[str]) -> str:
     """Create a database that holds the given points, and return its name."""
     name = f"d{next(_numbers)}"
     node.rows(f"CREATE DATABASE {name} WITH DURATION INF REPLICATION 1 SHARD DURATION 1h")
@@ -94,7 +92,7 @@ def create(node: Daemon, lines: list[str]) -> str:
     return name
 
 
-def stored(node: Daemon, database: str, source: str = "/.*/", where: str = "") -> list[Any]:
+def stored(node: Node, database: str, source: str = "/.*/", where: str = "") -> list[Any]:
     """Return the series of the given measurements with all fields, including the markers."""
     statement = f"SELECT value, n, text, {', '.join(MARKERS)} FROM {source} {where} GROUP BY *"
     (result,) = node.query(statement, db=database, epoch="ns")["results"]
@@ -103,26 +101,22 @@ def stored(node: Daemon, database: str, source: str = "/.*/", where: str = "") -
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     """Two nodes. Every shard has one owner, so each node reads both local and remote shards."""
-    cluster = Cluster(tmp_path_factory.mktemp("markers"))
-    try:
-        first = cluster.add(pgsql_port=free_port()).start()
-        second = cluster.add(join=[first.meta_address]).start()
-        cluster.wait_servers(2)
-        yield [first, second]
-    finally:
-        cluster.close()
+    first = shared_cluster.add(pgsql_port=free_port()).start()
+    second = shared_cluster.add(join=[first.meta_address]).start()
+    shared_cluster.wait_servers(2)
+    return [first, second]
 
 
-def sql_results(node: Daemon, database: str, dialect: str) -> dict[str, list[Any]]:
+def sql_results(node: Node, database: str, dialect: str) -> dict[str, list[Any]]:
     address = f"host={node.host} port={node.pgsql_port} dbname={database} user=test"
     with psycopg.connect(address, autocommit=True, prepare_threshold=None) as connection:
         connection.execute(f"SET dsdb.dialect = {dialect}")
         return {statement: connection.execute(statement).fetchall() for statement in SQL}
 
 
-def assert_same_results(node: Daemon, plain: str, marked: str) -> None:
+def assert_same_results(node: Node, plain: str, marked: str) -> None:
     for statement in INFLUXQL:
         expected = node.query(statement, db=plain)
         assert "error" not in str(expected), statement
@@ -134,7 +128,7 @@ def assert_same_results(node: Daemon, plain: str, marked: str) -> None:
             assert with_markers[statement] == without[statement], (statement, dialect)
 
 
-def test_markers_change_no_result_on_one_node(cluster: Cluster) -> None:
+def test_markers_change_no_result_on_one_node(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1, pgsql_port=free_port())
     plain, marked = create(node, ORDINARY), create(node, ORDINARY + MARKED)
     assert_same_results(node, plain, marked)
@@ -143,12 +137,12 @@ def test_markers_change_no_result_on_one_node(cluster: Cluster) -> None:
     assert_same_results(node.start(), plain, marked)
 
 
-def test_markers_change_no_result_from_remote_shards(nodes: list[Daemon]) -> None:
+def test_markers_change_no_result_from_remote_shards(nodes: list[Node]) -> None:
     node = nodes[0]
     assert_same_results(node, create(node, ORDINARY), create(node, MARKED + ORDINARY))
 
 
-def test_sql_counts_every_type_of_a_field_next_to_markers(nodes: list[Daemon]) -> None:
+def test_sql_counts_every_type_of_a_field_next_to_markers(nodes: list[Node]) -> None:
     node = nodes[0]
     database = create(node, [])
     for hour, value in enumerate(("1", '"a"', "true")):
@@ -161,7 +155,7 @@ def test_sql_counts_every_type_of_a_field_next_to_markers(nodes: list[Daemon]) -
         assert node.get("/sql", q=statement, db=database, format="csv").body.split()[1:] == expected
 
 
-def test_named_markers_are_returned(nodes: list[Daemon]) -> None:
+def test_named_markers_are_returned(nodes: list[Node]) -> None:
     node = nodes[0]
     database = create(node, ["m value=5 1", "m __stale__=1 2", "m __nonfinite__value=-1 3"])
     for statement, expected in {
@@ -178,7 +172,7 @@ def test_named_markers_are_returned(nodes: list[Daemon]) -> None:
     assert listed == [["__nonfinite__value", "float"], ["__stale__", "float"], ["value", "float"]]
 
 
-def test_select_into_keeps_markers_only_if_it_copies_whole_series(nodes: list[Daemon]) -> None:
+def test_select_into_keeps_markers_only_if_it_copies_whole_series(nodes: list[Node]) -> None:
     node = nodes[0]
     plain, marked = create(node, ORDINARY), create(node, ORDINARY + MARKED)
     for wildcard in ("*", "*::field"):
@@ -200,23 +194,28 @@ def test_select_into_keeps_markers_only_if_it_copies_whole_series(nodes: list[Da
 
 
 @pytest.mark.parametrize("output_format", ["lines", "parquet", "csv"])
-def test_export_and_import_keep_markers(nodes: list[Daemon], tmp_path: Path, output_format: str) -> None:
+def test_export_and_import_keep_markers(nodes: list[Node], tmp_path: Path, output_format: str) -> None:
     node, path = nodes[0], str(tmp_path / "export")
     database, port = create(node, ORDINARY + MARKED), str(node.http_port)
     before = stored(node, database)
-    assert run(["export", "-port", port, "-database", database, "-format", output_format, path]) == 0
+    assert run_cli("export", "-port", port, "-database", database, "-format", output_format, path).returncode == 0
     node.rows(f"DROP DATABASE {database}")
-    assert run(["import", "-port", port, path]) == 0
+    assert run_cli("import", "-port", port, path).returncode == 0
     assert stored(node, database) == before
 
 
-def test_import_from_a_running_cluster_keeps_markers(nodes: list[Daemon], cluster: Cluster) -> None:
+def test_import_from_a_running_cluster_keeps_markers(nodes: list[Node], cluster: InProcessCluster) -> None:
     database, (target,) = create(nodes[0], ORDINARY + MARKED), cluster.grow(1)
-    assert run(["import", "-port", str(target.http_port), "-database", database, f"http://{nodes[0].address}"]) == 0
+    assert (
+        run_cli(
+            "import", "-port", str(target.http_port), "-database", database, f"http://{nodes[0].address}"
+        ).returncode
+        == 0
+    )
     assert stored(target, database) == stored(nodes[0], database)
 
 
-def test_backup_and_restore_keep_markers(nodes: list[Daemon], tmp_path: Path) -> None:
+def test_backup_and_restore_keep_markers(nodes: list[Node], tmp_path: Path) -> None:
     node = nodes[0]
     database = create(node, ORDINARY + MARKED)
     must_run("backup", "-host", node.address, "-database", database, tmp_path / "backup")
@@ -224,7 +223,7 @@ def test_backup_and_restore_keep_markers(nodes: list[Daemon], tmp_path: Path) ->
     assert stored(node, "restored") == stored(node, database)
 
 
-def test_subscriptions_receive_markers(nodes: list[Daemon]) -> None:
+def test_subscriptions_receive_markers(nodes: list[Node]) -> None:
     node, line = nodes[0], "m,pod=a __stale__=1 2"
     database = create(node, [])
     with HttpSink() as sink:
@@ -234,7 +233,7 @@ def test_subscriptions_receive_markers(nodes: list[Daemon]) -> None:
         node.rows(f"DROP SUBSCRIPTION s ON {database}.autogen")
 
 
-def test_undrop_keeps_markers_written_since_the_drop(nodes: list[Daemon]) -> None:
+def test_undrop_keeps_markers_written_since_the_drop(nodes: list[Node]) -> None:
     node = nodes[0]
     database = create(node, ["m,pod=a value=5 1"])
     node.rows(f"DROP DATABASE {database}; CREATE DATABASE {database}")
@@ -255,7 +254,7 @@ def test_undrop_keeps_markers_written_since_the_drop(nodes: list[Daemon]) -> Non
         ("DELETE FROM m WHERE __stale__ = 1", [1, 3, 4, 5]),
     ],
 )
-def test_deletes_treat_markers_as_ordinary_points(nodes: list[Daemon], statement: str, remaining: list[int]) -> None:
+def test_deletes_treat_markers_as_ordinary_points(nodes: list[Node], statement: str, remaining: list[int]) -> None:
     node = nodes[0]
     lines = ["a value=5 1", "a __stale__=1 2", "a value=7 3", "b value=5,__histogram__=1 4", "b __nonfinite__value=0 5"]
     database = create(node, [f"m,pod={line}" for line in lines])
@@ -264,21 +263,21 @@ def test_deletes_treat_markers_as_ordinary_points(nodes: list[Daemon], statement
 
 
 @pytest.mark.parametrize("condition", ["value > 5", "value != 5", "value != 5 AND pod = 'a'"])
-def test_delete_by_value_spares_a_measurement_that_has_only_markers(nodes: list[Daemon], condition: str) -> None:
+def test_delete_by_value_spares_a_measurement_that_has_only_markers(nodes: list[Node], condition: str) -> None:
     node = nodes[0]
     database = create(node, ["m,pod=a __nonfinite__value=0 1"])
     node.rows(f"DELETE FROM m WHERE {condition}", db=database)
     assert node.rows("SELECT __nonfinite__value FROM m", db=database, epoch="ns") == [[1, 0]]
 
 
-def test_large_delete_by_value_keeps_the_markers_between_its_points(nodes: list[Daemon]) -> None:
+def test_large_delete_by_value_keeps_the_markers_between_its_points(nodes: list[Node]) -> None:
     node = nodes[0]
     database = create(node, [f"m {'value' if time % 5_000 else '__stale__'}=1 {time}" for time in range(1, 12_000)])
     node.rows("DELETE FROM m WHERE value = 1", db=database)
     assert node.rows("SELECT value, __stale__ FROM m", db=database, epoch="ns") == [[5_000, None, 1], [10_000, None, 1]]
 
 
-def test_rename_changes_the_name_tag_and_keeps_markers(nodes: list[Daemon]) -> None:
+def test_rename_changes_the_name_tag_and_keeps_markers(nodes: list[Node]) -> None:
     node = nodes[0]
     others = ["m,__name__=other value=1 1", "m,pod=m value=2 2"]
     database = create(node, ORDINARY + MARKED + others)
@@ -292,7 +291,7 @@ def test_rename_changes_the_name_tag_and_keeps_markers(nodes: list[Daemon]) -> N
     assert stored(node, database) == stored(node, expected)
 
 
-def test_rename_sees_measurements_that_have_only_markers(nodes: list[Daemon]) -> None:
+def test_rename_sees_measurements_that_have_only_markers(nodes: list[Node]) -> None:
     node = nodes[0]
     database = create(node, ["a,__name__=a __nonfinite__value=0 1", "m value=1 1"])
     assert "already has points" in str(node.query("ALTER MEASUREMENT m RENAME TO a", db=database))

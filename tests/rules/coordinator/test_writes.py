@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -11,38 +10,34 @@ import pytest
 
 from tests.helpers.databases import create
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
 
-pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    cluster = Cluster(tmp_path_factory.mktemp("replication"))
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     # Flush after a second, so that tests can observe the removal of files.
-    yield cluster.grow(3, settings={"data": ['cache-snapshot-write-cold-duration = "1s"']})
-    cluster.close()
+    return shared_cluster.grow(3, settings={"data": ['cache-snapshot-write-cold-duration = "1s"']})
 
 
 @pytest.fixture(scope="module")
-def lone(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path_factory.mktemp("lone")).start()
-    yield daemon
-    daemon.kill()
+def lone(shared_cluster: InProcessCluster, nodes: list[Node]) -> Node:
+    """A node that does not belong to the cluster of ``nodes``."""
+    return shared_cluster.add().start()
 
 
-def owners(node: Daemon, database: str) -> list[set[str]]:
+def owners(node: Node, database: str) -> list[set[str]]:
     return [set(row[7].split(",")) for row in node.rows("SHOW SHARDS") if row[1] == database]
 
 
 @pytest.mark.parametrize("replication", [1, 2, 3])
-def test_points_written_through_one_node_are_visible_on_all(nodes: list[Daemon], replication: int) -> None:
+def test_points_written_through_one_node_are_visible_on_all(nodes: list[Node], replication: int) -> None:
     name = f"shown{replication}"
     create(nodes, name, f"REPLICATION {replication} SHARD DURATION 1h")
     for number, node in enumerate(nodes):
@@ -121,7 +116,7 @@ def close(ours: Any, theirs: Any) -> bool:
 
 
 @pytest.mark.parametrize("replication", [1, 2])
-def test_sharded_results_match_single_node(nodes: list[Daemon], lone: Daemon, replication: int) -> None:
+def test_sharded_results_match_single_node(nodes: list[Node], lone: Node, replication: int) -> None:
     name = f"same{replication}"
     lines = sample(replication)
     lone.query(f"CREATE DATABASE {name}")
@@ -141,7 +136,7 @@ def test_sharded_results_match_single_node(nodes: list[Daemon], lone: Daemon, re
     assert not wrong
 
 
-def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Daemon]) -> None:
+def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Node]) -> None:
     create(nodes, "stamped", "REPLICATION 3")
     for node in nodes:
         assert node.write("now value=1\nnow,host=a value=2", db="stamped", consistency="all").status == 204
@@ -151,7 +146,7 @@ def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Daemon]) -
     assert answers[0] == answers[1] == answers[2]
 
 
-def test_batch_over_many_shard_groups(nodes: list[Daemon]) -> None:
+def test_batch_over_many_shard_groups(nodes: list[Node]) -> None:
     create(nodes, "spread", "REPLICATION 2 SHARD DURATION 1h")
     lines = "\n".join(f"cpu,host=h{hour % 7} value={hour} {hour * HOUR_NS}" for hour in range(150))
     assert nodes[1].write(lines, db="spread", consistency="all", timeout_s=60).status == 204
@@ -164,26 +159,21 @@ def test_batch_over_many_shard_groups(nodes: list[Daemon]) -> None:
     nodes[0].rows("DROP DATABASE spread NOW")
 
 
-def test_nodes_agree_after_concurrent_writes_of_three_field_types(nodes: list[Daemon]) -> None:
+def test_nodes_agree_after_concurrent_writes_of_three_field_types(nodes: list[Node]) -> None:
     create(nodes, "typed", "REPLICATION 3")
     for turn in range(by_profile(quick=6, full=20)):
         write_three_types(nodes, f"m{turn}")
     wait_until(lambda: are_equal(nodes, "typed"), "equal replicas")
 
 
-def write_three_types(nodes: list[Daemon], name: str) -> None:
+def write_three_types(nodes: list[Node], name: str) -> None:
     """Check that each value is either rejected or returned by every node with a cast to its type."""
     sent: list[tuple[str, str, object]] = [
         ("1.5", "float", 1.5),
         ('"text"', "string", "text"),
         ("true", "boolean", True),
     ]
-    with ThreadPoolExecutor(3) as pool:
-        writes = [
-            pool.submit(node.write, f"{name} f={sent[number][0]} {number + 1}", db="typed")
-            for number, node in enumerate(nodes)
-        ]
-        answers = [write.result() for write in writes]
+    answers = nodes[0].cluster.map(lambda at: nodes[at].write(f"{name} f={sent[at][0]} {at + 1}", db="typed"), range(3))
     for number, (answer, (_, field_type, value)) in enumerate(zip(answers, sent, strict=True)):
         expected = [[number + 1, value]]
         if answer.status == 400:
@@ -198,7 +188,7 @@ def write_three_types(nodes: list[Daemon], name: str) -> None:
     assert 204 in {answer.status for answer in answers}
 
 
-def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Daemon]) -> None:
+def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Node]) -> None:
     create(nodes, "levels", "REPLICATION 3")
     for number, level in enumerate(("any", "one", "quorum", "all")):
         assert nodes[number % 3].write(f"cpu value={number} {number}", db="levels", consistency=level).status == 204
@@ -208,7 +198,7 @@ def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Daemon]) 
         )
 
 
-def test_dropped_databases_and_policies_leave_no_files(nodes: list[Daemon]) -> None:
+def test_dropped_databases_and_policies_leave_no_files(nodes: list[Node]) -> None:
     create(nodes, "gone", "REPLICATION 3")
     nodes[0].query("CREATE RETENTION POLICY other ON gone DURATION INF REPLICATION 3")
     for policy in ("autogen", "other"):
@@ -226,11 +216,11 @@ def test_dropped_databases_and_policies_leave_no_files(nodes: list[Daemon]) -> N
     assert all(node.rows("SELECT * FROM cpu", db="gone") == [] for node in nodes)
 
 
-def directory(node: Daemon, *parts: str) -> Path:
+def directory(node: Node, *parts: str) -> Path:
     return node.root.joinpath("data", *parts)
 
 
-def test_a_field_may_change_its_type_in_another_shard_group(nodes: list[Daemon]) -> None:
+def test_a_field_may_change_its_type_in_another_shard_group(nodes: list[Node]) -> None:
     create(nodes, "types", "REPLICATION 3 SHARD DURATION 1h")
     first, second, third = nodes
     assert first.write("power value=1.5 1", db="types", consistency="all").status == 204
@@ -239,8 +229,7 @@ def test_a_field_may_change_its_type_in_another_shard_group(nodes: list[Daemon])
         (second, f'power value=2i {HOUR_NS}\npower value="on" {2 * HOUR_NS}'),
         (third, f"power value=3.5 {HOUR_NS}"),
     ]
-    with ThreadPoolExecutor(2) as threads:
-        outcomes = list(threads.map(lambda one: one[0].write(one[1], db="types", consistency="all").status, sent))
+    outcomes = first.cluster.map(lambda one: one[0].write(one[1], db="types", consistency="all").status, sent)
     assert set(outcomes) <= {204, 400}
     assert 204 in outcomes
     refused = first.write(f"power value=true {2 * HOUR_NS + 1}\npower value=5 2", db="types")

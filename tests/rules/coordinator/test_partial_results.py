@@ -3,22 +3,16 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
-import pytest
-
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import META_ONLY
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
-
-pytestmark = pytest.mark.slow
 HOUR_NS = 3_600_000_000_000
 HOSTS, HOURS = 20, 12
 DOUBLE_GROUPBY = f"SELECT mean(v) FROM m WHERE time >= 0 AND time < {HOURS}h GROUP BY time(1h), host"
 
 
-def bytes_that_came(node: Daemon) -> int:
+def bytes_that_came(node: Node) -> int:
     lines = [row[0] for row in node.rows(f"EXPLAIN ANALYZE {DOUBLE_GROUPBY}", db="d")]
     (line,) = [line for line in lines if re.search(r": \d+ select requests? for ", line)]
     found = re.search(r", (\d+) bytes received", line)
@@ -26,7 +20,7 @@ def bytes_that_came(node: Daemon) -> int:
     return int(found[1])
 
 
-def write(node: Daemon, step_ns: int, offset_ns: int) -> int:
+def write(node: Node, step_ns: int, offset_ns: int) -> int:
     lines = [
         f"m,host=h{host} v={time_ns % 977} {time_ns}"
         for host in range(HOSTS)
@@ -36,7 +30,7 @@ def write(node: Daemon, step_ns: int, offset_ns: int) -> int:
     return len(lines)
 
 
-def test_coordinator_receives_partial_results_instead_of_points(cluster: Cluster) -> None:
+def test_coordinator_receives_partial_results_instead_of_points(cluster: InProcessCluster) -> None:
     owner = cluster.add().start()
     asker = cluster.add(join=[owner.meta_address], settings=META_ONLY).start()
     owner.query("CREATE DATABASE d")

@@ -4,38 +4,33 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import wait_until
 from tests.query.influx_reference import line_of, same
 from tests.query.sample_data import random_rows
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-pytestmark = [pytest.mark.slow]
 HOURS = 5
 """The number of hours, each with one shard, over which the one-hour data of ``random_rows`` is spread."""
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    cluster = Cluster(tmp_path_factory.mktemp("into"))
-    nodes = cluster.grow(3)
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
+    nodes = shared_cluster.grow(3)
     statement = "CREATE DATABASE d WITH REPLICATION 1 SHARD DURATION 1h; CREATE DATABASE other WITH REPLICATION 2"
     assert "error" not in str(nodes[0].query(statement))
     wait_until(lambda: all(["other"] in node.rows("SHOW DATABASES") for node in nodes), "all know the databases")
     lines = [line_of(replace(row, time_ns=row.time_ns * HOURS)) for row in random_rows(1)]
     assert nodes[0].write("\n".join(lines), db="d", consistency="all").status == 204
-    yield nodes
-    cluster.close()
+    return nodes
 
 
 # These tests write through one node and read through another, where one owner's acknowledgement does not ensure
 # visibility.
-def written(node: Daemon, statement: str) -> int:
+def written(node: Node, statement: str) -> int:
     document = node.query(statement, db="d")
     (series,) = document["results"][0]["series"]
     assert (series["name"], series["columns"]) == ("result", ["time", "written"])
@@ -58,14 +53,14 @@ def written(node: Daemon, statement: str) -> int:
         "SELECT count(v) FROM (SELECT load AS v FROM sys), (SELECT jobs AS v FROM sys)",
     ],
 )
-def test_subquery_results_are_equal_on_all_nodes(nodes: list[Daemon], statement: str) -> None:
+def test_subquery_results_are_equal_on_all_nodes(nodes: list[Node], statement: str) -> None:
     answers = [node.query(statement, db="d") for node in nodes]
     assert answers[0]["results"][0]["series"]
     assert same(answers[1], answers[0])
     assert same(answers[2], answers[0])
 
 
-def test_points_written_through_one_node_are_read_through_all(nodes: list[Daemon]) -> None:
+def test_points_written_through_one_node_are_read_through_all(nodes: list[Node]) -> None:
     for number, node in enumerate(nodes):
         count = written(node, f"SELECT load, jobs INTO other.autogen.copy{number} FROM sys GROUP BY *")
         expected = node.query("SELECT load, jobs FROM sys GROUP BY *", db="d")
@@ -79,7 +74,7 @@ def _without_names(document: Any) -> list[list[Any]]:
     return [[series["tags"], series["values"]] for series in document["results"][0]["series"]]
 
 
-def test_aggregates_of_subqueries_are_written(nodes: list[Daemon]) -> None:
+def test_aggregates_of_subqueries_are_written(nodes: list[Node]) -> None:
     select = "SELECT max(m) AS top {into} FROM (SELECT mean(load) AS m FROM sys GROUP BY host, rack) GROUP BY host"
     assert written(nodes[1], select.format(into="INTO other..tops")) == 4
     expected = nodes[0].query(select.format(into=""), db="d")
@@ -87,7 +82,7 @@ def test_aggregates_of_subqueries_are_written(nodes: list[Daemon]) -> None:
     assert same(_without_names(found), _without_names(expected))
 
 
-def test_select_into_writes_multiple_batches(nodes: list[Daemon]) -> None:
+def test_select_into_writes_multiple_batches(nodes: list[Node]) -> None:
     lines = "\n".join(f"many,host=h{row % 7} v={row}i {row * 1_000_000}" for row in range(50_000))
     # The next query reads from another owner, which must have the points.
     assert nodes[0].write(lines, db="other", consistency="all").status == 204
@@ -97,7 +92,7 @@ def test_select_into_writes_multiple_batches(nodes: list[Daemon]) -> None:
     ]
 
 
-def test_field_type_conflict_is_reported_and_not_stored(nodes: list[Daemon]) -> None:
+def test_field_type_conflict_is_reported_and_not_stored(nodes: list[Node]) -> None:
     assert written(nodes[0], "SELECT load AS v INTO other..typed FROM sys") > 0
     document = nodes[1].query("SELECT state AS v INTO other..typed FROM sys", db="d")
     assert document["results"][0]["error"].startswith(
@@ -108,7 +103,7 @@ def test_field_type_conflict_is_reported_and_not_stored(nodes: list[Daemon]) -> 
     assert row == ["v", "float"]
 
 
-def test_select_into_over_get_returns_deprecation_warning(nodes: list[Daemon]) -> None:
+def test_select_into_over_get_returns_deprecation_warning(nodes: list[Node]) -> None:
     answer = nodes[0].get("/query", q="SELECT last(load) INTO other.autogen.warned FROM sys", db="d").json
     assert answer["results"][0]["messages"] == [
         {
@@ -120,7 +115,7 @@ def test_select_into_over_get_returns_deprecation_warning(nodes: list[Daemon]) -
     assert answer["results"][0]["series"][0]["values"] == [["1970-01-01T00:00:00Z", 1]]
 
 
-def test_a_field_that_changed_its_type_is_copied_with_each_of_its_types(nodes: list[Daemon]) -> None:
+def test_a_field_that_changed_its_type_is_copied_with_each_of_its_types(nodes: list[Node]) -> None:
     assert "error" not in str(nodes[0].query("CREATE DATABASE changed; CREATE DATABASE whole"))
     wait_until(lambda: all(["whole"] in node.rows("SHOW DATABASES") for node in nodes), "all know the databases")
     fortnight_ns = 14 * 24 * 3600 * 10**9
@@ -134,12 +129,12 @@ def test_a_field_that_changed_its_type_is_copied_with_each_of_its_types(nodes: l
         assert nodes[1].rows(statement, db="whole") == nodes[1].rows(statement, db="changed")
 
 
-def test_missing_target_database_or_retention_policy_is_reported(nodes: list[Daemon]) -> None:
+def test_missing_target_database_or_retention_policy_is_reported(nodes: list[Node]) -> None:
     assert "database not found: nowhere" in str(nodes[0].query("SELECT load INTO nowhere..x FROM sys", db="d"))
     assert "retention policy not found: none" in str(nodes[0].query("SELECT load INTO d.none.x FROM sys", db="d"))
 
 
-def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Daemon]) -> None:
+def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Node]) -> None:
     select = "SELECT mean(m) FROM (SELECT mean(load) AS m FROM sys GROUP BY host)"
     (series,) = nodes[0].query(f"EXPLAIN {select}", db="d")["results"][0]["series"]
     lines = [row[0] for row in series["values"]]
@@ -163,6 +158,6 @@ def test_explain_lists_owners_and_analyze_reports_their_work(nodes: list[Daemon]
     assert asked == {f"node {owner}" for owner in shards.values()}
 
 
-def test_explain_analyze_of_select_into_writes_nothing(nodes: list[Daemon]) -> None:
+def test_explain_analyze_of_select_into_writes_nothing(nodes: list[Node]) -> None:
     assert "series" in nodes[0].query("EXPLAIN ANALYZE SELECT load INTO other..never FROM sys", db="d")["results"][0]
     assert nodes[0].query("SELECT * FROM never", db="other") == {"results": [{"statement_id": 0}]}

@@ -8,49 +8,41 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Cluster, request, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import request, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+    from tests.live.daemons import Answer
 
-    from tests.live.daemons import Answer, Daemon
-
-pytestmark = pytest.mark.slow
 SERIES = 60
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     """Start three nodes with an unreplicated and a replicated database, then kill one node."""
-    root: Path = tmp_path_factory.mktemp("reads_levels")
-    made = Cluster(root)
-    try:
-        found = made.grow(3)
-        found[0].query("CREATE DATABASE one WITH REPLICATION 1")
-        found[0].query("CREATE DATABASE three WITH REPLICATION 3")
-        lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(SERIES))
-        for database in ("one", "three"):
-            assert found[0].write(lines, db=database, consistency="all").status == 204
-        found[2].kill()
-        yield found
-    finally:
-        made.close()
+    found = shared_cluster.grow(3)
+    found[0].query("CREATE DATABASE one WITH REPLICATION 1")
+    found[0].query("CREATE DATABASE three WITH REPLICATION 3")
+    lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(SERIES))
+    for database in ("one", "three"):
+        assert found[0].write(lines, db=database, consistency="all").status == 204
+    found[2].kill()
+    return found
 
 
-def ask(node: Daemon, statement: str, headers: dict[str, str] | None = None, **params: str) -> Answer:
+def ask(node: Node, statement: str, headers: dict[str, str] | None = None, **params: str) -> Answer:
     body = urllib.parse.urlencode({"q": statement, "db": "one", **params}).encode()
     return request("POST", node.url("/query"), body, headers=headers)
 
 
-def test_unavailable_shard_fails_query_by_default(nodes: list[Daemon]) -> None:
+def test_unavailable_shard_fails_query_by_default(nodes: list[Node]) -> None:
     for node in nodes[:2]:
         answer = ask(node, "SELECT count(v) FROM m")
         assert (answer.status, answer.json["code"]) == (503, "shard_unavailable"), answer
         assert "X-DSDB-Partial" not in answer.headers
 
 
-def test_partial_result_is_marked_and_lists_missing_shards(nodes: list[Daemon]) -> None:
+def test_partial_result_is_marked_and_lists_missing_shards(nodes: list[Node]) -> None:
     for node in nodes[:2]:
         answer = ask(node, "SELECT count(v) FROM m", partial="true")
         assert (answer.status, answer.headers["X-DSDB-Partial"]) == (200, "true"), answer
@@ -66,7 +58,7 @@ def test_partial_result_is_marked_and_lists_missing_shards(nodes: list[Daemon]) 
         assert len(hosts.json["results"][0]["series"][0]["values"]) == count
 
 
-def test_partial_result_is_marked_per_statement_in_every_format(nodes: list[Daemon]) -> None:
+def test_partial_result_is_marked_per_statement_in_every_format(nodes: list[Node]) -> None:
     node = nodes[0]
     both = ask(node, "SELECT count(v) FROM three..m; SELECT count(v) FROM m", partial="true")
     whole, part = both.json["results"]
@@ -83,7 +75,7 @@ def test_partial_result_is_marked_per_statement_in_every_format(nodes: list[Daem
     assert b"partial result" in packed.body
 
 
-def test_complete_result_is_not_marked_partial(nodes: list[Daemon]) -> None:
+def test_complete_result_is_not_marked_partial(nodes: list[Node]) -> None:
     for statement in ("SELECT count(v) FROM three..m", "SHOW DATABASES", "SHOW MEASUREMENTS ON three"):
         answer = ask(nodes[1], statement, partial="true")
         assert answer.status == 200
@@ -91,13 +83,13 @@ def test_complete_result_is_not_marked_partial(nodes: list[Daemon]) -> None:
         assert "partial" not in answer.json["results"][0]
 
 
-def test_select_into_does_not_store_partial_result(nodes: list[Daemon]) -> None:
+def test_select_into_does_not_store_partial_result(nodes: list[Node]) -> None:
     answer = ask(nodes[0], "SELECT v INTO three..copy FROM one..m", partial="true")
     assert (answer.status, answer.json["code"]) == (503, "shard_unavailable"), answer
     assert nodes[0].rows("SELECT * FROM copy", db="three") == []
 
 
-def test_schema_statements_see_the_whole_cluster(nodes: list[Daemon]) -> None:
+def test_schema_statements_see_the_whole_cluster(nodes: list[Node]) -> None:
     """Each node lists everything if every shard has a live owner. Otherwise the statement fails."""
     for node in nodes[:2]:
         for statement in ("SHOW SERIES", "SHOW TAG VALUES FROM m WITH KEY = host"):
@@ -106,7 +98,7 @@ def test_schema_statements_see_the_whole_cluster(nodes: list[Daemon]) -> None:
         assert node.rows("SHOW FIELD KEYS", db="three") == [["v", "float"]]
 
 
-def test_a_quorum_read_needs_a_quorum(nodes: list[Daemon]) -> None:
+def test_a_quorum_read_needs_a_quorum(nodes: list[Node]) -> None:
     assert wait_until(
         lambda: ask(nodes[0], "SELECT count(v) FROM m", db="three", consistency="quorum").status == 200, "two of three"
     )
@@ -120,7 +112,7 @@ def test_a_quorum_read_needs_a_quorum(nodes: list[Daemon]) -> None:
     assert ask(nodes[0], "SELECT count(v) FROM m", db="three").status == 200
 
 
-def test_read_consistency_is_set_shown_and_cleared(cluster: Cluster) -> None:
+def test_read_consistency_is_set_shown_and_cleared(cluster: InProcessCluster) -> None:
     node, create = (
         cluster.add().start(),
         "CREATE RETENTION POLICY p ON levels DURATION 1d REPLICATION 1 READ CONSISTENCY",
@@ -137,7 +129,7 @@ def test_read_consistency_is_set_shown_and_cleared(cluster: Cluster) -> None:
     assert optional_cells() == [[""], ["all"]]
 
 
-def test_sql_reads_the_requested_retention_policy(cluster: Cluster) -> None:
+def test_sql_reads_the_requested_retention_policy(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
     assert node.write("m v=1 1\nm v=1 2", db="d").status == 204

@@ -2,55 +2,38 @@
 
 from __future__ import annotations
 
+import os
 import random
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.helpers.databases import data_id
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
-from tests.rules.replication.test_add_node import done
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.live.daemons import Cluster, Daemon
 
-pytestmark = [pytest.mark.slow]
 DAY_NS = 24 * 3600 * 10**9
 
 
-SMALL_DISK = """
-import os
-from pathlib import Path
-statvfs = os.statvfs
-def small(path):
-    room, data = Path(os.environ["ROOM_FILE"]), Path(os.environ["ROOM_FILE"]).parent / "node1" / "data"
-    used = sum(one.stat().st_size for one in data.rglob("*.parquet"))
-    real = list(statvfs(path))
-    real[0] = real[1] = 1
-    real[2], real[3] = 1 << 31, (16 << 20) + int(room.read_text()) - used
-    real[4] = real[3]
-    return os.statvfs_result(real)
-os.statvfs = small
-"""
-"""A patch that limits the disk space for points to the bytes specified in a file, plus the reserve for deletes."""
-
-
-def stored_bytes(node: Daemon, name: object) -> int:
+def stored_bytes(node: Node, name: object) -> int:
     return sum(file.stat().st_size for file in (node.root / "data" / str(name)).rglob("*.parquet"))
 
 
-def must(node: Daemon, statement: str) -> list[list[object]]:
+def must(node: Node, statement: str) -> list[list[object]]:
     return node.rows(statement, db="d", epoch="ns")
 
 
-def has_files(node: Daemon, name: str) -> bool:
+def has_files(node: Node, name: str) -> bool:
     return (node.root / "data" / name).exists()
 
 
-def test_undrop_restores_database_on_every_replica(cluster: Cluster) -> None:
+def test_undrop_restores_database_on_every_replica(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     first = cluster.leader()
     restarted, away = (node for node in nodes if node is not first)
@@ -103,7 +86,7 @@ def test_undrop_restores_database_on_every_replica(cluster: Cluster) -> None:
         wait_until(lambda node=node: not has_files(node, "d"), f"no files of d at {node.root}")
 
 
-def test_dropped_data_is_transferred_before_node_removal(cluster: Cluster) -> None:
+def test_dropped_data_is_transferred_before_node_removal(cluster: InProcessCluster) -> None:
     first, leaving = cluster.grow(2)
     must(first, "CREATE DATABASE d WITH REPLICATION 1")
     points = [[1, str(number), number] for number in range(20)]
@@ -113,12 +96,12 @@ def test_dropped_data_is_transferred_before_node_removal(cluster: Cluster) -> No
     assert (
         "dropped data that is still retained: see " in first.query(f"DROP DATA SERVER {number}")["results"][0]["error"]
     )
-    done(first, "remove", number)
+    assert run_cli("node", "remove", number, "-host", first.address).returncode == 0
     assert must(first, "UNDROP DATABASE d") == [], "nothing is lost"
     assert sorted(must(first, "SELECT t, v FROM m"), key=lambda row: int(str(row[1]))) == points
 
 
-def test_undrop_preserves_points_written_after_drop(cluster: Cluster) -> None:
+def test_undrop_preserves_points_written_after_drop(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     must(node, "CREATE DATABASE d")
     assert node.write("m v=1 1\nsame v=1 1", db="d").status == 204
@@ -147,7 +130,7 @@ def test_undrop_preserves_points_written_after_drop(cluster: Cluster) -> None:
     assert must(node, "SELECT v FROM fresh") == [[4, "text"]], "what was deleted meanwhile stays so"
 
 
-def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: Cluster) -> None:
+def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: InProcessCluster) -> None:
     node = cluster.add(settings={"data": ['keep-dropped = "1h"']}).start()
     must(node, "CREATE DATABASE d")
     assert node.write("m v=1 1", db="d").status == 204
@@ -168,12 +151,19 @@ def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: Clust
     wait_until(lambda: not has_files(node, "d"), "no files")
 
 
-def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(cluster: Cluster, tmp_path: Path) -> None:
-    (tmp_path / "sitecustomize.py").write_text(SMALL_DISK)
-    room = tmp_path / "room"
-    room.write_text(str(1 << 30))
-    settings = {"data": ['cache-snapshot-write-cold-duration = "1s"', 'reserve = "16m"']}
-    node = cluster.add(settings=settings, environ={"PYTHONPATH": str(tmp_path), "ROOM_FILE": str(room)}).start()
+def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = cluster.add(settings={"data": ['cache-snapshot-write-cold-duration = "1s"', 'reserve = "16m"']})
+    room_bytes, statvfs = 1 << 30, os.statvfs
+
+    def small_disk(path: Path) -> os.statvfs_result:
+        """Describe a disk that has ``room_bytes`` for points, plus the reserve for deletes."""
+        free_bytes = (16 << 20) + room_bytes - stored_bytes(node, "")
+        return os.statvfs_result((1, 1, 1 << 31, free_bytes, free_bytes, *statvfs(path)[5:]))
+
+    monkeypatch.setattr(os, "statvfs", small_disk)
+    node.start()
     numbers = random.Random(7)
     for name in ("oldest", "newer", "newest"):
         must(node, f"CREATE DATABASE {name}")
@@ -183,7 +173,7 @@ def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(cluster: Cluster
     wait_until(
         lambda: all(stored_bytes(node, row[2]) > 100_000 for row in must(node, "SHOW DROPPED")), "all in files", 60
     )
-    room.write_text(str(sum(stored_bytes(node, name) for name in ("oldest", "newer", "newest")) - 50_000))
+    room_bytes = sum(stored_bytes(node, name) for name in ("oldest", "newer", "newest")) - 50_000
     wait_until(lambda: not has_files(node, "oldest"), "space is made")
     assert "dropped data deleted early: the disk is nearly full" in node.log
     must(node, "UNDROP DATABASE newer")
@@ -191,7 +181,7 @@ def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(cluster: Cluster
     assert [row[2] for row in must(node, "SHOW DROPPED")] == ["newest"], "no more than was needed"
 
 
-def test_rejected_drop_and_undrop_explain_what_to_do(cluster: Cluster) -> None:
+def test_rejected_drop_and_undrop_explain_what_to_do(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
 
     def error(statement: str) -> str:

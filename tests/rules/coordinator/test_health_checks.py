@@ -3,55 +3,49 @@
 from __future__ import annotations
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
 
 from tests.helpers.certificates import make_certificate
-from tests.live.daemons import Cluster, request, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import request, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.live.daemons import Daemon
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 60.0
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     """Start three nodes with databases that have replication factors 1 and 3."""
-    made = Cluster(tmp_path_factory.mktemp("verdicts"))
-    try:
-        found = made.grow(3, settings={"hinted-handoff": ['retry-interval = "200ms"']})
-        found[0].query("CREATE DATABASE one WITH REPLICATION 1")
-        found[0].query("CREATE DATABASE three WITH REPLICATION 3")
-        lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))
-        for database in ("one", "three"):
-            assert found[0].write(lines, db=database, consistency="all").status == 204
-        yield found
-    finally:
-        made.close()
+    found = shared_cluster.grow(3, settings={"hinted-handoff": ['retry-interval = "200ms"']})
+    found[0].query("CREATE DATABASE one WITH REPLICATION 1")
+    found[0].query("CREATE DATABASE three WITH REPLICATION 3")
+    lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))
+    for database in ("one", "three"):
+        assert found[0].write(lines, db=database, consistency="all").status == 204
+    return found
 
 
 @pytest.fixture(autouse=True)
-def healed(nodes: list[Daemon]) -> Iterator[None]:
+def healed(nodes: list[Node]) -> Iterator[None]:
     """Wait for a healthy cluster before and after every test."""
     wait_whole(nodes)
     yield
     wait_whole(nodes)
 
 
-def wait_whole(nodes: list[Daemon]) -> None:
+def wait_whole(nodes: list[Node]) -> None:
     for node in nodes:
         wait_until(lambda node=node: checks(node) == {}, f"{node.address} finds nothing wrong", DEADLINE_S)
         wait_until(lambda node=node: node.status()["status"] == "pass", f"{node.address} sees a whole", DEADLINE_S)
 
 
-def checks(node: Daemon) -> dict[str, list[str]]:
+def checks(node: Node) -> dict[str, list[str]]:
     """Return the messages of a node's failed /health checks, keyed by check name."""
     found: dict[str, list[str]] = {}
     for check in node.get("/health").json["checks"]:
@@ -59,16 +53,16 @@ def checks(node: Daemon) -> dict[str, list[str]]:
     return found
 
 
-def ready(node: Daemon, purpose: str) -> int:
+def ready(node: Node, purpose: str) -> int:
     return node.get("/ready", **{"for": purpose}).status
 
 
-def about(node: Daemon, peer: Daemon, name: str) -> float:
+def about(node: Node, peer: Node, name: str) -> float:
     """Return a metric that ``node`` reports about ``peer``."""
     return node.metric(f"dsdb_peer_{name}", peer=peer.address)
 
 
-def test_killed_node_is_reported(nodes: list[Daemon]) -> None:
+def test_killed_node_is_reported(nodes: list[Node]) -> None:
     first, second, third = nodes
     third.kill()
     for node in (first, second):
@@ -85,7 +79,7 @@ def test_killed_node_is_reported(nodes: list[Daemon]) -> None:
     third.start()
 
 
-def test_hung_node_is_reported(nodes: list[Daemon]) -> None:
+def test_hung_node_is_reported(nodes: list[Node]) -> None:
     first, second, third = nodes
     assert third.process is not None
     with third.frozen():
@@ -112,7 +106,7 @@ def test_hung_node_is_reported(nodes: list[Daemon]) -> None:
     )
 
 
-def test_node_without_reachable_peers_is_not_ready(nodes: list[Daemon]) -> None:
+def test_node_without_reachable_peers_is_not_ready(nodes: list[Node]) -> None:
     first, second, third = nodes
     second.kill()
     third.kill()
@@ -133,21 +127,21 @@ def test_node_without_reachable_peers_is_not_ready(nodes: list[Daemon]) -> None:
         node.wait_ready()
 
 
-def test_followers_remain_ready_during_leader_restart(nodes: list[Daemon]) -> None:
+def test_followers_remain_ready_during_leader_restart(nodes: list[Node]) -> None:
     """A load balancer always finds a ready node, and metadata changes do not wait for an election."""
     leader = next(node for node in nodes if node.metric("dsdb_raft_is_leader"))
     others = [node for node in nodes if node is not leader]
-    with ThreadPoolExecutor(1) as threads:
-        stopping = threads.submit(leader.stop)
-        while not stopping.done():
-            assert [ready(node, "write") for node in others] == [200, 200]
-        assert stopping.result() == 0
+    stopping = leader.cluster.background(leader.stop)
+    while not stopping.done():
+        assert [ready(node, "write") for node in others] == [200, 200]
+        leader.cluster.advance(0.005)
+    assert stopping.result() == 0
     assert "leadership transferred" in leader.log
     assert [ready(node, "write") for node in others] == [200, 200]
     leader.start()
 
 
-def test_queries_are_served_without_leader(nodes: list[Daemon]) -> None:
+def test_queries_are_served_without_leader(nodes: list[Node]) -> None:
     """A node without a majority is ready for queries, but not for writes, if it has a replica of every shard."""
     first = nodes[0]
     first.query("DROP DATABASE one")
@@ -162,7 +156,7 @@ def test_queries_are_served_without_leader(nodes: list[Daemon]) -> None:
         node.wait_ready()
 
 
-def test_effects_of_paused_node_are_notices(nodes: list[Daemon]) -> None:
+def test_effects_of_paused_node_are_notices(nodes: list[Node]) -> None:
     first, _, third = nodes
     first.query("DROP DATABASE one")
     number = next(row["data_id"] for row in first.status()["nodes"] if row["tcp_addr"] == third.address)
@@ -191,7 +185,7 @@ def test_effects_of_paused_node_are_notices(nodes: list[Daemon]) -> None:
     third.start()
 
 
-def test_inconsistent_tls_settings_are_reported(nodes: list[Daemon], tmp_path: Path) -> None:
+def test_inconsistent_tls_settings_are_reported(nodes: list[Node], tmp_path: Path) -> None:
     first, second, third = nodes
     make_certificate(pem := tmp_path / "node.pem")
     plain = third.settings

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.helpers.databases import create
-from tests.live.coordinator.test_deletes import DONE, HOUR_NS, counts, fill
-from tests.live.daemons import Cluster, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
+from tests.rules.coordinator.test_deletes import DONE, HOUR_NS, counts, fill
 
-pytestmark = [pytest.mark.slow]
 RENAME = "ALTER MEASUREMENT old RENAME TO cpu"
 
 
-def test_a_measurement_is_renamed_in_every_replica(cluster: Cluster) -> None:
+def test_a_measurement_is_renamed_in_every_replica(cluster: InProcessCluster) -> None:
     settings = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
     nodes = cluster.grow(3, settings=settings)
     create(nodes, "d", "REPLICATION 3 SHARD DURATION 1h")
@@ -38,7 +36,7 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: Cluster) -> None:
     assert nodes[0].write('old v="text" 1', db="d").status == 204
 
 
-def test_rename_rejects_existing_or_invalid_name(cluster: Cluster) -> None:
+def test_rename_rejects_existing_or_invalid_name(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION 1h")
     assert node.write("cpu,host=a v=1,host=2\nmem v=1", db="d").status == 204
@@ -52,7 +50,7 @@ def test_rename_rejects_existing_or_invalid_name(cluster: Cluster) -> None:
     assert node.rows("SHOW MEASUREMENTS", db="d") == [["mem"], ["new"]]
 
 
-def test_field_can_be_removed_by_rename_and_select_into(cluster: Cluster) -> None:
+def test_field_can_be_removed_by_rename_and_select_into(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION INF")
     assert node.write("cpu,host=a v=1,w=2 5\ncpu,host=b w=3 6", db="d").status == 204

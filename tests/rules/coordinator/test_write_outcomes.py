@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,12 +11,11 @@ from dsdbd import errors
 from dsdbd.coordinator.writes.consistency import client_error
 from tests.clients.write_rules import REPEATS_PERMANENT_ERRORS, RULES, Reaction, clients_that
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster, request, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.live.daemons import request, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.live.daemons import Answer, Daemon
+    from tests.live.daemons import Answer
 
 DEADLINE_S = 60.0
 
@@ -55,20 +53,16 @@ def test_internal_error_is_reported_as_unknown_outcome() -> None:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     """Start three nodes. Most writes are sent to the first node."""
-    made = Cluster(tmp_path_factory.mktemp("outcomes"))
     settings = {"cluster": ['write-timeout = "3s"'], "http": ["max-body-size = 100000"]}
-    try:
-        found = made.grow(3, settings=settings)
-        found[0].query("CREATE DATABASE d WITH REPLICATION 3")
-        found[0].query("CREATE DATABASE lone WITH REPLICATION 1")
-        assert found[0].write("m,host=a v=1 1", db="d", consistency="all").status == 204
-        lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))
-        assert found[0].write(lines, db="lone", consistency="all").status == 204
-        yield found
-    finally:
-        made.close()
+    found = shared_cluster.grow(3, settings=settings)
+    found[0].query("CREATE DATABASE d WITH REPLICATION 3")
+    found[0].query("CREATE DATABASE lone WITH REPLICATION 1")
+    assert found[0].write("m,host=a v=1 1", db="d", consistency="all").status == 204
+    lines = "\n".join(f"m,host=h{number} v=1 1" for number in range(60))
+    assert found[0].write(lines, db="lone", consistency="all").status == 204
+    return found
 
 
 def code(answer: Answer) -> str:
@@ -82,19 +76,17 @@ def code(answer: Answer) -> str:
     return str(answer.json["code"])
 
 
-def stored(node: Daemon, database: str = "d") -> set[str]:
+def stored(node: Node, database: str = "d") -> set[str]:
     return {row[1] for row in node.rows("SELECT host, v FROM m", db=database)}
 
 
-@pytest.mark.slow
-def test_successful_write_is_stored(nodes: list[Daemon]) -> None:
+def test_successful_write_is_stored(nodes: list[Node]) -> None:
     for level in ("any", "one", "quorum", "all", ""):
         answer = nodes[1].write(f"m,host=ok{level} v=1 1", db="d", consistency=level)
         assert answer.status == 204
         wait_until(lambda level=level: f"ok{level}" in stored(nodes[1]), "the point is there", DEADLINE_S)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "params", "status", "name"),
     [
@@ -109,7 +101,7 @@ def test_successful_write_is_stored(nodes: list[Daemon]) -> None:
     ],
 )
 def test_permanent_errors_are_not_retryable(
-    nodes: list[Daemon], body: str, params: dict[str, str], status: int, name: str
+    nodes: list[Node], body: str, params: dict[str, str], status: int, name: str
 ) -> None:
     answer = nodes[0].write(body, **params)
     assert (answer.status, code(answer)) == (status, name)
@@ -122,8 +114,7 @@ def test_permanent_errors_are_not_retryable(
     assert "bad" not in stored(nodes[0])
 
 
-@pytest.mark.slow
-def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) -> None:
+def test_acknowledged_points_are_seen_through_every_node(nodes: list[Node]) -> None:
     """Create a shard group with each point, overwrite it through other nodes, and read it back immediately."""
     for copies in (1, 2, 3):
         name = f"seen{copies}"
@@ -139,8 +130,7 @@ def test_acknowledged_points_are_seen_through_every_node(nodes: list[Daemon]) ->
                     assert [row[1] for row in reader.rows(f"SELECT v FROM m{number}", db=name)] == [value]
 
 
-@pytest.mark.slow
-def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]) -> None:
+def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Node]) -> None:
     """Peers briefly keep writing without the restarted node, so its replicas must not be read as complete."""
     first, second, third = nodes
     first.query("CREATE DATABASE back WITH REPLICATION 2")
@@ -149,8 +139,9 @@ def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]
         third.kill()
         assert first.write(f"m{number} v=0 1", db="back").status == 204
         third.start(wait=False)
-        end_s = time.monotonic() + DEADLINE_S
-        while time.monotonic() < end_s:
+        end_s = first.cluster.now_s + DEADLINE_S
+        while first.cluster.now_s < end_s:
+            first.cluster.advance(0.05)
             number += 1
             at_ns = 1 if number % 2 else number * 14 * 86400 * 10**9
             assert (first, second)[turn % 2].write(f"m{number} v={number} {at_ns}", db="back").status == 204
@@ -160,12 +151,11 @@ def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Daemon]
                     assert "error" in answer or "series" in answer["results"][0], (turn, reader is third, answer)
                     if reader is third:
                         # The peers detect the node within a second of its first response.
-                        end_s = min(end_s, time.monotonic() + 1)
+                        end_s = min(end_s, first.cluster.now_s + 1)
     third.wait_ready()
 
 
-@pytest.mark.slow
-def test_retention_policy_sets_default_write_consistency(nodes: list[Daemon]) -> None:
+def test_retention_policy_sets_default_write_consistency(nodes: list[Node]) -> None:
     """Two replicas on three nodes accept quorum writes with one node down. A request's level takes precedence."""
     first, second, third = nodes
     first.query("CREATE DATABASE sure WITH REPLICATION 2 CONSISTENCY quorum")
@@ -186,8 +176,7 @@ def test_retention_policy_sets_default_write_consistency(nodes: list[Daemon]) ->
     wait_until(lambda: {row[1] for row in third.rows("SELECT v FROM m", db="sure")} == {2}, "the hints", DEADLINE_S)
 
 
-@pytest.mark.slow
-def test_good_lines_of_a_partial_write_are_stored(nodes: list[Daemon]) -> None:
+def test_good_lines_of_a_partial_write_are_stored(nodes: list[Node]) -> None:
     # An owner may be considered down for half a second after it starts.
     wait_until(lambda: nodes[0].write("m,host=a v=1 1", db="d", consistency="all").status == 204, "all owners")
     answer = nodes[0].write("m,host=good v=1 1\nm,host=worse\n", db="d", consistency="all")
@@ -196,8 +185,7 @@ def test_good_lines_of_a_partial_write_are_stored(nodes: list[Daemon]) -> None:
     assert "worse" not in stored(nodes[0])
 
 
-@pytest.mark.slow
-def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]) -> None:
+def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Node]) -> None:
     """Without an owner, or a leader for a new field, a write gets 503. It succeeds after recovery."""
     first, second, third = nodes
     third.kill()
@@ -226,8 +214,7 @@ def test_unavailable_write_stores_nothing_and_can_be_retried(nodes: list[Daemon]
     wait_until(lambda: first.write("m,host=new fresh=1 1", db="d").status == 204, "a leader", DEADLINE_S)
 
 
-@pytest.mark.slow
-def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Daemon]) -> None:
+def test_write_with_unknown_outcome_is_safe_to_retry(nodes: list[Node]) -> None:
     """A hung owner prevents a write at ``all`` from being confirmed. A retry does not duplicate the point."""
     first, _, third = nodes
     wait_until(lambda: first.status()["status"] == "pass", "a healthy cluster", DEADLINE_S)

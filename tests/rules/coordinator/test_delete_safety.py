@@ -4,11 +4,7 @@ from __future__ import annotations
 
 import json
 import random
-import subprocess
-import sys
-from collections.abc import Iterator
 from http.client import IncompleteRead
-from pathlib import Path
 
 import dsdb
 import pytest
@@ -16,23 +12,19 @@ import pytest
 from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
 from tests.helpers.databases import create
-from tests.live.daemons import Cluster, Daemon, request, wait_until
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_cli
+from tests.live.daemons import request, wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, START, result, write
 
-pytestmark = [pytest.mark.slow]
-
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    cluster = Cluster(tmp_path_factory.mktemp("deletes"))
-    try:
-        yield cluster.grow(3, settings=history.SETTINGS)
-    finally:
-        cluster.close()
+def nodes(shared_cluster: InProcessCluster) -> list[Node]:
+    return shared_cluster.grow(3, settings=history.SETTINGS)
 
 
-def points(node: Daemon, database: str) -> set[tuple]:
+def points(node: Node, database: str) -> set[tuple]:
     found = result(node, "SELECT * FROM /./ GROUP BY *", database)
     assert "error" not in found
     return {
@@ -42,19 +34,18 @@ def points(node: Daemon, database: str) -> set[tuple]:
     }
 
 
-def preview(node: Daemon, statement: str, database: str) -> dict[str, list]:
+def preview(node: Node, statement: str, database: str) -> dict[str, list]:
     response = node.query(f"EXPLAIN {statement}", db=database, read_only="true")
     assert "error" not in str(response), (statement, response)
     return {one["name"]: one["values"] for one in response["results"][0]["series"]}
 
 
-def shell(node: Daemon, *arguments: str) -> str:
-    host, port = node.address.split(":")
-    command = [Path(sys.executable).with_name("dsdb"), "-host", host, "-port", port, *arguments]
-    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
+def shell(node: Node, *arguments: str) -> str:
+    done = run_cli("-host", node.host, "-port", node.http_port, *arguments)
+    return done.stdout + done.stderr
 
 
-def test_preview_equals_the_effect_of_the_delete(nodes: list[Daemon]) -> None:
+def test_preview_equals_the_effect_of_the_delete(nodes: list[Node]) -> None:
     rng = random.Random(1)
     create(nodes, "preview", "REPLICATION 2 SHARD DURATION 1d")
     keys = [name + tags for name in "mn" for tags in ("", ",host=a", ",host=b", ",host=a,room=x")]
@@ -78,7 +69,7 @@ def test_preview_equals_the_effect_of_the_delete(nodes: list[Daemon]) -> None:
         assert sum(row[2] for row in tables.get("measurements", ())) == len(removed)
 
 
-def test_downsampled_points_are_previewed_and_purged(nodes: list[Daemon]) -> None:
+def test_downsampled_points_are_previewed_and_purged(nodes: list[Node]) -> None:
     node = nodes[0]
     history.create(node, 2)
     write(node, [f"m,host={host} v=1 {at}" for host in "abcdef" for at in range(START, history.END, 600)])
@@ -102,7 +93,7 @@ def test_downsampled_points_are_previewed_and_purged(nodes: list[Daemon]) -> Non
         assert node.get("/query", q="SHOW DROPPED", chunked=chunked).json["results"][0]["series"][0]["values"] == []
 
 
-def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
+def test_mistyped_time_bounds(nodes: list[Node]) -> None:
     node = nodes[0]
     create(nodes, "dates", "REPLICATION 2")
     write(node, [f"m v=1 {START}"], "dates")
@@ -124,7 +115,7 @@ def test_mistyped_time_bounds(nodes: list[Daemon]) -> None:
     assert points(node, "dates") == {(("m",), START), (("small",), 0)}
 
 
-def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Daemon]) -> None:
+def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Node]) -> None:
     # Each database has its options, a level that needs the stopped node, and a level that does not.
     cases = {"three": ("3", "all", "quorum"), "two": ("2", "quorum", "any"), "strict": ("3 CONSISTENCY all", "", "one")}
     for name, (options, _, _) in cases.items():
@@ -137,7 +128,7 @@ def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Daemon]) -> 
     nodes[0].rows("DROP RETENTION POLICY p ON former")
     arguments = ("-database", "three", "-consistency", "all", "-execute")
     assert "first_time" in shell(nodes[0], *arguments, "DELETE FROM other; EXPLAIN DELETE FROM m")
-    victim, _, node = sorted(nodes, key=Daemon.is_leader)
+    victim, _, node = sorted(nodes, key=Node.is_leader)
     victim.kill()
     try:
         assert "nothing was deleted" in shell(node, *arguments, "/* old */ delete FROM m")
