@@ -253,6 +253,10 @@ class ScatterGather:
             failures.note(owner, places, error)
             if isinstance(error, NotOwner):
                 places = await self._current_places(owner, places)
+            else:
+                # A former owner that has stopped or left the cluster cannot report that its shards have moved.
+                current = {one.shard.id: one for one in lookups.current_places(self._node.metadata.state, places)}
+                places = [current.get(place.shard.id, place) for place in places]
         return await self._gather(part, places, failures, cancelled)
 
     async def _current_places(self, owner: int, places: Sequence[ShardPlace]) -> list[ShardPlace]:
