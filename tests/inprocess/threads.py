@@ -9,7 +9,7 @@ from __future__ import annotations
 import _thread
 import queue
 import threading
-from collections import deque
+from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Any
 
 from tests.inprocess.scheduler import Fiber, current
@@ -60,6 +60,22 @@ class _Lock:
     __enter__, __exit__ = acquire, release
 
 
+class _ModuleLock:
+    """A module-level lock of the daemon. Each process has its own, because it may wait or die while holding it."""
+
+    def __init__(self) -> None:
+        self._locks: defaultdict[object, _Lock] = defaultdict(_Lock)
+
+    def _own(self) -> _Lock:
+        return self._locks[fiber.process if (fiber := current()) else None]
+
+    def __enter__(self) -> None:
+        self._own().acquire()
+
+    def __exit__(self, *_: object) -> None:
+        self._own().release()
+
+
 class _Queue:
     """The part of ``queue.SimpleQueue`` that thread pools use."""
 
@@ -105,6 +121,8 @@ def _start(thread: threading.Thread) -> None:
 
 
 def install(patch: pytest.MonkeyPatch) -> None:
+    for name in ("dsdbd.meta.identity._WRITING", "dsdbd.storage.catalog.series_catalog._index_build_lock"):
+        patch.setattr(name, _ModuleLock())
     replace_in_fibers(patch, threading, "Lock", _Lock)
     replace_in_fibers(patch, threading, "_allocate_lock", _Lock)
     replace_in_fibers(patch, threading, "RLock", threading._PyRLock)
