@@ -1,4 +1,4 @@
-"""Creates databases in a running cluster, and finds the owners of their shards."""
+"""Creates and drops databases in a running cluster, and finds the owners of their shards."""
 
 from tests.live.daemons import Daemon, wait_until
 
@@ -15,3 +15,9 @@ def data_id(node: Daemon) -> str:
 def owned(node: Daemon, database: str) -> dict[str, set[str]]:
     """Map each shard ID to the IDs of its owners."""
     return {str(row[0]): set(row[7].split(",")) for row in node.rows("SHOW SHARDS") if row[1] == database}
+
+
+def drop_databases(node: Daemon) -> None:
+    """Drop all databases, so that a shared cluster does not keep flushing and comparing the shards of earlier tests."""
+    for (name,) in node.rows("SHOW DATABASES"):
+        node.rows(f'DROP DATABASE "{name}" NOW')

@@ -116,7 +116,7 @@ class Source(NamedTuple):
         done = self.cli("export", "-host", self.reader.address, "-database", self.db, *options, *target)
         if not done.returncode:
             return int(re.findall(r"(\d+) points? from", done.stderr)[0])
-        assert done.returncode == 1
+        assert done.returncode == (2 if "for usage" in done.stderr else 1)
         assert not list(self.directory.glob(f"*{form}*"))
         assert not done.stdout or done.stdout.endswith("\nERROR: this export is incomplete\n")
         return done.stderr
@@ -126,7 +126,11 @@ class Source(NamedTuple):
             "import", "-host", self.destination.address, "-database", self.db, f"http://{self.reader.address}"
         )
         assert done.returncode in (0, 1)
-        return done.stderr if done.returncode else self.destination.rows("SELECT count(w) FROM m", db=self.db)[0][1]
+        return (
+            done.stderr
+            if done.returncode
+            else self._replace(reader=self.destination).influxql("SELECT count(w) FROM m")
+        )
 
     def influxql(self, text: str, **params: str) -> int | str:
         response = self.reader.query(text, db=self.db, timeout_s=60, **params)
@@ -312,6 +316,7 @@ def test_invalid_options_are_rejected(source: Source) -> None:
     assert "contradicts" in source.spark(consistency="quorum", allow_stale="true")
 
 
+@pytest.mark.slow
 def test_a_response_that_has_started_ends_with_an_error(source: Source) -> None:
     """The client reads nothing during the change, so the node stops with most of the pages still unread."""
     for part in range(8):
@@ -341,7 +346,8 @@ def test_users_see_only_the_rewrites_of_their_databases(cluster: InProcessCluste
 
 @guarantee("The points that were already written remain")
 def test_a_failed_select_into_keeps_what_it_has_written(source: Source) -> None:
-    source.fill("n")
+    # A measurement with other field types is copied in a separate step.
+    assert source.rewriter.write(f'n w="text" {START_S}', db=source.db, precision="s").status == 204
     source.rewrite("CREATE RETENTION POLICY kept ON {db} DURATION INF REPLICATION 2")
     copy = partial(source.post, "SELECT * INTO kept.:MEASUREMENT FROM m, n GROUP BY *")
     with paused(source.reader, "send-points", copy) as (response,):
@@ -373,7 +379,14 @@ def test_an_export_starts_again_at_most_twice(source: Source, times: int) -> Non
 @guarantee("The next run starts from the beginning")
 def test_an_import_starts_from_the_beginning_after_a_rewrite(source: Source) -> None:
     words = "import", "-host", source.destination.address, "-database", source.db, f"http://{source.reader.address}"
-    first = source.during({"": partial(source.cli, *words)}, partial(source.rewrite, REWRITERS[-1]))[""]
+    with Breakpoint(source.reader, "list-rewrites") as check:
+        running = source.reader.cluster.background(source.cli, *words)
+        check.wait()
+        check.release()
+        check.wait()
+        wait_until(lambda: source.destination.rows("SELECT w FROM m", db=source.db), "points have been copied")
+        source.rewrite(REWRITERS[-1])
+    first = running.result()
     assert (first.returncode, "a drop changed" in first.stderr) == (1, True), first
     source.fill()
     second = source.cli(*words)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from collections.abc import Iterator
 from http.client import IncompleteRead
 
 import dsdb
@@ -11,7 +12,7 @@ import pytest
 
 from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
-from tests.helpers.databases import create
+from tests.helpers.databases import create, drop_databases
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
@@ -22,6 +23,12 @@ from tests.rules.downsampling.history import DAY, HOUR, START, result, write
 @pytest.fixture(scope="module")
 def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     return shared_cluster.grow(3, settings=history.SETTINGS)
+
+
+@pytest.fixture(autouse=True)
+def emptied(nodes: list[Node]) -> Iterator[None]:
+    yield
+    drop_databases(nodes[0])
 
 
 def points(node: Node, database: str) -> set[tuple]:

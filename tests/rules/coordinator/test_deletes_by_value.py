@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import itertools
 import json
+from collections.abc import Iterator
 
 import pytest
 
-from tests.helpers.databases import create
+from tests.helpers.databases import create, drop_databases
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import request
 
@@ -54,6 +55,12 @@ class Database:
 @pytest.fixture(scope="module")
 def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     return shared_cluster.grow(3)
+
+
+@pytest.fixture(autouse=True)
+def emptied(nodes: list[Node]) -> Iterator[None]:
+    yield
+    drop_databases(nodes[0])
 
 
 @pytest.fixture

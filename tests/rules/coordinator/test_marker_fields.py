@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import itertools
 import random
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
+from tests.helpers.databases import drop_databases
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.backup.programs import must_run
@@ -107,6 +109,12 @@ def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     second = shared_cluster.add(join=[first.meta_address]).start()
     shared_cluster.wait_servers(2)
     return [first, second]
+
+
+@pytest.fixture(autouse=True)
+def emptied(nodes: list[Node]) -> Iterator[None]:
+    yield
+    drop_databases(nodes[0])
 
 
 def sql_results(node: Node, database: str, dialect: str) -> dict[str, list[Any]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -17,19 +18,24 @@ NAMES = [f"m{number:02}" for number in range(68)]
 """Enough measurements of each type for the scan that reads many small measurements together."""
 
 
-@pytest.fixture(scope="module", params=[(1, 1), (2, 1), (3, 2)], ids=["one node", "two nodes", "two replicas"])
-def nodes(request: pytest.FixtureRequest, shared_cluster: InProcessCluster) -> list[Node]:
-    size, replicas = request.param
-    daemons = shared_cluster.grow(size)
-    for database in ("d", "e"):
-        daemons[0].query(f"CREATE DATABASE {database} WITH REPLICATION {replicas}")
-    lines = [
-        f"{name},host={'ab'[step % 2]} value={value},n={step}i {10 + step * WEEK_S}"
-        for number, name in enumerate(NAMES)
-        for step, value in enumerate(VALUES[number % 4])
-    ]
-    assert daemons[0].write("\n".join(lines), db="d", precision="s", consistency="all").status == 204
-    return daemons
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param((1, 1), marks=pytest.mark.slow), (2, 1), pytest.param((3, 2), marks=pytest.mark.slow)],
+    ids=["one node", "two nodes", "two replicas"],
+)
+def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with InProcessCluster(tmp_path_factory.mktemp("mixed")) as cluster:
+        size, replicas = request.param
+        daemons = cluster.grow(size)
+        for database in ("d", "e"):
+            daemons[0].query(f"CREATE DATABASE {database} WITH REPLICATION {replicas}")
+        lines = [
+            f"{name},host={'ab'[step % 2]} value={value},n={step}i {10 + step * WEEK_S}"
+            for number, name in enumerate(NAMES)
+            for step, value in enumerate(VALUES[number % 4])
+        ]
+        assert daemons[0].write("\n".join(lines), db="d", precision="s", consistency="all").status == 204
+        yield daemons
 
 
 def result(node: Node, statement: str, db: str = "d", **params: str) -> dict[str, Any]:
@@ -132,6 +138,7 @@ def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nod
             assert found.get("messages") == ([{"level": "warning", "text": warning}] if is_incomplete else None)
 
 
+@pytest.mark.slow
 def test_large_results_are_interleaved_in_chunks(nodes: list[Node]) -> None:
     count = 70_000
     for name, value in (("big_a", '"x"'), ("big_b", "1"), ("big_c", '"y"')):
@@ -155,6 +162,7 @@ def test_too_many_combinations_of_types_are_rejected(nodes: list[Node]) -> None:
     assert len(result(nodes[-1], "SELECT f0, f1 FROM /^many_/", db="e")["series"]) == MAX_TYPE_COMBINATIONS + 1
 
 
+@pytest.mark.slow
 def test_multi_measurement_count_includes_shards_with_only_earlier_type(nodes: list[Node]) -> None:
     """A node that holds only the strings of a field cannot know from its own shards that the type has changed."""
     names = [f"early{number:02}" for number in range(40)]

@@ -21,7 +21,7 @@ def test_no_election_is_expected_while_all_voters_hang(cluster: InProcessCluster
     for follower in followers:
         follower.start()
     follower = followers[0]
-    wait_until(lambda: follower.metric("dsdb_peer_up") == 4, "the follower knows all nodes")
+    wait_until(lambda: follower.metric("dsdb_peer_up") == 4, "the follower knows all nodes", pause_s=0.5)
 
     def leader_check() -> list[str]:
         checks = follower.get("/health").json["checks"]
@@ -30,7 +30,7 @@ def test_no_election_is_expected_while_all_voters_hang(cluster: InProcessCluster
 
     send(signal.SIGSTOP, *voters)
     try:
-        assert wait_until(leader_check, "the follower has lost the leader") == ["fail"]
+        assert wait_until(leader_check, "the follower has lost the leader", pause_s=0.5) == ["fail"]
         assert follower.get("/ready").status == 503
     finally:
         send(signal.SIGCONT, *voters)
@@ -41,7 +41,7 @@ def test_no_election_is_expected_while_all_voters_hang(cluster: InProcessCluster
     other = next(voter for voter in voters if voter is not leader)
     send(signal.SIGSTOP, other)
     try:
-        wait_until(lambda: not follower.metric("dsdb_leader_known"), "the follower has lost the leader")
+        wait_until(lambda: not follower.metric("dsdb_leader_known"), "the follower has lost the leader", pause_s=0.5)
     finally:
         send(signal.SIGCONT, other)
-    wait_until(lambda: follower.metric("dsdb_leader_known"), "the follower knows the new leader")
+    wait_until(lambda: follower.metric("dsdb_leader_known"), "the follower knows the new leader", pause_s=0.5)

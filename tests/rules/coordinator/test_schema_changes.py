@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
+from tests.helpers.databases import drop_databases
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import request
 from tests.rules.coordinator.test_deletes import HOUR_NS
@@ -30,6 +32,12 @@ def replaced(lines: list[str], old: str, new: str) -> tuple[list[str], list[str]
 def node(shared_cluster: InProcessCluster) -> Node:
     """One of two nodes, so that a changed series can move to a remote shard."""
     return shared_cluster.grow(2)[0]
+
+
+@pytest.fixture(autouse=True)
+def emptied(node: Node) -> Iterator[None]:
+    yield
+    drop_databases(node)
 
 
 def results(node: Node, database: str) -> list[Any]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.helpers.databases import create
+from tests.helpers.databases import create, drop_databases
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
@@ -24,6 +25,12 @@ HOUR_NS = 3600 * 10**9
 def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     # Flush after a second, so that tests can observe the removal of files.
     return shared_cluster.grow(3, settings={"data": ['cache-snapshot-write-cold-duration = "1s"']})
+
+
+@pytest.fixture(autouse=True)
+def emptied(nodes: list[Node]) -> Iterator[None]:
+    yield
+    drop_databases(nodes[0])
 
 
 @pytest.fixture(scope="module")
