@@ -3,6 +3,7 @@
 import asyncio
 import time
 from itertools import pairwise
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -14,6 +15,7 @@ from dsdbd.meta import commands
 from dsdbd.meta.state.downsampling import attempts
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.metric_storage import HISTOGRAM
 from dsdbd.replication.repair.messages import EXPORT_PATH
 from tests.live.daemons import wait_until
 
@@ -21,10 +23,10 @@ DAY_S, RAW_SHARD = 86_400, 1
 VALUES = [1, 2, 3, 4]
 
 
-def start(cluster, count=1, check_interval_s=1):
-    """Return the nodes, leader first. Each has a replica of one shard with four points in one interval."""
+def start(cluster, count=1, check_interval_s=1, replicas=None):
+    """Return the nodes, leader first. Their only shard group has four points in one interval."""
     nodes = cluster.grow(count, settings={"retention": [f'check-interval = "{check_interval_s}s"']})
-    nodes[0].rows(f"CREATE DATABASE d WITH REPLICATION {count} SHARD DURATION 1d NAME p")
+    nodes[0].rows(f"CREATE DATABASE d WITH REPLICATION {replicas or count} SHARD DURATION 1d NAME p")
     assert nodes[0].write("\n".join(f"m v={one} {one}" for one in VALUES), db="d", consistency="all").status == 204
     return sorted(nodes, key=lambda node: not node.is_leader())
 
@@ -233,3 +235,40 @@ def test_a_group_that_becomes_due_under_a_stable_clock_does_not_wait(cluster):
     assert values(node) == VALUES
     cluster.advance(3.6)
     assert values(node) == VALUES[-1:]
+
+
+def test_the_job_waits_while_any_shard_of_the_group_is_copied(cluster):
+    leader, _ = start(cluster, 2, replicas=1)
+    cluster.network.block(None, None, "/internal/files")
+    shard, other = state(leader).databases["d"].policies["p"].shard_groups[0].shards
+    propose(leader, commands.BeginMoves((commands.ShardMove(shard.id, *other.owners, *shard.owners),)))
+    set_rule(leader)
+    wait_postponed(leader, "is being copied")
+    assert values(leader) == VALUES
+
+
+def test_histograms_are_kept_even_if_their_marker_is_in_another_shard(cluster):
+    (node,) = start(cluster)
+    propose(node, commands.CreateFields("d", "p", {"m": {HISTOGRAM: FieldType.STRING}}))
+    set_rule(node)
+    wait_downsampled(node)
+    assert values(node) == VALUES
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_large_summaries_are_written_in_parts_until_the_attempt_is_cancelled(cluster, is_cancelled):
+    (node,) = start(cluster, check_interval_s=1800)
+    lines = (f"large,k={k} v={-half} {half * 1800}" for k in range(400) for half in range(48))
+    assert node.write("\n".join(lines), db="d", precision="s").status == 204
+    attempt = begin_attempt(node)
+    node.on_sync = lambda fd: time.sleep(0.3 * Path(f"/proc/self/fd/{fd}").readlink().is_relative_to(node.root / "wal"))
+    summarizing = cluster.background(step, node, "summarize", attempt)
+    if is_cancelled:
+        cluster.advance(0.1)
+        node.rows("ALTER RETENTION POLICY p ON d DOWNSAMPLE OFF")
+        with pytest.raises(DSDBError, match="cancelled"):
+            summarizing.result()
+    else:
+        summarizing.result()
+        node.on_sync = lambda _: None
+        assert step(node, "verify", attempt).digests

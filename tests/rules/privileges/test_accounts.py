@@ -128,3 +128,14 @@ def test_users_restrict_nobody_while_authentication_is_disabled(cluster):
     assert abilities(node, None) == abilities(node, "missing") == "read write manage"
     for path in ("/prometheus/d/api/v1/labels", "/rewrites", "/cluster/nodes"):
         assert node.get(path, db="d").status == 200
+
+
+def test_a_client_cannot_preempt_the_administrator_from_the_variables(cluster):
+    first, second = cluster.grow(2)
+    cluster.advance(2)
+    first.stop()
+    second.kill()
+    first.settings, first.environ = SETTINGS, {"DSDB_ADMIN_PASSWORD": PASSWORD}
+    first.start(wait=False)
+    cluster.advance(1)
+    assert b"from its variables" in ask(first, None, FIRST_ADMIN).body

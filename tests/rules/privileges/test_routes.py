@@ -143,6 +143,7 @@ def test_no_data_is_accessible_before_an_administrator_exists(cluster):
     roles.propose(node, CreateDatabase("d"))
     guarded = [route for route, rule in RULES.items() if "nobody" not in rule.allowed]
     assert {route: status(node.address, route, RULES[route], {}) for route in guarded} == dict.fromkeys(guarded, 403)
+    assert "user is required" in node.write(POINT, db="d").json["error"]
 
 
 def test_routes_between_nodes_accept_no_user(node):

@@ -1,11 +1,12 @@
 """Who may read each table with SQL, over HTTP and over the PostgreSQL protocol."""
 
 import contextlib
+import select
 
 import pytest
 
 from dsdbd.sql.system_tables import SCHEMAS
-from tests.live.daemons import free_port
+from tests.live.daemons import free_port, wait_until
 from tests.live.pgsql.wire import VERSION, Wire, fields, letters
 from tests.rules.privileges.roles import ADMINS, PASSWORD, READERS, SETTINGS, USERS, administer, ask, create_user, login
 
@@ -64,6 +65,26 @@ def test_no_session_starts_before_an_administrator_exists(cluster):
         wire.start(VERSION, b"user\0ann\0database\0postgres\0\0")
         letter, content = wire.message()
         assert letter == b"E" and fields(content)["C"] == NOT_AUTHORIZED
+
+
+def test_the_hint_for_a_missing_database_lists_at_most_ten(node):
+    administer(node, ";".join(f"CREATE DATABASE x{number}" for number in range(8)))
+    assert login_error(node, "admin", "missing")["H"].endswith("x7.")
+    administer(node, "CREATE DATABASE y")
+    assert login_error(node, "admin", "missing")["H"].endswith("x7, ….")
+
+
+def test_without_a_leader_only_known_databases_accept_sessions(cluster):
+    node = cluster.add(pgsql_port=free_port()).start()
+    other = cluster.add(join=[node.meta_address]).start()
+    node.rows("CREATE DATABASE d")
+    other.kill()
+    cluster.advance(5)
+    for database, code in (("d", None), ("postgres", None), ("unknown", "57P03")):
+        with Wire(node) as wire:
+            wire.start(VERSION, f"user\0ann\0database\0{database}\0\0".encode())
+            wait_until(lambda: select.select([wire.socket], [], [], 0)[0], "the node responds")
+            assert outcome(wire).get("C") == code
 
 
 def test_every_system_table_has_a_rule():
