@@ -58,7 +58,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     waiting_for: set[int] | None = None
     slow: set[int] = msgspec.field(default_factory=set)
     version_lock: asyncio.Lock | None = None
-    started_s: float = msgspec.field(default_factory=time.monotonic)
+    started_s: float = msgspec.field(default_factory=lambda: time.monotonic())
 
     def confirm(self, owner: int) -> None:
         """Record that an owner has stored the batch of points with its current write version."""

@@ -4,17 +4,15 @@ import contextlib
 import itertools
 import math
 import random
-from concurrent.futures import ThreadPoolExecutor
+import time
 
 import pytest
 
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
-from tests.live.preloaded import run_cli
-from tests.live.released import released_environ
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
 
-pytestmark = pytest.mark.slow
 TOTALS = "SELECT count(*), sum(*), stddev(*), first(*) FROM /.*/ GROUP BY *"
 
 
@@ -24,6 +22,12 @@ def loaded(cluster, size=1, settings=history.SETTINGS, databases=("d", "raw")):
         history.create(nodes[0], min(size, 2), database)
         history.write_regular(nodes[0], database)
     return nodes
+
+
+def slow_down_disks(nodes):
+    """Make attempts last long enough for a test to interfere with them."""
+    for node in nodes:
+        node.on_sync = lambda _: time.sleep(0.01)
 
 
 def assert_equal_to_raw(node, text=TOTALS):
@@ -66,9 +70,7 @@ def test_explain_status_late_writes_and_undrop(cluster):
     assert node.status()["downsampling"] == []
 
     history.downsample(node)
-    assert (
-        "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("status", "-host", node.address).stdout
-    )
+    assert "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("-host", node.address, "status").stdout
     late = node.write(f"m v=1 {START}\nm v=1 {RAW_FROM}", db="d", precision="s")
     assert late.status == 400
     assert "downsampled" in late.json["error"]
@@ -128,6 +130,7 @@ def test_job_waits_for_a_replica_that_missed_writes(cluster):
 @pytest.mark.parametrize("size", [1, 3])
 def test_crashes_during_an_attempt_lose_nothing(cluster, size):
     nodes, rng = loaded(cluster, size), random.Random(size)
+    slow_down_disks(nodes)
     history.enable(nodes[0])
     for _ in range(2):
         leader = cluster.leader()
@@ -135,7 +138,7 @@ def test_crashes_during_an_attempt_lose_nothing(cluster, size):
             lambda: [one for one in nodes[0].status()["downsampling"] if one["is_running"] or not one["pending"]],
             "an attempt is running",
             60,
-            0.002,
+            0.02,
         )
         victim = rng.choice([leader, *nodes])
         victim.kill()
@@ -160,7 +163,7 @@ def test_concurrent_writes_deletes_and_queries(cluster):
     def running_day():
         """Wait briefly for an attempt, and return the day that it most likely covers."""
         with contextlib.suppress(AssertionError):
-            wait_until(lambda: nodes[0].status()["downsampling"][0]["is_running"], "an attempt is running", 1.2, 0.002)
+            wait_until(lambda: nodes[0].status()["downsampling"][0]["is_running"], "an attempt is running", 1.2, 0.02)
         return nodes[0].status()["downsampling"][0]["downsampled"]
 
     def write(n):
@@ -171,33 +174,20 @@ def test_concurrent_writes_deletes_and_queries(cluster):
         running_day()
         return nodes[n % 3].rows(f"DELETE FROM gone WHERE n = '{n}'", db="d")
 
+    def read(n):
+        cluster.advance(0.05)
+        return nodes[n % 3].rows(text, db="d") == expected
+
+    slow_down_disks(nodes)
     history.enable(nodes[0])
-    with ThreadPoolExecutor() as pool:
-        writes, deletes = pool.submit(while_running, write, 40), pool.submit(while_running, delete, 4)
-        assert all(while_running(lambda n: nodes[n % 3].rows(text, db="d") == expected))
+    writes, deletes = cluster.background(while_running, write, 40), cluster.background(while_running, delete, 4)
+    assert all(while_running(read))
+    assert writes.result() and deletes.result()
     history.wait_finished(*nodes)
     stored = {int(row[1]) for row in nodes[1].rows("SELECT n, v FROM late", db="d")}
     assert {n for n, status in enumerate(writes.result()) if status == 204} <= stored
     assert not {n for n, status in enumerate(writes.result()) if status == 400} & stored
     assert nodes[2].rows("SELECT count(v) FROM gone", db="d")[0][1] == (200 - len(deletes.result())) * OLD_DAYS * 2
-
-
-def test_clause_waits_until_every_node_is_upgraded(cluster):
-    nodes = cluster.grow(2, environ=released_environ("0.2.0"), settings=history.SETTINGS)
-    for database in ("d", "raw"):
-        history.create(nodes[0], 2, database)
-        history.write_regular(nodes[0], database)
-    statement = f"ALTER RETENTION POLICY autogen ON d {history.clause()}"
-    for node, is_rejected in zip(nodes, (True, False), strict=True):
-        node.stop()
-        node.environ = {}
-        node.start()
-        cluster.leader()
-        if is_rejected:
-            assert "upgrade the remaining nodes" in result(node, statement)["error"]
-    wait_until(lambda: "error" not in str(nodes[0].query(statement)), "the clause is accepted", 60, 0.2)
-    history.wait_finished(*nodes)
-    assert_equal_to_raw(nodes[1])
 
 
 @pytest.mark.parametrize("has_metadata", [True, False])
@@ -206,7 +196,7 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     history.downsample(node)
     node.stop()
     target = cluster.add().start()
-    done = run_cli("import", "-host", target.address, *(() if has_metadata else ("-meta-dir", "none")), node.root)
+    done = run_cli("-host", target.address, "import", *(() if has_metadata else ("-meta-dir", "none")), node.root)
     assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
     assert_equal_to_raw(target)
     assert target.write(f"m v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)

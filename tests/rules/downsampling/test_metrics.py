@@ -12,8 +12,6 @@ from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START
 from tests.rules.promql.test_metrics import write_exponential, write_native
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("write", [write_native, write_exponential])
 def test_histograms_and_stale_markers_are_unchanged(cluster, write):

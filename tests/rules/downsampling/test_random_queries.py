@@ -7,8 +7,6 @@ import pytest
 from tests.helpers.examples import by_profile
 from tests.rules.downsampling import history
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_aggregates_are_unchanged(cluster, size):

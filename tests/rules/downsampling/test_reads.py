@@ -4,29 +4,26 @@ import json
 
 import pytest
 
+from tests.inprocess.programs import run_cli
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.backup.programs import must_run, run
-from tests.live.daemons import Cluster, request
-from tests.live.preloaded import run_cli
+from tests.live.daemons import request
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
 
-pytestmark = pytest.mark.slow
 ALL = f"time >= {START}s AND time < {END}s"
 DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {ALL} GROUP BY time(1d), *"
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("downsampled"))
-    try:
+    with InProcessCluster(tmp_path_factory.mktemp("downsampled")) as cluster:
         nodes = cluster.grow(2, settings=history.SETTINGS)
         for database in ("d", "raw"):
             history.create(nodes[0], database=database)
             history.write_regular(nodes[0], database)
         history.downsample(*nodes)
         yield nodes[0]
-    finally:
-        cluster.close()
 
 
 def warning(found):
@@ -234,9 +231,9 @@ def test_select_into_copies_whole_summaries_or_fails(node):
 @pytest.mark.parametrize("form", ["parquet", "csv", "lines"])
 def test_export_and_import_keep_the_aggregates(node, cluster, tmp_path, form):
     (target,) = cluster.grow(1)
-    host, path = ("-host", node.address), tmp_path / "export"
+    path = tmp_path / "export"
     for words in (
-        ("export", *host, "-database", "d", "-format", form, path),
+        ("export", "-host", node.address, "-database", "d", "-format", form, path),
         ("import", "-host", target.address, path),
     ):
         done = run_cli(*words)
@@ -260,6 +257,6 @@ def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
 
 def test_import_from_a_running_node_keeps_the_aggregates(node, cluster):
     (target,) = cluster.grow(1)
-    done = run_cli("import", "-host", target.address, "-database", "d", f"http://{node.address}")
+    done = run_cli("-host", target.address, "import", "-database", "d", f"http://{node.address}")
     assert done.returncode == 0, done.stdout + done.stderr
     assert is_close(result(target, DAILY), result(node, DAILY, "raw"))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
 import uuid
 from functools import partial
 
@@ -13,8 +12,8 @@ import pyarrow as pa
 
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.inputs.prometheus.messages import ReadRequest, ReadResponse, TimeSeries
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
-from tests.live.preloaded import DSDBD
 
 
 class ReadFailed(Exception):
@@ -101,10 +100,7 @@ def remote_read(node, database, options):
 
 def export(node, database, options):
     flags = [f"-{name.replace('_', '-')}={value}" for name, value in options.items()]
-    target = ["-host", node.host, "-port", str(node.http_port), "-database", database]
-    # A preloaded process would not be in the network namespace of a cluster with broken links.
-    command = [DSDBD.with_name("dsdb"), "export", *target, *flags, "-"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    done = run_cli("-host", node.address, "export", "-database", database, *flags, "-")
     if done.returncode:
         raise ReadFailed(done.stderr)
     total = sum(map(float, re.findall(r"^m\b\S* value=(\S+)", done.stdout, re.MULTILINE)))

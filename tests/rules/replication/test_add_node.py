@@ -6,29 +6,26 @@ import json
 import signal
 import subprocess
 import sys
-import threading
 import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-import pytest
-
 from tests.helpers.examples import by_profile
-from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
-from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.preloaded import run_cli
+from tests.inprocess.programs import run_cli
+from tests.inprocess.cluster import InProcessCluster
+from tests.helpers.databases import create, data_id, owned
+from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-pytestmark = [pytest.mark.slow]
 WEEK_NS = 7 * 86_400 * 10**9
 SETTLE_S = 60.0
 
 
-def node_command(through: Daemon, *words: str, timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
+def node_command(through: Daemon, *words: str) -> subprocess.CompletedProcess[str]:
     """Run ``dsdb node`` against one daemon."""
-    return run_cli("node", *words, "-host", through.host, "-port", through.http_port, timeout_s=timeout_s)
+    return run_cli("-host", through.address, "node", *words)
 
 
 def done(through: Daemon, *words: str) -> str:
@@ -49,22 +46,21 @@ def moves(through: Daemon) -> list[dict[str, Any]]:
 
 
 class Client:
-    """A context manager whose thread sends requests to the given nodes, one at a time and ``pause_s`` apart."""
+    """A context manager that sends requests to the given nodes, one at a time and ``pause_s`` apart."""
 
     def __init__(self, nodes: Sequence[Daemon], pause_s: float) -> None:
         self.failed: list[str] = []
         self._pause_s = pause_s
         self._nodes = list(nodes)
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._run)
+        self._is_stopped = False
 
     def __enter__(self) -> Self:
-        self._thread.start()
+        self._running = self._nodes[0].cluster.background(self._run)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join()
+        self._is_stopped = True
+        self._running.result()
 
     def leave_out(self, node: Daemon) -> None:
         """Stop sending requests to ``node``."""
@@ -92,7 +88,7 @@ class Writer(Client):
 
     def _run(self) -> None:
         first = 1_000_000
-        while not self._stop.is_set():
+        while not self._is_stopped:
             numbers = range(first, first + 50)
             first += 50
             lines = "\n".join(
@@ -101,7 +97,7 @@ class Writer(Client):
             )
             if self._write(lines):
                 self.acknowledged.update(numbers)
-            self._stop.wait(self._pause_s)
+            time.sleep(self._pause_s)
 
     def _write(self, lines: str) -> bool:
         deadline_s, turn, answer = time.monotonic() + self._retry_s, 0, ""
@@ -152,7 +148,7 @@ def is_settled(nodes: Sequence[Daemon]) -> bool:
     return not moves(nodes[0]) and all(node["former"] == 0 for node in held if node["state"] != "down")
 
 
-def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
+def test_add_and_remove_nodes_during_writes(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")
     expected = fill(nodes[0], weeks=5, per_week=400)
@@ -200,7 +196,7 @@ def test_add_and_remove_nodes_during_writes(cluster: Cluster) -> None:
     assert all("Traceback" not in node.log for node in cluster.daemons)
 
 
-def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
+def test_cancelled_add_leaves_shards_in_place(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     create([first], "d", "REPLICATION 1")
     expected = fill(first, weeks=4, per_week=1_000)
@@ -210,14 +206,28 @@ def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     new = data_id(second)
     assert "started: run 'dsdb node list' to see the progress" in done(first, "add", new, "-detach")
     assert moves(first)
-    with subprocess.Popen(
-        [sys.executable, "-m", "dsdb_cli.main", "node", "add", new, "-host", first.host, "-port", str(first.http_port)],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        # Background jobs of a shell ignore SIGINT, and their children inherit that.
-        preexec_fn=partial(signal.signal, signal.SIGINT, signal.SIG_DFL),
-    ) as waiting:
+    with (
+        cluster.real_time(),
+        subprocess.Popen(
+            [
+                sys.executable,
+                "-m",
+                "dsdb_cli.main",
+                "node",
+                "add",
+                new,
+                "-host",
+                first.host,
+                "-port",
+                str(first.http_port),
+            ],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            # Background jobs of a shell ignore SIGINT, and their children inherit that.
+            preexec_fn=partial(signal.signal, signal.SIGINT, signal.SIG_DFL),
+        ) as waiting,
+    ):
         try:
             assert waiting.stdout is not None
             while " complete, " not in waiting.stdout.readline():
@@ -240,7 +250,7 @@ def test_cancelled_add_leaves_shards_in_place(cluster: Cluster) -> None:
     assert values(second) == expected
 
 
-def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: Cluster) -> None:
+def test_operations_that_would_lose_data_or_quorum_are_rejected(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 1")
     fill(nodes[0], weeks=2, per_week=50)

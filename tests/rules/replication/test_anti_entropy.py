@@ -1,10 +1,11 @@
-"""Anti-entropy repair on real nodes, with hinted handoff disabled, restores all missed or lost points."""
+"""Anti-entropy repair, with hinted handoff disabled, restores all missed or lost points."""
 
 from __future__ import annotations
 
 import random
 import shutil
 import threading
+import time
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -18,23 +19,23 @@ from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
 from tests.live.digests import are_equal, shards, signed_request, summaries
+from tests.rules.guarantees.statements import guarantee
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 SETTINGS = {"hinted-handoff": ["enabled = false"], "anti-entropy": ['check-interval = "500ms"']}
-EQUAL_S = 60.0
+EQUAL_S = 30.0
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    made = Cluster(tmp_path_factory.mktemp("repair"))
-    yield made.grow(3, settings=SETTINGS)
-    made.close()
+    with InProcessCluster(tmp_path_factory.mktemp("repair")) as made:
+        yield made.grow(3, settings=SETTINGS)
 
 
 def create(nodes: list[Daemon], name: str) -> None:
@@ -127,7 +128,8 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
     def write() -> None:
         """Overwrite the same points repeatedly, and record the last acknowledged values."""
         turn = 0
-        while not stop.wait(by_profile(quick=0.02, full=0.0)):
+        while not stop.is_set():
+            time.sleep(by_profile(quick=0.02, full=0.002))
             turn += 1
             number = random.randrange(80)
             node = (first, second)[turn % 2]
@@ -143,8 +145,7 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
                 return
             newest[number] = turn
 
-    writer = threading.Thread(target=write)
-    writer.start()
+    writer = first.cluster.background(write)
     try:
         wait_until(lambda: failures or len(newest) > 30, "writes continue", EQUAL_S)
         away.kill()
@@ -161,7 +162,7 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
         )
     finally:
         stop.set()
-        writer.join()
+        writer.result()
     assert not failures
     wait_equal(nodes, "hot")
     assert set(summaries(away, wanted)) == set(wanted)
@@ -170,6 +171,7 @@ def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list
         assert {number: held[number * HOUR_NS // 40] for number in newest} == newest
 
 
+@guarantee("Repair never restores deleted points")
 def test_repair_preserves_deletes_and_later_writes(nodes: list[Daemon]) -> None:
     """Three nodes go down in turn, and each misses a different delete and rewrite of the same points."""
     create(nodes, "turns")

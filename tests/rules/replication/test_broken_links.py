@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import itertools
-import time
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from dsdbd.cluster.membership.link_reports import LIFETIME_S
 from dsdbd.errors import STALE_RESULT
-from tests.fault.marks import IN_SANDBOX
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import META_ONLY, Daemon, wait_until
-from tests.live.links import DETECTION_S, LinkedCluster, linked_cluster
-from tests.live.released import released_environ
+from tests.live.links import DETECTION_S
+from tests.rules.guarantees.statements import guarantee
 
-pytestmark = [pytest.mark.slow, *IN_SANDBOX, pytest.mark.timeout(300)]
 DATA_ONLY = {"meta": ["enabled = false"]}
 SERIES = 12
 WEEK_NS = 7 * 86_400 * 10**9
@@ -26,7 +22,7 @@ _numbers = itertools.count()
 class Points:
     """A new database, and the number of acknowledged points in it."""
 
-    def __init__(self, cluster: LinkedCluster, writer: Daemon, replicas: int = 3) -> None:
+    def __init__(self, cluster: InProcessCluster, writer: Daemon, replicas: int = 3) -> None:
         self.cluster, self.writer, self.database = cluster, writer, f"d{next(_numbers)}"
         self.count = 0
         create = f"CREATE DATABASE {self.database} WITH REPLICATION {replicas}"
@@ -53,147 +49,116 @@ class Points:
         wait_until(lambda: sum(self.is_exact(node, **params) for node in nodes) == len(nodes), "exact counts", 60)
 
 
-def cut(cluster: LinkedCluster, source: Daemon, target: Daemon, *, both: bool = True, reject: bool = False) -> None:
-    cluster.block(source, target, reject=reject)
+def cut(cluster: InProcessCluster, source: Daemon, target: Daemon, *, both: bool = True, reject: bool = False) -> None:
+    inject = cluster.network.drop if reject else cluster.network.block
+    inject(source, target)
     if both:
-        cluster.block(target, source, reject=reject)
-    time.sleep(DETECTION_S)
+        inject(target, source)
+    cluster.advance(DETECTION_S)
 
 
-def leader_after_healing(cluster: LinkedCluster) -> Daemon:
-    """Wait until Raft has reconnected, because the next cut could otherwise leave the leader without a majority."""
-    cluster.heal()
+@guarantee("silently miss the newest points for at most three seconds", "it returns the right result, warns or fails")
+@pytest.mark.parametrize(
+    ("from_leader", "both", "reject"), [(False, True, False), (False, False, False), (True, True, True)]
+)
+def test_every_node_returns_the_right_result(
+    cluster: InProcessCluster, from_leader: bool, both: bool, reject: bool
+) -> None:
+    cluster.grow(3)
+    leader = cluster.leader()
+    follower, target = (node for node in cluster.daemons if node is not leader)
+    points = Points(cluster, leader if from_leader else follower)
+    cut(cluster, points.writer, target, both=both, reject=reject)
+    for time_ns, field in ((1, "v"), (2, "new"), (WEEK_NS, "v")):
+        points.write(time_ns, field, **({} if both else {"consistency": "quorum"}))
+        points.is_exact(target)
+        points.wait_exact()
+    points.writer.rows("DELETE FROM m WHERE time = 1", db=points.database)
+    points.count -= SERIES
+    points.wait_exact()
+    points.write(2 * WEEK_NS)
+    points.wait_exact(consistency="quorum")
+    points.write(3 * WEEK_NS)
+    cluster.network.heal()
+    wait_until(lambda: points.is_exact(target) and not points.writer.metric("dsdb_hints_bytes"), "the hints", 60)
 
-    def reaches_leader(node: Daemon) -> bool:
-        return node.get("/query", q="SHOW DATABASES", consistency="linearizable").status == 200
 
-    wait_until(lambda: all(map(reaches_leader, cluster.daemons)), "every voter reaches the leader", 60)
-    return cluster.leader()
+def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(cluster: InProcessCluster) -> None:
+    cluster.grow(3)
+    leader = cluster.leader()
+    target = next(node for node in cluster.daemons if node is not leader)
+    points = Points(cluster, leader, replicas=2)
+    cut(cluster, leader, target, reject=True)
+    for week in range(3):
+        points.write(week * WEEK_NS + 1)
+    assert not points.is_exact(target)
+    for node in cluster.daemons:
+        points.is_exact(node)
+    cluster.network.heal()
+    points.wait_exact()
+
+    def is_settled(node: Daemon) -> bool:
+        (table,) = node.query("SHOW STATS FOR 'antiEntropy'")["results"][0]["series"]
+        return not table["values"][0][table["columns"].index("unequal")] and not node.metric("dsdb_hints_bytes")
+
+    wait_until(lambda: all(map(is_settled, cluster.daemons)), "the replicas are equal", 60)
+    target.kill()
+    cluster.advance(DETECTION_S)
+    points.write(5)
+    points.wait_exact()
 
 
-@pytest.fixture(scope="class")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LinkedCluster]:
-    with linked_cluster(tmp_path_factory.mktemp("links")) as cluster:
-        cluster.grow(3)
-        yield cluster
+def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(cluster: InProcessCluster) -> None:
+    meta = cluster.add(settings={**META_ONLY, "hinted-handoff": ["enabled = false"]}).start()
+    target, *_ = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+    points = Points(cluster, meta, replicas=2)
+    cut(cluster, meta, target)
+    for time_ns in (1, WEEK_NS, 2):
+        points.write(time_ns)
+        points.is_exact(target)
+        points.wait_exact()
+    points.write(3)
+    cluster.network.heal()
+    until_s = cluster.now_s + DETECTION_S
+    wait_until(lambda: points.is_exact(target) and cluster.now_s > until_s, "the replica is repaired", 60)
 
 
-class TestThreeVoters:
-    @pytest.mark.parametrize(
-        ("from_leader", "both", "reject"), [(False, True, False), (False, False, False), (True, True, True)]
+def test_stale_majority_and_isolated_node(cluster: InProcessCluster) -> None:
+    meta = cluster.add(settings=META_ONLY).start()
+    writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+    points = Points(cluster, writer)
+    for other in others:
+        cut(cluster, writer, other, reject=True)
+    points.write(1)
+    for node in cluster.daemons:
+        points.is_exact(node, allow_stale="false")
+    assert not any(points.is_exact(node) for node in others)
+
+    isolated, points.writer = writer, others[0]
+    cut(cluster, isolated, meta, reject=True)
+    points.write(WEEK_NS, consistency="quorum")
+    statement = f"SELECT v FROM m WHERE time >= {WEEK_NS}"
+    assert isolated.get("/query", q=statement, db=points.database, consistency="quorum").status == 503
+    cluster.network.heal()
+    wait_until(lambda: not any(node.metric("dsdb_hints_bytes") for node in (writer, *others)), "the hints", 60)
+    points.wait_exact()
+
+
+def test_stale_majority_keeps_warning_after_the_writer_has_stopped(cluster: InProcessCluster) -> None:
+    meta = cluster.add(settings=META_ONLY).start()
+    writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
+    points = Points(cluster, writer)
+    for other in others:
+        cut(cluster, writer, other, reject=True)
+    points.write(1)
+    cluster.advance(DETECTION_S)  # the other nodes learn of the hints within this time
+    writer.kill()
+    until_s = cluster.now_s + LIFETIME_S + DETECTION_S
+    wait_until(
+        lambda: not any(map(points.is_exact, cluster.running())) and cluster.now_s > until_s, "expiry", 60, pause_s=0.3
     )
-    def test_every_node_returns_the_right_result(
-        self, shared: LinkedCluster, from_leader: bool, both: bool, reject: bool
-    ) -> None:
-        leader = leader_after_healing(shared)
-        follower, target = (node for node in shared.daemons if node is not leader)
-        points = Points(shared, leader if from_leader else follower)
-        cut(shared, points.writer, target, both=both, reject=reject)
-        for time_ns, field in ((1, "v"), (2, "new"), (WEEK_NS, "v")):
-            points.write(time_ns, field, **({} if both else {"consistency": "quorum"}))
-            points.is_exact(target)
-            points.wait_exact()
-        points.writer.rows("DELETE FROM m WHERE time = 1", db=points.database)
-        points.count -= SERIES
-        points.wait_exact()
-        points.write(2 * WEEK_NS)
-        points.wait_exact(consistency="quorum")
-        points.write(3 * WEEK_NS)
-        shared.heal()
-        wait_until(lambda: points.is_exact(target) and not points.writer.metric("dsdb_hints_bytes"), "the hints", 60)
 
-    def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(self, shared: LinkedCluster) -> None:
-        leader = leader_after_healing(shared)
-        target = next(node for node in shared.daemons if node is not leader)
-        points = Points(shared, leader, replicas=2)
-        cut(shared, leader, target, reject=True)
-        for week in range(3):
-            points.write(week * WEEK_NS + 1)
-        assert not points.is_exact(target)
-        for node in shared.daemons:
-            points.is_exact(node)
-        shared.heal()
-        points.wait_exact()
-
-        def is_settled(node: Daemon) -> bool:
-            (table,) = node.query("SHOW STATS FOR 'antiEntropy'")["results"][0]["series"]
-            return not table["values"][0][table["columns"].index("unequal")] and not node.metric("dsdb_hints_bytes")
-
-        wait_until(lambda: all(map(is_settled, shared.daemons)), "the replicas are equal", 60)
-        target.kill()
-        time.sleep(DETECTION_S)
-        points.write(5)
-        points.wait_exact()
-        target.start()
-
-
-def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(tmp_path: Path) -> None:
-    with linked_cluster(tmp_path) as cluster:
-        meta = cluster.add(settings={**META_ONLY, "hinted-handoff": ["enabled = false"]}).start()
-        target, *_ = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
-        points = Points(cluster, meta, replicas=2)
-        cut(cluster, meta, target)
-        for time_ns in (1, WEEK_NS, 2):
-            points.write(time_ns)
-            points.is_exact(target)
-            points.wait_exact()
-        points.write(3)
-        cluster.heal()
-        until_s = time.monotonic() + DETECTION_S
-        wait_until(lambda: points.is_exact(target) and time.monotonic() > until_s, "the replica is repaired", 60)
-
-
-def test_stale_majority_and_isolated_node(tmp_path: Path) -> None:
-    with linked_cluster(tmp_path) as cluster:
-        meta = cluster.add(settings=META_ONLY).start()
-        writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
-        points = Points(cluster, writer)
-        for other in others:
-            cut(cluster, writer, other, reject=True)
-        points.write(1)
-        for node in cluster.daemons:
-            points.is_exact(node, allow_stale="false")
-        assert not any(points.is_exact(node) for node in others)
-
-        isolated, points.writer = writer, others[0]
-        cut(cluster, isolated, meta, reject=True)
-        points.write(WEEK_NS, consistency="quorum")
-        statement = f"SELECT v FROM m WHERE time >= {WEEK_NS}"
-        assert isolated.get("/query", q=statement, db=points.database, consistency="quorum").status == 503
-        cluster.heal()
-        wait_until(lambda: not any(node.metric("dsdb_hints_bytes") for node in (writer, *others)), "the hints", 60)
-        points.wait_exact()
-
-
-def test_stale_majority_keeps_warning_after_the_writer_has_stopped(tmp_path: Path) -> None:
-    with linked_cluster(tmp_path) as cluster:
-        meta = cluster.add(settings=META_ONLY).start()
-        writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
-        points = Points(cluster, writer)
-        for other in others:
-            cut(cluster, writer, other, reject=True)
-        points.write(1)
-        time.sleep(DETECTION_S)  # the other nodes learn of the hints within this time
-        writer.kill()
-        until_s = time.monotonic() + LIFETIME_S + DETECTION_S
-        wait_until(
-            lambda: not any(map(points.is_exact, cluster.running())) and time.monotonic() > until_s, "expiry", 60
-        )
-
-        (number,) = (row[0] for row in meta.rows("SHOW SERVERS") if writer.address in row)
-        meta.rows(f"DROP DATA SERVER {number} FORCE")
-        points.count -= SERIES
-        points.wait_exact()
-
-
-def test_link_to_a_node_of_the_previous_release(tmp_path: Path) -> None:
-    with linked_cluster(tmp_path) as cluster:
-        old = cluster.add(environ=released_environ("0.3.0")).start()
-        new, _ = [cluster.add(join=[old.meta_address]).start() for _ in range(2)]
-        cluster.wait_servers(3)
-        points = Points(cluster, old)
-        cut(cluster, old, new)
-        for time_ns, writer in enumerate((old, new), 1):
-            points.writer = writer
-            points.write(time_ns)
-            points.wait_exact()
+    (number,) = (row[0] for row in meta.rows("SHOW SERVERS") if writer.address in row)
+    meta.rows(f"DROP DATA SERVER {number} FORCE")
+    points.count -= SERIES
+    points.wait_exact()

@@ -9,35 +9,25 @@ import time
 from typing import TYPE_CHECKING
 
 import numpy as np
-import pytest
 
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.field_type import FieldType
 from tests.helpers.examples import by_profile
-from tests.live.daemons import Cluster, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import wait_until
 from tests.live.digests import are_equal, shards, signed_request
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from tests.live.daemons import Daemon
 
-pytestmark = pytest.mark.slow
 DEADLINE_S = 60.0
 SETTINGS = {
     # Only the coordinator's crash may trigger a repair.
     "anti-entropy": ['check-interval = "1h"'],
-    # A read waits for half of this timeout, which is generous because the host may be busy.
-    "cluster": ['shard-mapper-timeout = "60s"'],
 }
-
-
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
-    made = Cluster(tmp_path_factory.mktemp("lost"))
-    yield made.grow(3, settings=SETTINGS)
-    made.close()
 
 
 def number_of(node: Daemon) -> int:
@@ -67,7 +57,8 @@ def wait_known(node: Daemon, gone: Daemon, *, down: bool) -> None:
     )
 
 
-def test_reads_include_writes_acknowledged_by_crashed_coordinator(nodes: list[Daemon]) -> None:
+def test_reads_include_writes_acknowledged_by_crashed_coordinator(cluster: InProcessCluster) -> None:
+    nodes = cluster.grow(3, settings=SETTINGS)
     gone = next(node for node in nodes if not node.is_leader())
     here, there = (node for node in nodes if node is not gone)
     gone_number = number_of(gone)

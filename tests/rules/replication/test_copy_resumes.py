@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import random
 
-import pytest
-
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
-from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.helpers.databases import create, data_id, owned
+from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, moves, write_everywhere
 
-pytestmark = [pytest.mark.slow]
 SELDOM = {"transfer": ['max-throughput = "700k"', 'retry-interval = "1h"', 'retry-max-interval = "1h"']}
 ROWS = 14_000
 
@@ -20,7 +18,7 @@ def said(node: Daemon) -> list[str]:
     return [one["message"] for one in node.get("/health").json["checks"] if one["name"] == "moves"]
 
 
-def test_transfer_resumes_immediately_when_source_recovers(cluster: Cluster) -> None:
+def test_transfer_resumes_immediately_when_source_recovers(cluster: InProcessCluster) -> None:
     (source,) = cluster.grow(1)
     create([source], "d", "DURATION INF")
     chance = random.Random(7)

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
 import pyarrow.parquet as pq
-import pytest
 
 from dsdbd.errors import STALE_RESULT
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
 from tests.live.digests import are_equal
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = pytest.mark.slow
 COUNT = 500
 SETTLED_S = 5.0
 SETTINGS = {
@@ -36,46 +34,41 @@ def damage(path: Path) -> None:
         file.write(bytes([byte ^ 0xFF]))
 
 
-def test_query_fails_over_from_corrupt_replica(tmp_path: Path) -> None:
-    made = Cluster(tmp_path)
-    try:
-        nodes = made.grow(2, settings=SETTINGS)
-        nodes[0].query("CREATE DATABASE d WITH REPLICATION 2")
-        lines = "\n".join(f"m,host=h{number % 5} v={number / 3} {number}" for number in range(COUNT))
-        assert nodes[0].write(lines, db="d", consistency="all").status == 204
-        written_s = time.monotonic()
-        home = nodes[0].root / "data" / "d"
-        wait_until(lambda: any(home.rglob("*.parquet")), "the points are in a file", 60, 0.1)
-        wait_until(lambda: are_equal(nodes, "d"), "both have the points", 60, 0.1)
-        # Very recent rows are excluded from comparisons, because some may still be in flight.
-        wait_until(lambda: time.monotonic() - written_s > SETTLED_S, "the points are compared", 60, 0.1)
-        (path,) = home.rglob("*.parquet")
-        damage(path)
-        # Both the query that detects the corruption and all later queries must return every row.
-        for _ in range(20):
-            values = nodes[0].rows("SELECT v FROM m", db="d")
-            assert len(values) == COUNT
-        assert (path.parent / "corrupt" / path.name).exists()
-        wait_until(lambda: are_equal(nodes, "d"), "repair has brought the rows back", 60, 0.1)
-        wait_until(lambda: nodes[0].get("/health").json["status"] == "pass", "the warning has cleared", 60, 0.1)
-        assert str(path.parent / "corrupt" / path.name) in str(nodes[0].get("/health").json["notices"])
+def test_query_fails_over_from_corrupt_replica(cluster: InProcessCluster) -> None:
+    nodes = cluster.grow(2, settings=SETTINGS)
+    nodes[0].query("CREATE DATABASE d WITH REPLICATION 2")
+    lines = "\n".join(f"m,host=h{number % 5} v={number / 3} {number}" for number in range(COUNT))
+    assert nodes[0].write(lines, db="d", consistency="all").status == 204
+    home = nodes[0].root / "data" / "d"
+    wait_until(lambda: any(home.rglob("*.parquet")), "the points are in a file", 60, 0.1)
+    wait_until(lambda: are_equal(nodes, "d"), "both have the points", 60, 0.1)
+    # Very recent rows are excluded from comparisons, because some may still be in flight.
+    cluster.advance(SETTLED_S)
+    (path,) = home.rglob("*.parquet")
+    damage(path)
+    # Both the query that detects the corruption and all later queries must return every row.
+    for _ in range(20):
+        values = nodes[0].rows("SELECT v FROM m", db="d")
+        assert len(values) == COUNT
+    assert (path.parent / "corrupt" / path.name).exists()
+    wait_until(lambda: are_equal(nodes, "d"), "repair has brought the rows back", 60, 0.1)
+    wait_until(lambda: nodes[0].get("/health").json["status"] == "pass", "the warning has cleared", 60, 0.1)
+    assert str(path.parent / "corrupt" / path.name) in str(nodes[0].get("/health").json["notices"])
 
-        # Without another owner the rows remain missing, so the warning lasts until the file is removed.
-        nodes[0].query("CREATE DATABASE single WITH REPLICATION 1")
-        assert nodes[0].write(lines, db="single").status == 204
-        path = wait_until(lambda: next(tmp_path.glob("*/data/single/**/*.parquet"), None), "a file", 60, 0.1)
-        owner = next(node for node in nodes if path.is_relative_to(node.root))
-        assert owner.stop() == 0
-        path.write_bytes(b"corrupt")
-        owner.start().query("SELECT v FROM m", db="single")
-        wait_until(lambda: "/single/" in str(owner.get("/health").json["checks"]), "the warning", 60, 0.1)
-        (path.parent / "corrupt" / path.name).unlink()
-        assert "/single/" not in str(owner.get("/health").json)
-    finally:
-        made.close()
+    # Without another owner the rows remain missing, so the warning lasts until the file is removed.
+    nodes[0].query("CREATE DATABASE single WITH REPLICATION 1")
+    assert nodes[0].write(lines, db="single").status == 204
+    path = wait_until(lambda: next(cluster.root.glob("*/data/single/**/*.parquet"), None), "a file", 60, 0.1)
+    owner = next(node for node in nodes if path.is_relative_to(node.root))
+    assert owner.stop() == 0
+    path.write_bytes(b"corrupt")
+    owner.start().query("SELECT v FROM m", db="single")
+    wait_until(lambda: "/single/" in str(owner.get("/health").json["checks"]), "the warning", 60, 0.1)
+    (path.parent / "corrupt" / path.name).unlink()
+    assert "/single/" not in str(owner.get("/health").json)
 
 
-def test_sql_restarts_if_a_later_shard_is_corrupt(cluster: Cluster) -> None:
+def test_sql_restarts_if_a_later_shard_is_corrupt(cluster: InProcessCluster) -> None:
     """The worker has already received rows of the first shard, and must not count them twice."""
     node, _ = cluster.grow(2, settings=SETTINGS)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
@@ -112,7 +105,7 @@ def is_warned(node: Daemon) -> bool:
     return STALE_RESULT in node.get("/query", q="SELECT v FROM m", db="d").body.decode()
 
 
-def test_replicas_heal_in_turn_but_not_if_both_are_corrupt(cluster: Cluster) -> None:
+def test_replicas_heal_in_turn_but_not_if_both_are_corrupt(cluster: InProcessCluster) -> None:
     first = cluster.add(settings=SETTINGS).start()
     second = cluster.add(join=[first.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
     fill(first, "d", 2)
@@ -133,7 +126,7 @@ def test_replicas_heal_in_turn_but_not_if_both_are_corrupt(cluster: Cluster) -> 
     assert is_warned(first) and is_warned(second)
 
 
-def test_each_shard_is_read_from_its_intact_replica_without_repair(cluster: Cluster) -> None:
+def test_each_shard_is_read_from_its_intact_replica_without_repair(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(2, settings=SETTINGS | {"anti-entropy": ["enabled = false"]})
     for start_ns in (0, 10**18):
         fill(nodes[0], "d", 2, start_ns)
@@ -145,7 +138,7 @@ def test_each_shard_is_read_from_its_intact_replica_without_repair(cluster: Clus
         wait_for_health(node, "has not restored")
 
 
-def test_corrupt_wal_heals_and_a_copy_of_a_corrupt_replica_does_not(cluster: Cluster) -> None:
+def test_corrupt_wal_heals_and_a_copy_of_a_corrupt_replica_does_not(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     fill(first, "d", 1)
     first.stop()

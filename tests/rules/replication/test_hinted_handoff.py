@@ -1,14 +1,12 @@
-"""Hinted handoff between real nodes: an owner that was down gets the writes it missed."""
+"""Hinted handoff: an owner that was down gets the writes it missed."""
 
 from __future__ import annotations
 
-import pytest
-
-from tests.live.coordinator.test_writes_during_failures import create, data_id
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.helpers.databases import create, data_id
+from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import values
 
-pytestmark = [pytest.mark.slow]
 QUICK = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
 
 
@@ -17,7 +15,7 @@ def stat(node: Daemon, name: str) -> int:
     return dict(zip(series["columns"], series["values"][0], strict=True))[name]
 
 
-def test_hints_are_delivered_after_owner_recovers(cluster: Cluster) -> None:
+def test_hints_are_delivered_after_owner_recovers(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 3")
     assert nodes[0].write("cpu value=0 0", db="d", consistency="all").status == 204
@@ -49,7 +47,7 @@ def test_hints_are_delivered_after_owner_recovers(cluster: Cluster) -> None:
     assert values(away) == set(range(40))
 
 
-def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: Cluster) -> None:
+def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 1")
     lines = "\n".join(f"cpu,host=h{number} value={number} {number}" for number in range(30))
@@ -75,7 +73,7 @@ def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: Cluster
     assert values(first) == set(range(200, 230)), "writes that were rejected at consistency one were not stored"
 
 
-def test_lost_hints_are_repaired_and_warning_clears(cluster: Cluster) -> None:
+def test_lost_hints_are_repaired_and_warning_clears(cluster: InProcessCluster) -> None:
     small = {"hinted-handoff": [*QUICK["hinted-handoff"], "max-size = 4096"]}
     nodes = cluster.grow(3, settings=small)
     create(nodes, "d", "REPLICATION 3")
@@ -98,7 +96,7 @@ def test_lost_hints_are_repaired_and_warning_clears(cluster: Cluster) -> None:
     assert stat(first, "lostShards") == 0
 
 
-def test_lost_hints_are_reported_until_their_owner_is_removed(cluster: Cluster) -> None:
+def test_lost_hints_are_reported_until_their_owner_is_removed(cluster: InProcessCluster) -> None:
     small = {"hinted-handoff": [*QUICK["hinted-handoff"], "max-size = 4096"]}
     nodes = cluster.grow(3, settings=small)
     create(nodes, "d", "REPLICATION 3")

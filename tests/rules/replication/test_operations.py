@@ -8,24 +8,23 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Answer, Cluster, Daemon, request
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Answer, Daemon, request
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.slow]
 ADMIN, PLAIN = ("root", "secret"), ("plain", "secret")
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """Start one node with authentication, an administrator and a regular user."""
-    made = Cluster(tmp_path_factory.mktemp("admin"))
-    daemon = made.add(settings={"http": ["auth-enabled = true"]}).start()
-    daemon.query("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
-    daemon.query("CREATE USER plain WITH PASSWORD 'secret'", u="root", p="secret")
-    yield daemon
-    made.close()
+    with InProcessCluster(tmp_path_factory.mktemp("admin")) as made:
+        daemon = made.add(settings={"http": ["auth-enabled = true"]}).start()
+        daemon.query("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
+        daemon.query("CREATE USER plain WITH PASSWORD 'secret'", u="root", p="secret")
+        yield daemon
 
 
 def ask(

@@ -10,10 +10,9 @@ import pytest
 
 from dsdbd.errors import STALE_RESULT
 from tests.live.daemons import free_port, request, wait_until
-from tests.live.links import DETECTION_S, linked_cluster
+from tests.live.links import DETECTION_S
 from tests.rules.replication.readers import READERS, ReadFailed
 
-pytestmark = pytest.mark.slow
 POINTS = 200
 # Neither hints nor background repair bring a stale replica up to date during a test.
 SETTINGS = {
@@ -98,6 +97,14 @@ def stale_owner(owners):
     owners.reader.start()
 
 
+def broken_link(owners):
+    cluster = owners.reader.cluster
+    cluster.network.drop(owners.writer, owners.reader)
+    cluster.network.drop(owners.reader, owners.writer)
+    cluster.advance(DETECTION_S)  # the guarantee starts after this time
+    owners.write("quorum")
+
+
 def damaged_file(owners):
     owners.write("all")
     damage_files(owners.reader)
@@ -111,23 +118,11 @@ def damage_files(node):
                 file.write(bytes(path.stat().st_size))
 
 
-@pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file])
+@pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file, broken_link])
 def test_every_reader_is_complete_after_one_failure(cluster, fail):
     owners = Owners(cluster)
     fail(owners)
     assert owners.outcomes() == dict.fromkeys(CASES, "complete")
-
-
-@pytest.mark.root
-@pytest.mark.debian
-def test_every_reader_is_complete_with_a_broken_link(tmp_path):
-    with linked_cluster(tmp_path) as cluster:
-        owners = Owners(cluster)
-        cluster.block(owners.writer, owners.reader, reject=True)
-        cluster.block(owners.reader, owners.writer, reject=True)
-        time.sleep(DETECTION_S)  # the guarantee starts after this time
-        owners.write("quorum")
-        assert owners.outcomes() == dict.fromkeys(CASES, "complete")
 
 
 def test_every_reader_warns_or_fails_without_a_majority(cluster):

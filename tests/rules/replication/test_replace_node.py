@@ -7,18 +7,16 @@ import random
 import shutil
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.helpers.examples import by_profile
-from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.helpers.databases import create, data_id, owned
+from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, Writer, done, fill, holdings, moves, write_everywhere
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = [pytest.mark.slow]
 SLOWLY = {"transfer": ['max-throughput = "1m"', 'retry-interval = "100ms"', "max-shards = 1"]}
 ROWS = 45_000
 
@@ -53,7 +51,7 @@ def parts(node: Daemon) -> list[Path]:
     return list(node.root.glob("data/*/*/*/transfer.tmp/*.part"))
 
 
-def test_node_replacement_survives_crash_during_transfer(cluster: Cluster) -> None:
+def test_node_replacement_survives_crash_during_transfer(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")
     total = fill_big(nodes[0])
@@ -107,7 +105,7 @@ def test_node_replacement_survives_crash_during_transfer(cluster: Cluster) -> No
     wait_until(lambda: count(staying[0]) == total, "two nodes hold every point", SETTLE_S)
 
 
-def test_wiped_node_rejoins_at_old_address_and_receives_replicas(cluster: Cluster) -> None:
+def test_wiped_node_rejoins_at_old_address_and_receives_replicas(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 3")
     total = len(fill(nodes[0], weeks=1, per_week=3_000))

@@ -5,17 +5,15 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-import pytest
-
 from tests.helpers.examples import by_profile
-from tests.live.coordinator.test_writes_during_failures import create, data_id, owned
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.helpers.databases import create, data_id, owned
+from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, Client, Writer, done, fill, is_settled, values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-pytestmark = [pytest.mark.slow]
 WEEKS = 2
 
 
@@ -33,14 +31,14 @@ class Reader(Client):
 
     def _run(self) -> None:
         most = 0
-        while not self._stop.is_set():
+        while not self._is_stopped:
             found = self._count()
             if found is not None:
                 if found < most:
                     self.shrunk.append((most, found))
                 most = max(most, found)
                 self.answers += 1
-            self._stop.wait(self._pause_s)
+            time.sleep(self._pause_s)
 
     def _count(self) -> int | None:
         deadline_s, turn, answer = time.monotonic() + 20.0, 0, ""
@@ -58,7 +56,7 @@ class Reader(Client):
         return None
 
 
-def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: Cluster) -> None:
+def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(5)
     create(nodes, "d", "REPLICATION 3")
     expected = fill(nodes[0], weeks=WEEKS, per_week=1_000)

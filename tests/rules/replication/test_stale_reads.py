@@ -26,12 +26,12 @@ from dsdb_cli.server.endpoint import Endpoint
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.query import decode_schema
+from tests.inprocess.programs import run_cli
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.cluster.test_older_copies import accept_loss
-from tests.live.cluster.test_older_copies import dsdb as run_dsdb
-from tests.live.daemons import Cluster, Daemon, request, wait_until
+from tests.live.daemons import Daemon, request, wait_until
 from tests.live.digests import signed_request
 
-pytestmark = pytest.mark.slow
 # At this rate, background repair does not finish during a test.
 SETTINGS = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"], "anti-entropy": ["max-throughput = 1"]}
 WARNING = "the result may be out of date"
@@ -54,7 +54,7 @@ def count_by_sql(node: Daemon, name: str) -> tuple[int, str]:
     return len(response.json["rows"]), response.headers.get("X-DSDB-Warning", "")
 
 
-def start_nodes(cluster: Cluster, replicas: int = 3) -> list[Daemon]:
+def start_nodes(cluster: InProcessCluster, replicas: int = 3) -> list[Daemon]:
     """Return a meta node and the owners of database d. The metadata remains available while the owners are down."""
     meta = cluster.add(settings={"data": ["enabled = false"]}).start()
     owners = [cluster.add(join=[meta.meta_address], settings=SETTINGS).start() for _ in range(replicas)]
@@ -62,7 +62,7 @@ def start_nodes(cluster: Cluster, replicas: int = 3) -> list[Daemon]:
     return [meta, *owners]
 
 
-def start_stale_replica(cluster: Cluster) -> list[Daemon]:
+def start_stale_replica(cluster: InProcessCluster) -> list[Daemon]:
     """Return three owners. The first has one of two points of each measurement, and the other two are down."""
     _, stale, current, lost = start_nodes(cluster)
     write(stale, 1, "all")
@@ -75,7 +75,7 @@ def start_stale_replica(cluster: Cluster) -> list[Daemon]:
     return [stale, current, lost]
 
 
-def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
+def test_stale_replica_is_repaired_first_or_reported(cluster: InProcessCluster) -> None:
     stale, current, _ = start_stale_replica(cluster)
     for count in (count_by_influxql, count_by_sql):
         found, warning = count(stale, "m39")
@@ -93,7 +93,7 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
 
 
-def test_stale_replica_repairs_itself_for_older_coordinator(cluster: Cluster) -> None:
+def test_stale_replica_repairs_itself_for_older_coordinator(cluster: InProcessCluster) -> None:
     stale, current, _ = start_stale_replica(cluster)
     current.start()
     shards = [row[0] for row in stale.rows("SHOW SHARDS") if row[1] == "d"]
@@ -106,7 +106,7 @@ def test_stale_replica_repairs_itself_for_older_coordinator(cluster: Cluster) ->
     wait_until(lambda: has_new_measurement(""), "the owner repairs its replica", 60)
 
 
-def test_every_format_and_client_reports_a_stale_result(cluster: Cluster) -> None:
+def test_every_format_and_client_reports_a_stale_result(cluster: InProcessCluster) -> None:
     stale, *_ = start_stale_replica(cluster)
     for accept in ("text/csv", ARROW):
         for chunked in ("false", "true"):
@@ -119,19 +119,19 @@ def test_every_format_and_client_reports_a_stale_result(cluster: Cluster) -> Non
         request("GET", url, headers={"Accept": "text/csv"})
 
     for language in ("-execute", "-sql"):
-        shell = run_dsdb(stale, f"dsdb -database d -format csv {language} 'SELECT v FROM m0'")
+        shell = run_cli("-host", stale.address, "-database", "d", "-format", "csv", language, "SELECT v FROM m0")
         assert WARNING in shell.stderr and WARNING not in shell.stdout
 
     with dsdb.connect(stale.address, database="d") as client, pytest.warns(UserWarning, match=WARNING):
         client.influxql("SELECT v FROM m0")
 
 
-def test_stale_replica_is_exported_only_on_request(cluster: Cluster, tmp_path: Path) -> None:
+def test_stale_replica_is_exported_only_on_request(cluster: InProcessCluster, tmp_path: Path) -> None:
     stale, *_ = start_stale_replica(cluster)
     target = tmp_path / "d.lp"
-    rejected = run_dsdb(stale, f"dsdb export {target}")
+    rejected = run_cli("-host", stale.address, "export", target)
     assert rejected.returncode == 1 and "-allow-stale" in rejected.stderr and not target.exists()
-    allowed = run_dsdb(stale, f"dsdb export -allow-stale {target}")
+    allowed = run_cli("-host", stale.address, "export", "-allow-stale", target)
     assert allowed.returncode == 0 and "may be incomplete" in allowed.stderr
     assert "m0 v=1 1\n" in target.read_text()
 
@@ -141,11 +141,11 @@ def test_stale_replica_is_exported_only_on_request(cluster: Cluster, tmp_path: P
     with pytest.raises(StaleResult):
         read_points(client, policy, policy.measurements[:1], TimeRange(0, 10), StaleResults(are_allowed=False))
 
-    copied = run_dsdb(cluster.add().start(), f"dsdb import http://{stale.address}")
+    copied = run_cli("-host", cluster.add().start().address, "import", f"http://{stale.address}")
     assert copied.returncode == 1 and WARNING in copied.stderr
 
 
-def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: Cluster) -> None:
+def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: InProcessCluster) -> None:
     stale, current, lost = start_stale_replica(cluster)
     for name in ("data", "wal"):
         shutil.rmtree(lost.root / name)
@@ -170,7 +170,7 @@ def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: Cluster) 
     )
 
 
-def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Cluster) -> None:
+def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: InProcessCluster) -> None:
     meta, stale, current, lost = start_nodes(cluster)
     # The response is larger than the socket buffers, so the last shards are read only when the client continues.
     weeks, rows = 8, 70_000
@@ -200,7 +200,7 @@ def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Clus
             assert "cannot be read" in rest[-1000:].decode(), route
 
 
-def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: Cluster) -> None:
+def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: InProcessCluster) -> None:
     # Continuous queries run only while a majority of all nodes is up.
     meta, stale, lost = start_nodes(cluster, replicas=2)
     write(stale, time.time_ns(), "all")

@@ -9,12 +9,12 @@ import pytest
 
 from dsdbd.coordinator.continuous.schedule import due_run, parse_query, schedule_of, select_for_range
 from dsdbd.influxql import to_text
-from tests.live.daemons import Cluster, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, RAW_FROM, START, result
 from tests.rules.services.test_continuous_query_corrections import OFTEN, create, values
 
-pytestmark = pytest.mark.slow
 INCREASE = (
     "sum(x) {} FROM (SELECT non_negative_difference(last(v)) AS x FROM m GROUP BY time(30m), *) GROUP BY time(1h)"
 )
@@ -33,7 +33,7 @@ SELECTS = (
 
 
 @pytest.mark.parametrize(("seed", "resample"), list(enumerate(["", "FOR 3h", "EVERY 2h", "EVERY 40m FOR 150m"])))
-def test_backfill_matches_the_schedule(cluster: Cluster, seed: int, resample: str) -> None:
+def test_backfill_matches_the_schedule(cluster: InProcessCluster, seed: int, resample: str) -> None:
     rng, (node,), queries = random.Random(seed), cluster.grow(1), []
     history.create(node)
     for number, select in enumerate(SELECTS):
@@ -60,7 +60,7 @@ def test_backfill_matches_the_schedule(cluster: Cluster, seed: int, resample: st
         assert sorted(found, key=str) == sorted(expected, key=str), select
 
 
-def test_counter_increases_include_window_boundaries(cluster: Cluster) -> None:
+def test_counter_increases_include_window_boundaries(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     history.create(node)
     history.write(node, [f"m v={10 * number} {START + number * 1800}" for number in range(16)])
@@ -69,7 +69,7 @@ def test_counter_increases_include_window_boundaries(cluster: Cluster) -> None:
     assert list(values(node, "SELECT sum FROM o").values()) == [10, *[20] * 7]
 
 
-def test_only_exact_results_are_computed_from_downsampled_data(cluster: Cluster) -> None:
+def test_only_exact_results_are_computed_from_downsampled_data(cluster: InProcessCluster) -> None:
     node, _ = nodes = cluster.grow(2, settings=history.SETTINGS | OFTEN)
     history.create(node)
     history.write_regular(node)

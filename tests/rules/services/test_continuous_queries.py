@@ -1,4 +1,4 @@
-"""Continuous queries in real daemons: every interval is written, even across a restart or a leader failure."""
+"""Continuous queries: every interval is written, even across a restart or a leader failure."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
 from tests.rules.services.sinks import HttpSink
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+    pass
 
-pytestmark = pytest.mark.slow
 
 SETTINGS = {"continuous_queries": ['run-interval = "100ms"', "query-stats-enabled = true"]}
 SECOND_NS = 10**9
@@ -49,12 +48,11 @@ def runs(daemons: list[Daemon], name: str) -> list[tuple[str, str]]:
     return sorted(found)
 
 
-@pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    made = Daemon(tmp_path_factory.mktemp("continuous") / "node", settings=SETTINGS).start()
-    made.query("CREATE DATABASE d")
-    yield made
-    made.kill()
+@pytest.fixture
+def daemon(cluster: InProcessCluster) -> Daemon:
+    node = cluster.add(settings=SETTINGS).start()
+    node.rows("CREATE DATABASE d")
+    return node
 
 
 def test_query_writes_target_and_statistics(daemon: Daemon) -> None:
@@ -93,7 +91,6 @@ def test_failing_query_does_not_stop_other_queries(daemon: Daemon) -> None:
     write(daemon, f"c v=1 {time.time_ns()}")
     wait_until(lambda: len(rows(daemon, "SELECT mean FROM c_1s")) == 1, "the other query's point")
     wait_until(lambda: "continuous query failed" in daemon.log, "the failure is logged")
-    daemon.query("DROP CONTINUOUS QUERY fails ON d")
 
 
 def test_restart_skips_no_interval(daemon: Daemon) -> None:
@@ -112,7 +109,6 @@ def test_restart_skips_no_interval(daemon: Daemon) -> None:
     times = [row[0] for row in found]
     assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was skipped"
     assert {row[1] for row in found} == {2}
-    daemon.query("DROP CONTINUOUS QUERY steady ON d")
 
 
 def test_dropped_query_no_longer_runs(daemon: Daemon) -> None:
@@ -129,33 +125,23 @@ def test_dropped_query_no_longer_runs(daemon: Daemon) -> None:
     assert rows(daemon, "SELECT count FROM g_1s") == []
 
 
-def test_no_query_runs_when_service_is_disabled(tmp_path: Path) -> None:
+def test_no_query_runs_when_service_is_disabled(cluster: InProcessCluster) -> None:
     settings = {"continuous_queries": ["enabled = false"], "shard-precreation": ['check-interval = "1s"']}
-    node = Daemon(tmp_path / "node", settings=settings).start()
-    try:
-        node.query("CREATE DATABASE d")
-        write(node, f"m v=1 {time.time_ns()}")
-        create(node, "never", "count(v)", "n", "time(1s)", when="RESAMPLE FOR 1m")
-        wait_until(
-            lambda: node.rows("SHOW STATS FOR 'shardPrecreation'")[0][0] >= 3,
-            "other jobs run for some seconds",
-            pause_s=0.2,
-        )
-        assert rows(node, "SELECT * FROM n") == []
-        assert node.query("SHOW STATS FOR 'cq'") == {"results": [{"statement_id": 0}]}
-    finally:
-        node.kill()
+    node = cluster.add(settings=settings).start()
+    node.query("CREATE DATABASE d")
+    write(node, f"m v=1 {time.time_ns()}")
+    create(node, "never", "count(v)", "n", "time(1s)", when="RESAMPLE FOR 1m")
+    wait_until(
+        lambda: node.rows("SHOW STATS FOR 'shardPrecreation'")[0][0] >= 3,
+        "other jobs run for some seconds",
+        pause_s=0.2,
+    )
+    assert rows(node, "SELECT * FROM n") == []
+    assert node.query("SHOW STATS FOR 'cq'") == {"results": [{"statement_id": 0}]}
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("continuous-cluster"))
-    made.grow(3, settings=SETTINGS)
-    yield made
-    made.close()
-
-
-def test_run_is_retried_until_shards_are_available(cluster: Cluster) -> None:
+def test_run_is_retried_until_shards_are_available(cluster: InProcessCluster) -> None:
+    cluster.grow(3, settings=SETTINGS)
     leader = cluster.leader()
     away = next(node for node in cluster.daemons if node is not leader)
     leader.query("CREATE DATABASE e WITH REPLICATION 1")
@@ -174,11 +160,10 @@ def test_run_is_retried_until_shards_are_available(cluster: Cluster) -> None:
     assert all(before[1] == after[0] for before, after in pairwise(found)), found
     times = [row[0] for row in leader.rows("SELECT count FROM n", db="e", epoch="ns")]
     assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was skipped"
-    leader.query("DROP DATABASE e")
 
 
-def test_subscriptions_and_queries_run_once_per_cluster_and_fail_over(cluster: Cluster) -> None:
-    nodes = cluster.daemons
+def test_subscriptions_and_queries_run_once_per_cluster_and_fail_over(cluster: InProcessCluster) -> None:
+    nodes = cluster.grow(3, settings=SETTINGS)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
     begin_ns = time.time_ns() // (2 * SECOND_NS) * 2 * SECOND_NS
     lines = [f"m v=1 {begin_ns + second * SECOND_NS}" for second in range(60)]

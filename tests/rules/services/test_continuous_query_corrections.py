@@ -1,4 +1,4 @@
-"""Continuous queries in real daemons correct themselves after late writes, and can be backfilled."""
+"""Continuous queries correct themselves after late writes, and can be backfilled."""
 
 from __future__ import annotations
 
@@ -6,19 +6,15 @@ import json
 import random
 import re
 import time
-from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-
-from tests.live.daemons import Cluster, Daemon, wait_until
-
-pytestmark = pytest.mark.slow
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
 
 OFTEN = {"continuous_queries": ['run-interval = "100ms"']}
 HOUR = 3600
 
 
-def start(cluster: Cluster, /, **settings: list[str]) -> Daemon:
+def start(cluster: InProcessCluster, /, **settings: list[str]) -> Daemon:
     (node,) = cluster.grow(1, settings=OFTEN | settings)
     node.rows("CREATE DATABASE d")
     return node
@@ -53,7 +49,7 @@ def hours_ago(hours: int) -> int:
     return (int(time.time()) // HOUR - hours) * HOUR
 
 
-def test_only_windows_with_late_points_are_recomputed(cluster: Cluster) -> None:
+def test_only_windows_with_late_points_are_recomputed(cluster: InProcessCluster) -> None:
     node, early, late = start(cluster), hours_ago(20), hours_ago(2)
     create(node, "hours", "SELECT sum(v) AS v INTO hours FROM minutes GROUP BY time(1h)")
     create(node, "minutes", "SELECT sum(v) AS v INTO minutes FROM m GROUP BY time(1m) fill(0)")
@@ -76,14 +72,14 @@ def test_only_windows_with_late_points_are_recomputed(cluster: Cluster) -> None:
     assert [corrections(node, name) for name in ("minutes", "own", "cycle")] == [3, 3, 0]
 
 
-def test_source_named_by_the_default_alias_is_corrected(cluster: Cluster) -> None:
+def test_source_named_by_the_default_alias_is_corrected(cluster: InProcessCluster) -> None:
     node, late = start(cluster), hours_ago(3)
     create(node, "q", 'SELECT sum(v) INTO n FROM "default".m GROUP BY time(1m)')
     write(node, f"m v=1 {late}")
     wait_for(node, "SELECT sum FROM n", {late: 1})
 
 
-def test_cycle_through_the_default_alias_is_detected(cluster: Cluster) -> None:
+def test_cycle_through_the_default_alias_is_detected(cluster: InProcessCluster) -> None:
     node, backfill = start(cluster), "BACKFILL CONTINUOUS QUERY q ON d FROM now() - 1h"
     create(node, "q", 'SELECT sum(v) AS v INTO "default".m FROM autogen.m GROUP BY time(1m)')
     assert "reads its own results" in node.query(backfill)["results"][0]["error"]
@@ -91,7 +87,7 @@ def test_cycle_through_the_default_alias_is_detected(cluster: Cluster) -> None:
     assert "error" not in node.query(backfill)["results"][0]
 
 
-def test_renamed_points_are_not_late(cluster: Cluster) -> None:
+def test_renamed_points_are_not_late(cluster: InProcessCluster) -> None:
     node, early, late = start(cluster), hours_ago(5), hours_ago(3)
     write(node, f"m,h=a v=1 {early}")
     create(node, "q", "SELECT count(v) INTO n FROM m GROUP BY time(1m)")
@@ -100,7 +96,7 @@ def test_renamed_points_are_not_late(cluster: Cluster) -> None:
     wait_for(node, "SELECT count FROM n", {late: 1})
 
 
-def test_rename_does_not_duplicate_results(cluster: Cluster) -> None:
+def test_rename_does_not_duplicate_results(cluster: InProcessCluster) -> None:
     node, late = start(cluster), hours_ago(3)
     select = "SELECT sum(v) INTO n FROM m GROUP BY time(1h), *"
     renames = [f"ALTER MEASUREMENT {name} RENAME TAG h VALUE 'a' TO 'b'" for name in "mn"]
@@ -116,7 +112,7 @@ def test_rename_does_not_duplicate_results(cluster: Cluster) -> None:
     assert '"q" on "d"' in node.query("ALTER MEASUREMENT m RENAME TO o", db="d")["results"][0]["messages"][0]["text"]
 
 
-def test_correction_repeats_overlapping_runs(cluster: Cluster) -> None:
+def test_correction_repeats_overlapping_runs(cluster: InProcessCluster) -> None:
     node = start(cluster)
     hours = range(hours_ago(12), hours_ago(0), HOUR)
     create(node, "q", "SELECT sum(v) INTO n FROM m GROUP BY time(1h) fill(previous)", "RESAMPLE FOR 3h")
@@ -125,7 +121,7 @@ def test_correction_repeats_overlapping_runs(cluster: Cluster) -> None:
         wait_for(node, "SELECT sum FROM n", dict.fromkeys(hours[:3], value))
 
 
-def test_late_points_survive_a_crash_before_the_correction(cluster: Cluster) -> None:
+def test_late_points_survive_a_crash_before_the_correction(cluster: InProcessCluster) -> None:
     node, late = start(cluster, continuous_queries=['run-interval = "1h"']), hours_ago(3)
     create(node, "q", "SELECT count(v) INTO n FROM m GROUP BY time(1m)")
     write(node, f"m v=1 {late}")
@@ -134,7 +130,7 @@ def test_late_points_survive_a_crash_before_the_correction(cluster: Cluster) -> 
     wait_for(node.start(), "SELECT count FROM n", {late: 1})
 
 
-def test_results_converge_across_nodes_and_a_leader_failure(cluster: Cluster) -> None:
+def test_results_converge_across_nodes_and_a_leader_failure(cluster: InProcessCluster) -> None:
     rng, nodes = random.Random(36), cluster.grow(3, settings=OFTEN)
     leader = cluster.leader()
     leader.rows("CREATE DATABASE d WITH REPLICATION 1")
@@ -154,7 +150,7 @@ def test_results_converge_across_nodes_and_a_leader_failure(cluster: Cluster) ->
     wait_for(successor, "SELECT sum FROM n", expected)
 
 
-def test_partly_expired_windows_keep_their_results(cluster: Cluster) -> None:
+def test_partly_expired_windows_keep_their_results(cluster: InProcessCluster) -> None:
     node, now_s = start(cluster), int(time.time())
     node.rows("CREATE RETENTION POLICY short ON d DURATION 1h REPLICATION 1")
     end_s = now_s - 60
@@ -169,7 +165,7 @@ def test_partly_expired_windows_keep_their_results(cluster: Cluster) -> None:
     wait_for(node, "SELECT sum FROM n", {end_s - 6 * HOUR: 100, end_s: 2})
 
 
-def test_backfill_computes_whole_windows_within_query_limits(cluster: Cluster) -> None:
+def test_backfill_computes_whole_windows_within_query_limits(cluster: InProcessCluster) -> None:
     node = start(cluster, cluster=["max-select-buckets = 12"])
     node.rows("ALTER RETENTION POLICY autogen ON d SHARD DURATION 100d")
     write(node, *(f"m v=1 {1704063600 + hour * HOUR}" for hour in range(366 * 24)))
@@ -193,14 +189,13 @@ def test_backfill_computes_whole_windows_within_query_limits(cluster: Cluster) -
         assert error in node.query(f"BACKFILL CONTINUOUS QUERY {rest}")["results"][0]["error"]
 
     create(node, "slow", "SELECT count(v) INTO n FROM m GROUP BY time(1s)")
-    with ThreadPoolExecutor() as pool:
-        running = pool.submit(node.query, "BACKFILL CONTINUOUS QUERY slow ON d FROM 0")
-        (row,) = wait_until(lambda: [row for row in node.rows("SHOW QUERIES") if "BACKFILL" in row[1]], "it is listed")
-        node.rows(f"KILL QUERY {row[0]}")
-        assert re.search(r"interrupted; .* repeat it with FROM '202", running.result()["results"][0]["error"])
+    running = cluster.background(node.query, "BACKFILL CONTINUOUS QUERY slow ON d FROM 0")
+    (row,) = wait_until(lambda: [row for row in node.rows("SHOW QUERIES") if "BACKFILL" in row[1]], "it is listed")
+    node.rows(f"KILL QUERY {row[0]}")
+    assert re.search(r"interrupted; .* repeat it with FROM '202", running.result()["results"][0]["error"])
 
 
-def test_backfill_requires_the_privileges_of_the_stored_query(cluster: Cluster) -> None:
+def test_backfill_requires_the_privileges_of_the_stored_query(cluster: InProcessCluster) -> None:
     node, admin = cluster.add(settings={"http": ["auth-enabled = true"]}).start(), {"u": "root", "p": "secret"}
     node.rows("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
     node.rows(

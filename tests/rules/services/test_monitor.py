@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import META_ONLY, Daemon, wait_until
 
 if TYPE_CHECKING:
-    from tests.live.daemons import Cluster
+    pass
 
-pytestmark = pytest.mark.slow
 EVERY_SECOND = {"monitor": ['store-interval = "1s"']}
 AS_INFLUXDB = {"cq", "database", "httpd", "queryExecutor", "runtime", "shard", "subscriber", "tsm1_cache", "write"}
 
@@ -23,7 +21,7 @@ def last(daemon: Daemon, field: str, measurement: str, *tags: str) -> dict[tuple
     return {tuple(one["tags"].values()): one["values"][0][1] for one in result.get("series", ())}
 
 
-def test_node_stores_statistics_without_counting_them_as_writes(cluster: Cluster) -> None:
+def test_node_stores_statistics_without_counting_them_as_writes(cluster: InProcessCluster) -> None:
     node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     node.query("CREATE DATABASE d")
     assert node.write("m,a=b v=1\nm,a=c v=1", db="d").status == 204
@@ -43,7 +41,7 @@ def test_node_stores_statistics_without_counting_them_as_writes(cluster: Cluster
     )
 
 
-def test_statistics_are_stored_while_one_node_is_down(cluster: Cluster) -> None:
+def test_statistics_are_stored_while_one_node_is_down(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, monitored=True, settings=EVERY_SECOND)
     one, two, three = nodes
     addresses = {(node.address,) for node in nodes}
@@ -84,7 +82,7 @@ def test_statistics_are_stored_while_one_node_is_down(cluster: Cluster) -> None:
     wait_until(lambda: one.status()["status"] == "pass", "the cluster is healthy", pause_s=0.2)
 
 
-def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: Cluster) -> None:
+def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: InProcessCluster) -> None:
     first = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     second = cluster.add(monitored=True, settings=EVERY_SECOND | META_ONLY, join=[first.meta_address]).start()
     wait_until(

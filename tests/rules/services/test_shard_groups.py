@@ -1,18 +1,16 @@
-"""Expired shard groups are deleted and upcoming shard groups are precreated, in real daemons."""
+"""Expired shard groups are deleted and upcoming shard groups are precreated."""
 
 from __future__ import annotations
 
 import time
 from typing import TYPE_CHECKING
 
-import pytest
-
-from tests.live.daemons import Cluster, Daemon, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:
-    from pathlib import Path
+    pass
 
-pytestmark = pytest.mark.slow
 HOUR_NS = 3600 * 10**9
 SETTINGS = {
     "retention": ['check-interval = "1s"'],
@@ -35,7 +33,7 @@ def stats(daemon: Daemon, module: str) -> dict[str, int]:
     return dict(zip(series["columns"], series["values"][0], strict=True))
 
 
-def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: Cluster) -> None:
+def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: InProcessCluster) -> None:
     data = ['cache-snapshot-write-cold-duration = "1s"', 'keep-dropped = "0s"']
     nodes = cluster.grow(3, settings={**SETTINGS, "data": data})
     now_ns = time.time_ns()
@@ -68,36 +66,32 @@ def test_expired_groups_and_directories_are_deleted_on_every_owner(cluster: Clus
             assert "expired shard group deleted" not in node.log
 
 
-def test_disabled_services_change_nothing(tmp_path: Path) -> None:
+def test_disabled_services_change_nothing(cluster: InProcessCluster) -> None:
     off = {name: [*lines, "enabled = false"] for name, lines in SETTINGS.items()}
-    on = Daemon(tmp_path / "on", settings=SETTINGS).start()
-    still = Daemon(tmp_path / "off", settings=off).start()
-    try:
-        old_ns = time.time_ns() - 9 * HOUR_NS
-        for daemon in (on, still):
-            daemon.query("CREATE DATABASE d WITH DURATION INF REPLICATION 1 SHARD DURATION 1h NAME p")
-            assert daemon.write(f"m v=1 {old_ns}\nm v=2", db="d").status == 204
-            daemon.query("ALTER RETENTION POLICY p ON d DURATION 1h SHARD DURATION 1h")
-        # Wait until the daemon with enabled services, which uses the same intervals, has run both of them.
-        wait_until(
-            lambda: len(on.rows("SELECT v FROM m", db="d")) == 1,
-            "the enabled service deletes the old point",
-            pause_s=0.2,
-        )
-        wait_until(
-            lambda: stats(on, "shardPrecreation")["groupsCreated"] >= 1,
-            "the enabled service creates a group",
-            pause_s=0.2,
-        )
-        assert len(still.rows("SELECT v FROM m", db="d")) == 2
-        assert len(groups(still, "p")) == 2
-        assert still.query("SHOW STATS FOR 'retention'") == {"results": [{"statement_id": 0}]}
-    finally:
-        on.kill()
-        still.kill()
+    on = cluster.add(settings=SETTINGS).start()
+    still = cluster.add(settings=off).start()
+    old_ns = time.time_ns() - 9 * HOUR_NS
+    for daemon in (on, still):
+        daemon.query("CREATE DATABASE d WITH DURATION INF REPLICATION 1 SHARD DURATION 1h NAME p")
+        assert daemon.write(f"m v=1 {old_ns}\nm v=2", db="d").status == 204
+        daemon.query("ALTER RETENTION POLICY p ON d DURATION 1h SHARD DURATION 1h")
+    # Wait until the daemon with enabled services, which uses the same intervals, has run both of them.
+    wait_until(
+        lambda: len(on.rows("SELECT v FROM m", db="d")) == 1,
+        "the enabled service deletes the old point",
+        pause_s=0.2,
+    )
+    wait_until(
+        lambda: stats(on, "shardPrecreation")["groupsCreated"] >= 1,
+        "the enabled service creates a group",
+        pause_s=0.2,
+    )
+    assert len(still.rows("SELECT v FROM m", db="d")) == 2
+    assert len(groups(still, "p")) == 2
+    assert still.query("SHOW STATS FOR 'retention'") == {"results": [{"statement_id": 0}]}
 
 
-def test_next_shard_group_is_created_before_its_first_point(cluster: Cluster) -> None:
+def test_next_shard_group_is_created_before_its_first_point(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1, settings=SETTINGS)
     node.query("CREATE DATABASE d WITH DURATION INF REPLICATION 1 SHARD DURATION 1h NAME used")
     node.query("CREATE RETENTION POLICY loaded ON d DURATION INF REPLICATION 1 SHARD DURATION 1h")

@@ -1,4 +1,4 @@
-"""Subscriptions in a real daemon: every accepted point reaches its destinations without delaying writes."""
+"""Subscriptions: every accepted point reaches its destinations without delaying writes."""
 
 from __future__ import annotations
 
@@ -7,21 +7,20 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 from tests.rules.services.sinks import HttpSink, UdpSink
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     settings = {"subscriber": ["write-buffer-size = 3", "write-concurrency = 1"]}
-    made = Daemon(tmp_path_factory.mktemp("subscriptions") / "node", settings=settings).start()
-    yield made
-    made.kill()
+    with InProcessCluster(tmp_path_factory.mktemp("subscriptions")) as cluster:
+        made = cluster.add(settings=settings).start()
+        yield made
 
 
 @pytest.fixture

@@ -5,17 +5,12 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-import pytest
-
-from tests.fault.machine.clock import Clock, build_or_skip
-from tests.live.daemons import Cluster, wait_until
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from tests.live.daemons import Daemon
 
-pytestmark = pytest.mark.slow
 DAY_S = 86_400
 SETTINGS = {"retention": ['check-interval = "1s"']}
 
@@ -36,81 +31,69 @@ def days(daemon: Daemon) -> list[int]:
     return sorted(row[1] for row in daemon.rows("SELECT day FROM m", db="d"))
 
 
-def test_leader_with_wrong_clock_expires_only_old_points(tmp_path: Path) -> None:
-    library = build_or_skip(tmp_path)
-    clock, cluster = Clock(tmp_path / "clock", library), Cluster(tmp_path)
-    try:
-        leader = cluster.add(settings=SETTINGS, environ=clock.environ).start()
-        others = [cluster.add(join=[leader.meta_address]).start() for _ in range(2)]
-        cluster.wait_servers(3)
-        leader.query("CREATE DATABASE d WITH DURATION 30d REPLICATION 3 SHARD DURATION 1d")
-        now_s = int(time.time())
-        lines = "\n".join(f"m day={day}i {now_s - day * DAY_S}" for day in range(20))
-        assert others[0].write(lines, db="d", precision="s", consistency="all").status == 204
+def test_leader_with_wrong_clock_expires_only_old_points(cluster: InProcessCluster) -> None:
+    leader = cluster.add(settings=SETTINGS).start()
+    others = [cluster.add(join=[leader.meta_address]).start() for _ in range(2)]
+    cluster.wait_servers(3)
+    leader.query("CREATE DATABASE d WITH DURATION 30d REPLICATION 3 SHARD DURATION 1d")
+    now_s = int(time.time())
+    lines = "\n".join(f"m day={day}i {now_s - day * DAY_S}" for day in range(20))
+    assert others[0].write(lines, db="d", precision="s", consistency="all").status == 204
 
-        clock.shift(400 * DAY_S)
-        wait_until(lambda: "clock is wrong" in leader.log, "the leader detects its wrong clock")
-        seen = checks(leader, "retention")
-        wait_until(lambda: checks(leader, "retention") >= seen + 2, "two retention checks", pause_s=0.2)
-        assert all(days(node) == list(range(20)) for node in cluster.running())
-        assert any(check["name"] == "clock" for check in others[0].get("/health").json["checks"])
-        assert leader.write("untimed v=1", db="d").status == 204, "the point is within the retention period"
-        recent = "SELECT v FROM untimed WHERE time > now() - 1h AND time < now() + 1h"
-        assert len(leader.rows(recent, db="d")) == len(others[0].rows(recent, db="d", consistency="quorum")) == 1
+    leader.clock_offset_s = 400 * DAY_S
+    wait_until(lambda: "clock is wrong" in leader.log, "the leader detects its wrong clock")
+    seen = checks(leader, "retention")
+    wait_until(lambda: checks(leader, "retention") >= seen + 2, "two retention checks", pause_s=0.2)
+    assert all(days(node) == list(range(20)) for node in cluster.running())
+    assert any(check["name"] == "clock" for check in others[0].get("/health").json["checks"])
+    assert leader.write("untimed v=1", db="d").status == 204, "the point is within the retention period"
+    recent = "SELECT v FROM untimed WHERE time > now() - 1h AND time < now() + 1h"
+    assert len(leader.rows(recent, db="d")) == len(others[0].rows(recent, db="d", consistency="quorum")) == 1
 
-        clock.shift(-400 * DAY_S)
-        leader.query("ALTER RETENTION POLICY autogen ON d DURATION 5d")
-        wait_until(
-            lambda: all(len(days(node)) < 8 for node in cluster.running()), "old points still expire", pause_s=0.2
-        )
-        assert set(range(5)) <= set(days(leader))
+    leader.clock_offset_s = -400 * DAY_S
+    leader.query("ALTER RETENTION POLICY autogen ON d DURATION 5d")
+    wait_until(lambda: all(len(days(node)) < 8 for node in cluster.running()), "old points still expire", pause_s=0.2)
+    assert set(range(5)) <= set(days(leader))
 
-        clock.shift(0)
-        wait_until(
-            lambda: "clock agrees with the other nodes again" in leader.log, "the leader detects the corrected clock"
-        )
-        wait_until(lambda: leader.get("/health").json["status"] == "pass", "the leader is healthy", pause_s=0.2)
+    leader.clock_offset_s = 0
+    wait_until(
+        lambda: "clock agrees with the other nodes again" in leader.log, "the leader detects the corrected clock"
+    )
+    wait_until(lambda: leader.get("/health").json["status"] == "pass", "the leader is healthy", pause_s=0.2)
 
-        leader.kill()
-        clock.shift(-400 * DAY_S)
-        leader.start(wait=False)
-        wait_until(lambda: is_written(leader, "first v=1"), "the node accepts a write")
-        assert leader.rows("SELECT v FROM first WHERE time > now() - 1h", db="d"), "the point has the cluster time"
-    finally:
-        cluster.close()
+    leader.kill()
+    leader.clock_offset_s = -400 * DAY_S
+    leader.start(wait=False)
+    wait_until(lambda: is_written(leader, "first v=1"), "the node accepts a write")
+    assert leader.rows("SELECT v FROM first WHERE time > now() - 1h", db="d"), "the point has the cluster time"
 
 
-def test_clock_jump_on_single_node_loses_no_data(tmp_path: Path) -> None:
-    library = build_or_skip(tmp_path)
-    clock, cluster = Clock(tmp_path / "clock", library), Cluster(tmp_path)
-    try:
-        often = {"continuous_queries": ['run-interval = "100ms"']}
-        node = cluster.add(settings=SETTINGS | often, environ=clock.environ).start()
-        node.query("CREATE DATABASE e")
-        node.query("CREATE CONTINUOUS QUERY q ON e BEGIN SELECT count(v) INTO n FROM m GROUP BY time(1s) END")
-        now_s = int(time.time())
-        ahead = "\n".join(f"m v=1 {now_s + second}" for second in range(20))
-        assert node.write(ahead, db="e", precision="s").status == 204
-        wait_until(lambda: node.rows("SELECT count FROM n", db="e"), "the query runs", pause_s=0.2)
-        node.query("CREATE DATABASE d WITH DURATION 30d REPLICATION 1 SHARD DURATION 1d")
-        lines = "\n".join(f"m day={day}i {now_s - day * DAY_S}" for day in range(20))
-        assert node.write(lines, db="d", precision="s").status == 204
-        clock.shift(400 * DAY_S)
-        assert node.write(lines, db="d", precision="s").status == 204, "no point is rejected as too old"
-        assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time < now()", db="e")["error"]
-        wait_until(lambda: days(node) == [], "all points expire", pause_s=0.2)
-        meanwhile_s = int(time.time())
-        assert node.write(f"m v=2 {meanwhile_s}", db="e", precision="s").status == 204
-        wait_until(lambda: time.time() > meanwhile_s + 3, "its window is over")
-        clock.shift(0)
-        for number, *_ in node.rows("SHOW DROPPED"):
-            node.rows(f"UNDROP {number}")
-        assert days(node) == list(range(20))
-        found = f"SELECT count FROM n WHERE time = {meanwhile_s}s"
-        wait_until(lambda: node.rows(found, db="e"), "the continuous query resumes", pause_s=0.2)
-        node.kill()
-        clock.shift(-now_s)
-        node.start()
-        assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time > now() - 1h", db="d")["error"]
-    finally:
-        cluster.close()
+def test_clock_jump_on_single_node_loses_no_data(cluster: InProcessCluster) -> None:
+    often = {"continuous_queries": ['run-interval = "100ms"']}
+    node = cluster.add(settings=SETTINGS | often).start()
+    node.query("CREATE DATABASE e")
+    node.query("CREATE CONTINUOUS QUERY q ON e BEGIN SELECT count(v) INTO n FROM m GROUP BY time(1s) END")
+    now_s = int(time.time())
+    ahead = "\n".join(f"m v=1 {now_s + second}" for second in range(20))
+    assert node.write(ahead, db="e", precision="s").status == 204
+    wait_until(lambda: node.rows("SELECT count FROM n", db="e"), "the query runs", pause_s=0.2)
+    node.query("CREATE DATABASE d WITH DURATION 30d REPLICATION 1 SHARD DURATION 1d")
+    lines = "\n".join(f"m day={day}i {now_s - day * DAY_S}" for day in range(20))
+    assert node.write(lines, db="d", precision="s").status == 204
+    node.clock_offset_s = 400 * DAY_S
+    assert node.write(lines, db="d", precision="s").status == 204, "no point is rejected as too old"
+    assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time < now()", db="e")["error"]
+    wait_until(lambda: days(node) == [], "all points expire", pause_s=0.2)
+    meanwhile_s = int(time.time())
+    assert node.write(f"m v=2 {meanwhile_s}", db="e", precision="s").status == 204
+    wait_until(lambda: time.time() > meanwhile_s + 3, "its window is over")
+    node.clock_offset_s = 0
+    for number, *_ in node.rows("SHOW DROPPED"):
+        node.rows(f"UNDROP {number}")
+    assert days(node) == list(range(20))
+    found = f"SELECT count FROM n WHERE time = {meanwhile_s}s"
+    wait_until(lambda: node.rows(found, db="e"), "the continuous query resumes", pause_s=0.2)
+    node.kill()
+    node.clock_offset_s = -now_s
+    node.start()
+    assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time > now() - 1h", db="d")["error"]
