@@ -20,8 +20,8 @@ _TERMINAL_INTERVAL_S = 1.0
 class Report:
     """Prints the output of an import to ``out``. On a terminal, the progress line is updated in place."""
 
-    def __init__(self, out: TextIO = sys.stderr) -> None:
-        self._out = out
+    def __init__(self, out: TextIO | None = None) -> None:
+        self._out = out or sys.stderr
         self._is_terminal = out.isatty()
         self._started_s = self._shown_s = time.monotonic()
         self._named = 0

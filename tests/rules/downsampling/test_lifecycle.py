@@ -70,7 +70,9 @@ def test_explain_status_late_writes_and_undrop(cluster):
     assert node.status()["downsampling"] == []
 
     history.downsample(node)
-    assert "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("-host", node.address, "status").stdout
+    assert (
+        "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("-host", node.address, "status").stdout
+    )
     late = node.write(f"m v=1 {START}\nm v=1 {RAW_FROM}", db="d", precision="s")
     assert late.status == 400
     assert "downsampled" in late.json["error"]

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.inprocess.programs import run_cli
 from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.programs import run_cli
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import request
 from tests.rules.downsampling import history

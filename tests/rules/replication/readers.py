@@ -44,6 +44,17 @@ def select_into(node, database, options):
     return node.rows(f"SELECT sum(value) FROM {target}", db=database, allow_stale="true")[0][1], warning
 
 
+def backfill(node, database, options):
+    name = f"sums_{uuid.uuid4().hex}"
+    select = f"SELECT sum(value) INTO {name} FROM m GROUP BY time(1s)"
+    node.rows(f"CREATE CONTINUOUS QUERY {name} ON {database} BEGIN {select} END")
+    try:
+        _, warning = _statement(node, f"BACKFILL CONTINUOUS QUERY {name} ON {database} FROM now() - 5m", **options)
+    finally:
+        node.rows(f"DROP CONTINUOUS QUERY {name} ON {database}")
+    return node.rows(f"SELECT sum(sum) FROM {name}", db=database, allow_stale="true")[0][1], warning
+
+
 def continuous_query(node, database, options):
     """Run a continuous query, which has no options, on the leader of the node's cluster."""
     assert not options
@@ -116,5 +127,6 @@ READERS = {
     "remote_read": remote_read,
     "export": export,
     "select_into": select_into,
+    "backfill": backfill,
     "continuous_query": continuous_query,
 }

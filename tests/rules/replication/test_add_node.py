@@ -10,10 +10,10 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from tests.helpers.examples import by_profile
-from tests.inprocess.programs import run_cli
-from tests.inprocess.cluster import InProcessCluster
 from tests.helpers.databases import create, data_id, owned
+from tests.helpers.examples import by_profile
+from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:

@@ -123,6 +123,7 @@ def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(cluster:
     wait_until(lambda: points.is_exact(target) and cluster.now_s > until_s, "the replica is repaired", 60)
 
 
+@guarantee("read of such a range fails whenever the node has no leader")
 def test_stale_majority_and_isolated_node(cluster: InProcessCluster) -> None:
     meta = cluster.add(settings=META_ONLY).start()
     writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]

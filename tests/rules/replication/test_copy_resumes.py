@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
-from tests.inprocess.cluster import InProcessCluster
 from tests.helpers.databases import create, data_id, owned
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, moves, write_everywhere
 

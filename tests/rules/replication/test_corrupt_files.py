@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import http.client
 from typing import TYPE_CHECKING
 
 import pyarrow.parquet as pq
@@ -10,6 +11,8 @@ from dsdbd.errors import STALE_RESULT
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 from tests.live.digests import are_equal
+from tests.rules.guarantees.statements import guarantee
+from tests.rules.replication.replicas import Replicas, select
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -68,19 +71,32 @@ def test_query_fails_over_from_corrupt_replica(cluster: InProcessCluster) -> Non
     assert "/single/" not in str(owner.get("/health").json)
 
 
-def test_sql_restarts_if_a_later_shard_is_corrupt(cluster: InProcessCluster) -> None:
+@guarantee("A SQL statement that has already sent rows from a local replica fails instead")
+def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProcessCluster) -> None:
     """The worker has already received rows of the first shard, and must not count them twice."""
     node, _ = cluster.grow(2, settings=SETTINGS)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
     home, rows = node.root / "data" / "d", 300_000
     assert node.write("\n".join(f"m v=1 {at}" for at in range(rows)), db="d", consistency="all").status == 204
-    (first,) = wait_until(lambda: {path.parent for path in home.rglob("*.parquet")}, "the first flush", 60)
-    assert node.write(f"m v=1 {10**18}", db="d", consistency="all").status == 204
-    (path,) = wait_until(lambda: [one for one in home.rglob("*.parquet") if one.parent != first], "the flush", 60)
-    with path.open("r+b") as file:
-        file.write(bytes(path.stat().st_size))
+    segments(node, "d")
+
+    def add_corrupt_shard(time_ns: int) -> None:
+        known = set(home.glob("*/*"))
+        assert node.write(f"m v=1 {time_ns}", db="d", consistency="all").status == 204
+        (path,) = wait_until(lambda: [one for one in segments(node, "d") if one.parents[1] not in known], "the flush")
+        with path.open("r+b") as file:
+            file.write(bytes(path.stat().st_size))
+
+    add_corrupt_shard(10**18)
     response = node.get("/sql", q="SELECT sum(abs(v)), median(v) FROM m", db="d", timeout_s=60)
     assert response.json.get("rows") == [[rows + 1, 1]], response
+
+    add_corrupt_shard(11 * 10**17)
+    try:
+        body = node.get("/sql", q="SELECT v FROM m", db="d", timeout_s=60).body
+    except http.client.IncompleteRead as aborted:
+        body = aborted.partial
+    assert b"[1" in body[:1000] and b"corrupt" in body[-1000:], (body[:200], body[-500:])
 
 
 def fill(node: Daemon, database: str, replicas: int, start_ns: int = 0) -> None:
@@ -157,3 +173,24 @@ def test_corrupt_wal_heals_and_a_copy_of_a_corrupt_replica_does_not(cluster: InP
     for node in (second, first):
         wait_for_health(node, "no intact replica")
         assert is_warned(node)
+
+
+@guarantee("Two losses cause no warning")
+def test_damaged_end_of_the_wal_loses_only_the_last_write(cluster: InProcessCluster) -> None:
+    (node,) = Replicas(cluster, 1).owners
+    assert node.write("m,write=last v=1 1", db="d").status == 204
+    node.kill()
+    (path,) = node.root.glob("wal/*.wal")
+    path.write_bytes(path.read_bytes().replace(b"write=last", b"write=lost"))
+    assert select(node.start(), allow_stale="false") == ([0], "")
+
+
+@guarantee("points of a corrupt file that an otherwise intact replica also lacks")
+def test_repair_from_an_intact_replica_ends_the_warning_even_if_it_lacks_points(cluster: InProcessCluster) -> None:
+    replicas = Replicas(cluster, 2)
+    _, node = replicas.owners
+    replicas.plant([node], 1)
+    node.stop()
+    segments(node, "d")[0].write_bytes(b"corrupt")
+    wait_for_health(node.start(), "has restored")
+    assert select(node, allow_stale="false") == ([0], "")

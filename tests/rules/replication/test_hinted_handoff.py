@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.inprocess.cluster import InProcessCluster
 from tests.helpers.databases import create, data_id
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import values
 

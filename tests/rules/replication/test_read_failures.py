@@ -11,6 +11,7 @@ import pytest
 from dsdbd.errors import STALE_RESULT
 from tests.live.daemons import free_port, request, wait_until
 from tests.live.links import DETECTION_S
+from tests.rules.guarantees.statements import guarantee
 from tests.rules.replication.readers import READERS, ReadFailed
 
 POINTS = 200
@@ -119,12 +120,20 @@ def damage_files(node):
 
 
 @pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file, broken_link])
+@guarantee("the read uses another replica")
 def test_every_reader_is_complete_after_one_failure(cluster, fail):
     owners = Owners(cluster)
     fail(owners)
     assert owners.outcomes() == dict.fromkeys(CASES, "complete")
 
 
+@guarantee(
+    "If no majority is reachable, the outcome depends on the reader",
+    "The query returns one replica's data with the warning",
+    "The read fails.",
+    "A request can choose between the warning and the error",
+    "If you need an error instead of a stale result",
+)
 def test_every_reader_warns_or_fails_without_a_majority(cluster):
     owners = Owners(cluster)
     owners.reader.kill()
@@ -152,6 +161,7 @@ def damage_wal(node):
 
 
 @pytest.mark.parametrize("damaged", ["local", "remote", "both", "wal"])
+@guarantee("If no intact replica is reachable")
 def test_every_reader_warns_or_fails_without_an_intact_replica(cluster, damaged):
     settings = {"continuous_queries": SETTINGS["continuous_queries"]}
     node = owner = cluster.add(settings=settings, pgsql_port=free_port()).start()
@@ -212,6 +222,7 @@ def serves_queries(node):
         return False
 
 
+@guarantee("These outcomes also apply if a node finds no leader after a restart")
 def test_every_reader_warns_or_fails_if_it_may_not_know_a_shard(cluster):
     node = cluster.add(pgsql_port=free_port()).start()
     writer, third = (cluster.add(join=[node.meta_address]).start() for _ in range(2))
@@ -249,6 +260,7 @@ def test_every_reader_honours_or_rejects_its_options(cluster):
     for case in cases:
         node.rows(f"CREATE DATABASE {case.database} WITH REPLICATION 1")
         assert node.write(lines, db=case.database).status == 204
+    cluster.advance(1)  # a backfill skips the current window
     for case in cases:
         for level in ("most", "all"):
             assert "invalid" in case.outcome(node, consistency=level), case
@@ -264,5 +276,5 @@ def test_every_reader_honours_or_rejects_its_options(cluster):
     for case in cases:
         assert case.outcome(node) == case.outcome(node, allow_stale="true") == "unavailable", case
         if case.reader != "export":
-            expected = "unavailable" if case.reader == "select_into" else "partial"
+            expected = "unavailable" if case.reader in ("select_into", "backfill") else "partial"
             assert case.outcome(node, partial="true", consistency="linearizable") == expected, case

@@ -8,9 +8,9 @@ import shutil
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
+from tests.helpers.databases import create, data_id, owned
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
-from tests.helpers.databases import create, data_id, owned
 from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, Writer, done, fill, holdings, moves, write_everywhere
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+from tests.helpers.databases import create, data_id, owned
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
-from tests.helpers.databases import create, data_id, owned
 from tests.live.daemons import Daemon, wait_until
 from tests.rules.replication.test_add_node import SETTLE_S, Client, Writer, done, fill, is_settled, values
 

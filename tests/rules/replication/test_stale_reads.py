@@ -6,7 +6,6 @@ import contextlib
 import http.client
 import json
 import shutil
-import time
 import urllib.request
 from collections.abc import Callable
 from functools import partial
@@ -26,11 +25,12 @@ from dsdb_cli.server.endpoint import Endpoint
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.query import decode_schema
-from tests.inprocess.programs import run_cli
 from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.programs import run_cli
 from tests.live.cluster.test_older_copies import accept_loss
 from tests.live.daemons import Daemon, request, wait_until
 from tests.live.digests import signed_request
+from tests.rules.guarantees.statements import guarantee
 
 # At this rate, background repair does not finish during a test.
 SETTINGS = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"], "anti-entropy": ["max-throughput = 1"]}
@@ -106,6 +106,7 @@ def test_stale_replica_repairs_itself_for_older_coordinator(cluster: InProcessCl
     wait_until(lambda: has_new_measurement(""), "the owner repairs its replica", 60)
 
 
+@guarantee("do not display warnings")
 def test_every_format_and_client_reports_a_stale_result(cluster: InProcessCluster) -> None:
     stale, *_ = start_stale_replica(cluster)
     for accept in ("text/csv", ARROW):
@@ -170,6 +171,7 @@ def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: InProcess
     )
 
 
+@pytest.mark.slow
 def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: InProcessCluster) -> None:
     meta, stale, current, lost = start_nodes(cluster)
     # The response is larger than the socket buffers, so the last shards are read only when the client continues.
@@ -198,15 +200,3 @@ def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: InPr
             except http.client.IncompleteRead as aborted:
                 rest = aborted.partial
             assert "cannot be read" in rest[-1000:].decode(), route
-
-
-def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: InProcessCluster) -> None:
-    # Continuous queries run only while a majority of all nodes is up.
-    meta, stale, lost = start_nodes(cluster, replicas=2)
-    write(stale, time.time_ns(), "all")
-    stale.kill()
-    lost.kill()
-    stale.start()
-    select = "SELECT count(v) INTO counts FROM m0 GROUP BY time(1s)"
-    meta.rows(f"CREATE CONTINUOUS QUERY c ON d RESAMPLE FOR 5m BEGIN {select} END")
-    wait_until(lambda: "continuous query result may be out of date" in meta.log, "the warning is logged")
