@@ -162,6 +162,7 @@ class ResponseStream(Generic[_Response]):
                         self._drop_rows(document, indenter, mark, event.error)
                         self._add_error_header(event.error, is_skipped=event.is_skipped)
                     await self._body.add(_indented(indenter, document.end(event.error, partial=partial)))
+                    self._end_statement()
         except DSDBError as error:
             if not self._body.is_begun or not document.can_tell_errors:
                 raise
@@ -193,6 +194,11 @@ class ResponseStream(Generic[_Response]):
             self._has_stale_header = begin.is_stale
         elif begin.is_stale:
             raise ShardUnavailable(begin.warning)
+
+    def _end_statement(self) -> None:
+        """Make later statements wait for slow read repairs if it is too late for a warning header."""
+        if self._content_type in (CSV, ARROW) and self._body.is_begun and not self._has_stale_header:
+            self._cancelled.options.skips_slow_repair = False
 
     def _add_error_header(self, error: str, *, is_skipped: bool) -> None:
         """Report a rejected statement in a header, because its CSV result is empty, as in InfluxDB 1.x.
@@ -272,6 +278,7 @@ class ResponseStream(Generic[_Response]):
                         await self._add_chunks(chunker.part(event), event.series)
                     case ResultEnd(error=None):
                         await self._add_chunks(chunker.end(), ())
+                        self._end_statement()
                     case ResultEnd(error=str(error)):
                         self._add_error_header(error, is_skipped=event.is_skipped)
                         await self._add_chunk(StatementResult(statement_id, error=error))
