@@ -22,7 +22,7 @@ class Report:
 
     def __init__(self, out: TextIO | None = None) -> None:
         self._out = out or sys.stderr
-        self._is_terminal = out.isatty()
+        self._is_terminal = self._out.isatty()
         self._started_s = self._shown_s = time.monotonic()
         self._named = 0
         self._has_type_conflict = False

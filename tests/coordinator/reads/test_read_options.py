@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions, ReadRange, parse_read_options
-from dsdbd.errors import RequestError
+from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.meta.state import RetentionPolicy
 
 
@@ -80,3 +80,39 @@ def test_only_changes_accept_the_level_all() -> None:
     assert parse_read_options({"consistency": "ALL"}, can_warn=True, is_query=False).consistency == "all"
     with pytest.raises(RequestError, match="invalid consistency level"):
         parse_read_options({"consistency": "all"}, can_warn=True)
+
+
+def test_next_statement_inherits_nothing() -> None:
+    texts = dict.fromkeys(("unverified", "warning", "downsampled", "schema_change"), "x")
+    options = ReadOptions(missing={1: "x"}, answer_begun=True, first_index=5, omits_stale=True, **texts)
+    assert all("x" in ReadOptions(**{name: "x"}).message() for name in texts)
+    options.begin_statement(stores_result=False)
+    assert options == ReadOptions()
+
+
+@pytest.mark.parametrize(("count", "end"), [(20, " 19 (down)"), (21, " 19 and 1 more (down)")])
+def test_at_most_twenty_missing_shards_are_listed(count, end) -> None:
+    assert ReadOptions(missing=dict.fromkeys(range(count), "down")).message().endswith(end)
+
+
+def test_first_warning_is_kept_and_a_late_one_is_an_error() -> None:
+    options, policy = ReadOptions(), RetentionPolicy("p", 0, 1, 3)
+    for reason in ("first", "second"):
+        options.warn_of_downsampling(reason)
+        options.accept_stale(policy, reason)
+        options.answer_begun = True
+    assert options.downsampled == options.unverified == "first"
+    with pytest.raises(ShardUnavailable, match="the response started"):
+        ReadOptions(answer_begun=True).warn_of_downsampling("late")
+    with pytest.raises(ShardUnavailable, match="retry the query"):
+        ReadOptions(answer_begun=True).accept_stale(policy, "late")
+
+
+def test_quorum_read_accepts_a_stale_result_only_if_it_may_be_partial() -> None:
+    policy = RetentionPolicy("p", 0, 1, 3, read_consistency="quorum")
+    parse_read_options({"partial": "true"}, can_warn=False).accept_stale(policy, "corrupt")
+    options = parse_read_options({}, can_warn=True)
+    with pytest.raises(ShardUnavailable, match="set allow_stale=true"):
+        options.accept_stale(policy, "corrupt")
+    assert "retention policy p) needs 2 of its 2" in options.quorum_text(policy, 2)
+    assert options.quorum_text(policy, 1) == ReadOptions().quorum_text(policy, 2) == ""

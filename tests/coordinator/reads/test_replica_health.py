@@ -45,3 +45,7 @@ def test_a_ring_of_two_replicas_is_covered_by_half_of_its_nodes(nodes: int) -> N
         ring = [[node, (node + 1) % nodes] for node in range(nodes)]
         shards = [(first_id + at, [0] if 0 in owners else owners) for at, owners in enumerate(ring)]
         assert len(set(fewest_owners(shards))) == (nodes + 1) // 2
+
+
+def test_owner_of_most_shards_is_chosen() -> None:
+    assert all(fewest_owners([(shard_id, [1, 2]), (9, [2, 3])]) == [2, 2] for shard_id in range(2))

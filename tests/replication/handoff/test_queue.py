@@ -10,8 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from dsdbd.errors import DiskFull
 from dsdbd.replication.handoff.queue import HandoffQueue, QueueFull
 from dsdbd.storage import Record, RecordKind, ShardKey
+from dsdbd.storage.wal.format import encode_record
+from dsdbd.system.disk.free_space import Disks
 from tests.helpers.examples import examples
 
 KEYS = (ShardKey("db", "autogen", 1), ShardKey("db", "other", 2))
@@ -231,4 +234,71 @@ def test_files_with_corrupt_records_count_toward_quarantine_limit(
         assert len(drain(queue)) < 3, round_number
         assert 0 < queue.quarantined_bytes <= 1_000
         assert sum(one.stat().st_size for one in (tmp_path / "corrupt").iterdir()) == queue.quarantined_bytes
+    queue.close()
+
+
+def test_batch_has_the_consecutive_hints_that_fit(tmp_path: Path) -> None:
+    queue = open_queue(tmp_path)
+    queue.append([record(0, 0), record(1, 10), record(2, 20), record(3, 0)])
+    for max_bytes, count in ((1, 1), (29, 1), (30, 2), (59, 2), (70, 4)):
+        assert [number_of(hint) for _, hint in queue.next(max_bytes)] == list(range(count))
+    first, second = (position for position, _ in queue.next(30))
+    queue.delivered(second)
+    queue.delivered(first)
+    queue.close()
+    queue = open_queue(tmp_path)
+    assert drain(queue) == [2, 3]
+    queue.close()
+
+
+def test_queue_and_quarantine_can_be_filled_exactly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    size = len(b"".join(encode_record(record(0))))
+    monkeypatch.setattr("dsdbd.replication.handoff.queue.MAX_QUARANTINE_BYTES", size)
+    queue = open_queue(tmp_path, size)
+    queue.append([record(0)])
+    with pytest.raises(QueueFull):
+        queue.append([record(0)])
+    for _ in range(2):
+        queue.quarantine(record(0))
+        assert queue.quarantined_bytes == size
+    queue.close()
+
+
+@pytest.mark.parametrize(("max_size_bytes", "file_bytes"), [(3_000, 1_024), (20_000, 5_000)])
+def test_small_queue_has_small_files(tmp_path: Path, max_size_bytes: int, file_bytes: int) -> None:
+    """Space is freed only when a whole file has been delivered."""
+    queue = HandoffQueue(tmp_path, max_size_bytes=max_size_bytes)
+    while len(files := sorted(tmp_path.glob("*.wal"))) < 2:
+        queue.append([record(0, 100)])
+    assert files[0].stat().st_size == pytest.approx(file_bytes, abs=200)
+    queue.delivered((int(files[1].stem), 0))
+    queue.save()
+    assert list(tmp_path.glob("*.wal")) == files[1:]
+    queue.close()
+
+
+def test_unreadable_file_does_not_block_later_hints(tmp_path: Path) -> None:
+    queue = open_queue(tmp_path)
+    queue.quarantine_oldest_file()
+    for number in range(2):
+        queue.append([record(number, 600)])
+    queue.quarantine_oldest_file()
+    assert drain(queue) == [1] and queue.unreadable == [f"{tmp_path}/corrupt/00000001.wal cannot be read"]
+    queue.close()
+
+
+def test_full_disk_rejects_points_but_not_deletes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 10**6, 1, 1, 10**6, 10**6, 10**6, 0, 255))
+    )
+    disks = Disks({"hh": tmp_path}, 1 << 20)
+    disks.refresh()
+    queue, delete = (
+        HandoffQueue(tmp_path, max_size_bytes=1 << 20, disks=disks),
+        Record(RecordKind.DELETE, KEYS[0], b"7"),
+    )
+    with pytest.raises(DiskFull):
+        queue.append([delete, record(1)])
+    queue.append([delete])
+    assert queue.lost_shards == set(KEYS) and drain(queue) == [7]
     queue.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -100,3 +101,20 @@ def test_old_tombstones_are_pulled_only_if_rows_differ() -> None:
     assert missing_tombstones((), (old, young), 40, rows_differ=False) == [young]
     assert missing_tombstones((), (old, young), 40, rows_differ=True) == [old, young]
     assert missing_tombstones((Tombstone("m", None, 0, 9, 60),), (old, young), 40, rows_differ=True) == []
+    assert missing_tombstones((), (old, young), 50, rows_differ=False) == [young]
+
+
+def test_tombstone_digest_that_nodes_exchange_never_changes() -> None:
+    both = [Tombstone("m", None, 0, 9, version) for version in (1, 2)]
+    assert tombstone_sum(both) == 15849573450326426762
+
+
+def test_pulled_cells_are_forgotten_only_above_their_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdbd.replication.repair.comparison._MAX_PULLED_CELLS", 2)
+    known, mine, other = PulledCells(), grid("m", {1: 1}), grid("m", {1: 2})
+    for name, remembered in zip("aabcde", ("a", "a", "ab", "c", "cd", "e"), strict=True):
+        known.note_pulled((7, 2), name, mine, other)
+        assert "".join(one for one in "abcde" if not len(known.cells_to_pull((7, 2), one, mine, other))) == remembered
+    assert len(known.cells_to_pull((7, 2), "e", None, other)), "the local rows were lost"
+    known.note_pulled((7, 2), "e", None, other)
+    assert len(known.cells_to_pull((7, 2), "e", mine, other))

@@ -42,3 +42,13 @@ def test_backoff_doubles_up_to_maximum_and_resets_on_success() -> None:
     attempts.succeeded(7)
     attempts.failed(7, now_s)
     assert attempts.is_due(7, now_s + 2.0)
+
+
+def test_success_or_a_returning_node_ends_the_backoff() -> None:
+    attempts = RetryTimes(LONGEST_S)
+    attempts.failed(7, 0.0)
+    for end in (attempts.reset, lambda: attempts.succeeded(7)):
+        end()
+        assert attempts.is_due(7, 0.0)
+        attempts.failed(7, 0.0)
+        assert attempts.is_due(7, 2.0)

@@ -58,3 +58,13 @@ def test_shards_are_pulled_from_their_writers_newest_first(
     }
     best = {shard: min(shards.index(shard) for shards in found.values() if shard in shards) for shard in turns}
     assert [best[shard] for shard in turns] == sorted(best.values())
+
+
+def test_versions_before_the_history_are_extrapolated() -> None:
+    recent = RecentWrites()
+    assert recent.version(5.0) == 0
+    for second in range(10, 252):
+        recent.note_write(second, second)
+        recent.record_version(second * 10**12, second)
+    assert [recent.version(second) for second in (9, 11)] == [11 * 10**12 - 2 * 10**9, 11 * 10**12]
+    assert recent.shards(0.0) == recent.shards(131.0) == list(range(251, 130, -1))

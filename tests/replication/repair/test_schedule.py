@@ -214,3 +214,59 @@ def test_is_clean_is_thread_safe_while_owners_change() -> None:
         stop.set()
         thread.join()
     assert failures == []
+
+
+def pauses(plan: RepairSchedule, *results: ComparisonResult | None) -> list[float | None]:
+    """Record results at time 0, where None is a failure, and return the due time after each."""
+    found = []
+    for result in results:
+        if result is None:
+            plan.record_failure((1, 3), 0.0)
+        else:
+            plan.record_result((1, 3), result._replace(suspicions=plan.suspicions((1, 3))), 0.0)
+        found.append(plan.next_due_s())
+    return found
+
+
+def test_retry_delay_doubles_until_replicas_are_equal_or_suspect() -> None:
+    plan = schedule({1: [3]})
+    assert pauses(plan, None, MORE, None, MORE, None, EQUAL, None) == [1, 2, 4, 8, 10, 10, 1]
+    plan.suspect(0.0)
+    assert pauses(plan, None, EQUAL) == [1, 10]
+    assert pauses(plan, *[MORE._replace(took_s=1.25)] * 4) == [12.5, 12.5, 12.5, 1.25 * COST_SHARE]
+    slower = RepairSchedule(20.0)
+    slower.set_pairs({1: [3]}, 0.0)
+    slower.record_result((1, 3), EQUAL, 3.9)
+    assert slower.next_due_s() == 22
+
+
+def test_only_an_urgent_suspicion_repeats_a_comparison_at_once() -> None:
+    plan = schedule({1: [3]})
+    plan.suspect(0.0)
+    assert plan.suspicions((1, 3)) == 1
+    for due_s in (0, 6):
+        plan.record_result((1, 3), EQUAL, 5.0)
+        assert plan.next_due_s() == due_s
+
+
+def test_light_suspicion_changes_only_the_number_of_unequal_replicas() -> None:
+    plan = schedule({1: [3], 2: [3], 4: [3]})
+    plan.record_result((1, 3), EQUAL, 0.0)
+    assert plan.unequal_count() == 2
+    plan.suspect(1.0, lightly=True)
+    assert (plan.is_clean(1), plan.is_clean(2), plan.unequal_count()) == (True, False, 3)
+
+
+def test_results_for_a_removed_replica_are_ignored() -> None:
+    plan, pair = schedule({}), (1, 3)
+    plan.record_difference(pair)
+    assert pauses(plan, EQUAL, None) == [None, None]
+    assert plan.needs_full_comparison(pair) and not plan.suspicions(pair) and not plan.leave_to_handoff(pair, 1, 0.0)
+
+
+@pytest.mark.parametrize(("shrinks_by", "limit"), [(0, HANDOFF_TURNS), (1, 600)])
+def test_deferrals_start_again_after_a_result_or_a_suspicion(shrinks_by: int, limit: int) -> None:
+    plan = schedule({1: [3]})
+    for reset in (lambda: None, lambda: plan.suspect(0.0), lambda: pauses(plan, EQUAL)):
+        reset()
+        assert sum(plan.leave_to_handoff((1, 3), 999 - turn * shrinks_by, 0.0) for turn in range(700)) == limit

@@ -102,6 +102,7 @@ def test_deletes_must_cover_whole_intervals(cluster):
     assert_equal_to_raw(node, "SELECT * FROM m")
 
 
+@pytest.mark.slow
 def test_schema_changes_keep_the_summaries(cluster):
     nodes = loaded(cluster, 3)
     history.downsample(*nodes)
@@ -129,7 +130,7 @@ def test_job_waits_for_a_replica_that_missed_writes(cluster):
     assert_equal_to_raw(third)
 
 
-@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_crashes_during_an_attempt_lose_nothing(cluster, size):
     nodes, rng = loaded(cluster, size), random.Random(size)
     slow_down_disks(nodes)
@@ -150,6 +151,7 @@ def test_crashes_during_an_attempt_lose_nothing(cluster, size):
         assert_equal_to_raw(node)
 
 
+@pytest.mark.slow
 def test_concurrent_writes_deletes_and_queries(cluster):
     nodes = loaded(cluster, 3, databases=["d"])
     history.write(
@@ -193,6 +195,7 @@ def test_concurrent_writes_deletes_and_queries(cluster):
 
 
 @pytest.mark.parametrize("has_metadata", [True, False])
+@pytest.mark.slow
 def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, has_metadata):
     (node,) = loaded(cluster)
     history.downsample(node)
@@ -204,6 +207,7 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     assert target.write(f"m v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
 
 
+@pytest.mark.slow
 def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
     (node,) = loaded(cluster, databases=["d"])
     history.write(node, [f"sparse {'ab'[n % 2]}=1 {START + n}" for n in range(10)])

@@ -14,6 +14,7 @@ from tests.rules.promql.test_metrics import write_exponential, write_native
 
 
 @pytest.mark.parametrize("write", [write_native, write_exponential])
+@pytest.mark.slow
 def test_histograms_and_stale_markers_are_unchanged(cluster, write):
     nodes, rng, observed = cluster.grow(3, settings=history.SETTINGS), random.Random(1), []
     history.create(nodes[0])

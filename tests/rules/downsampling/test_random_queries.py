@@ -9,6 +9,7 @@ from tests.rules.downsampling import history
 
 
 @pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.slow
 def test_aggregates_are_unchanged(cluster, size):
     nodes = cluster.grow(size, settings=history.SETTINGS)
     history.create(nodes[0], min(size, 2))

@@ -229,6 +229,7 @@ def test_select_into_copies_whole_summaries_or_fails(node):
 
 
 @pytest.mark.parametrize("form", ["parquet", "csv", "lines"])
+@pytest.mark.slow
 def test_export_and_import_keep_the_aggregates(node, cluster, tmp_path, form):
     (target,) = cluster.grow(1)
     path = tmp_path / "export"
@@ -241,6 +242,7 @@ def test_export_and_import_keep_the_aggregates(node, cluster, tmp_path, form):
     assert is_close(result(target, DAILY), result(node, DAILY, "raw"))
 
 
+@pytest.mark.slow
 def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
     must_run("backup", "-host", node.address, "-database", "d", tmp_path)
     restore = ("restore", "-host", node.address, "-database", "d", "-newdb")
@@ -255,6 +257,7 @@ def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
         assert is_close(result(node, DAILY, database), result(node, DAILY, "raw"))
 
 
+@pytest.mark.slow
 def test_import_from_a_running_node_keeps_the_aggregates(node, cluster):
     (target,) = cluster.grow(1)
     done = run_cli("-host", target.address, "import", "-database", "d", f"http://{node.address}")

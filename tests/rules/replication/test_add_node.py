@@ -10,6 +10,8 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
+import pytest
+
 from tests.helpers.databases import create, data_id, owned
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
@@ -196,6 +198,7 @@ def test_add_and_remove_nodes_during_writes(cluster: InProcessCluster) -> None:
     assert all("Traceback" not in node.log for node in cluster.daemons)
 
 
+@pytest.mark.slow
 def test_cancelled_add_leaves_shards_in_place(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     create([first], "d", "REPLICATION 1")

@@ -117,6 +117,7 @@ def test_lost_or_corrupt_replica_is_repaired(nodes: list[Daemon]) -> None:
     assert rows(victim, "lost") == expected
 
 
+@pytest.mark.slow
 def test_replicas_converge_under_writes_without_reverting_overwrites(nodes: list[Daemon]) -> None:
     create(nodes, "hot")
     write_everywhere(nodes[0], lines(range(80)), "hot")

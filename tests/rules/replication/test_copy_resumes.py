@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.helpers.databases import create, data_id, owned
 from tests.inprocess.cluster import InProcessCluster
@@ -18,6 +20,7 @@ def said(node: Daemon) -> list[str]:
     return [one["message"] for one in node.get("/health").json["checks"] if one["name"] == "moves"]
 
 
+@pytest.mark.slow
 def test_transfer_resumes_immediately_when_source_recovers(cluster: InProcessCluster) -> None:
     (source,) = cluster.grow(1)
     create([source], "d", "DURATION INF")

@@ -76,9 +76,11 @@ def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProc
     """The worker has already received rows of the first shard, and must not count them twice."""
     node, _ = cluster.grow(2, settings=SETTINGS)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
-    home, rows = node.root / "data" / "d", 300_000
-    assert node.write("\n".join(f"m v=1 {at}" for at in range(rows)), db="d", consistency="all").status == 204
-    segments(node, "d")
+    home, rows = node.root / "data" / "d", 4_000
+    # The rows fill several messages to the worker.
+    lines = "\n".join(f'm v=1,s="{at:05000}" {at % 10 * 10**15 + at}' for at in range(rows))
+    assert node.write(lines, db="d", consistency="all").status == 204
+    wait_until(lambda: len(segments(node, "d")) >= 10, "the first flushes")
 
     def add_corrupt_shard(time_ns: int) -> None:
         known = set(home.glob("*/*"))
@@ -88,12 +90,13 @@ def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProc
             file.write(bytes(path.stat().st_size))
 
     add_corrupt_shard(10**18)
-    response = node.get("/sql", q="SELECT sum(abs(v)), median(v) FROM m", db="d", timeout_s=60)
-    assert response.json.get("rows") == [[rows + 1, 1]], response
+    response = node.get("/sql", q="SELECT sum(abs(v)), median(v), max(length(s)) FROM m", db="d", timeout_s=60)
+    assert response.json.get("rows") == [[rows + 1, 1, 5000]], response
 
+    wait_for_health(node, "has restored")
     add_corrupt_shard(11 * 10**17)
     try:
-        body = node.get("/sql", q="SELECT v FROM m", db="d", timeout_s=60).body
+        body = node.get("/sql", q="SELECT v, length(s), unnest(range(300)) FROM m", db="d", timeout_s=60).body
     except http.client.IncompleteRead as aborted:
         body = aborted.partial
     assert b"[1" in body[:1000] and b"corrupt" in body[-1000:], (body[:200], body[-500:])

@@ -58,12 +58,21 @@ CASES = [
     for level in ("default", "request", "policy")
     if (reader, level) != ("continuous_query", "request")
 ]
+LANGUAGES = [case for case in CASES if case.reader in ("influxql", "sql_scan", "promql") and case.level != "request"]
+DEFAULTS = [case for case in CASES if case.level == "default"]
+
+
+def in_two_tiers(fast):
+    """Run a test with the given cases, and as a slow test with all other cases."""
+    first, rest = ([case for case in CASES if (case in fast) == wanted] for wanted in (True, False))
+    return pytest.mark.parametrize("cases", [first, pytest.param(rest, marks=pytest.mark.slow)], ids=["fast", "rest"])
 
 
 class Owners:
     """Three owners of every database. ``reader`` receives the reads. Two meta nodes keep a majority of the nodes up."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, cases):
+        self.cases = cases
         self.reader = cluster.add(settings=SETTINGS, pgsql_port=free_port()).start()
         roles = [{"meta": ["enabled = false"]}] * 2 + [{"data": ["enabled = false"]}] * 2
         others = [cluster.add(join=[self.reader.meta_address], settings=SETTINGS | role) for role in roles]
@@ -71,7 +80,7 @@ class Owners:
             node.wait_ready()
         self.writer, self.third, *_ = others
         self._start_ms = (int(time.time()) // 60 - 1) * 60_000
-        for case in CASES:
+        for case in cases:
             case.create(self.reader, replicas=3)
         self.write("all")
 
@@ -79,11 +88,11 @@ class Owners:
         """Write the next half of the points."""
         lines = "\n".join(f"m value=1 {self._start_ms + number}" for number in range(POINTS))
         self._start_ms += POINTS
-        for case in CASES:
+        for case in self.cases:
             params = {"db": case.database, "consistency": level, "precision": "ms"}
-            wait_until(lambda params=params: self.writer.write(lines, **params).status == 204, "the write", 60)
+            wait_until(lambda params=params: self.writer.write(lines, **params).status == 204, "the write", 60, 0.1)
 
-    def outcomes(self, cases=CASES, **options):
+    def outcomes(self, cases, **options):
         return {case: case.outcome(self.reader, **options) for case in cases}
 
 
@@ -108,23 +117,24 @@ def broken_link(owners):
 
 def damaged_file(owners):
     owners.write("all")
-    damage_files(owners.reader)
+    damage_files(owners.reader, owners.cases)
 
 
-def damage_files(node):
-    for case in CASES:
+def damage_files(node, cases):
+    for case in cases:
         directory = node.root / "data" / case.database
-        for path in wait_until(lambda directory=directory: list(directory.rglob("*.parquet")), "the flush", 60):
+        for path in wait_until(lambda directory=directory: list(directory.rglob("*.parquet")), "the flush", 60, 0.1):
             with path.open("r+b") as file:
                 file.write(bytes(path.stat().st_size))
 
 
 @pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file, broken_link])
 @guarantee("the read uses another replica")
-def test_every_reader_is_complete_after_one_failure(cluster, fail):
-    owners = Owners(cluster)
+@in_two_tiers(LANGUAGES)
+def test_every_reader_is_complete_after_one_failure(cluster, cases, fail):
+    owners = Owners(cluster, cases)
     fail(owners)
-    assert owners.outcomes() == dict.fromkeys(CASES, "complete")
+    assert owners.outcomes(cases) == dict.fromkeys(cases, "complete")
 
 
 @guarantee(
@@ -134,19 +144,20 @@ def test_every_reader_is_complete_after_one_failure(cluster, fail):
     "A request can choose between the warning and the error",
     "If you need an error instead of a stale result",
 )
-def test_every_reader_warns_or_fails_without_a_majority(cluster):
-    owners = Owners(cluster)
+@in_two_tiers(LANGUAGES + DEFAULTS)
+def test_every_reader_warns_or_fails_without_a_majority(cluster, cases):
+    owners = Owners(cluster, cases)
     owners.reader.kill()
     owners.write("quorum")
     owners.writer.kill()
     owners.third.kill()
     owners.reader.start()
 
-    defaults = [case for case in CASES if case.level == "default"]
+    defaults = [case for case in cases if case.level == "default"]
     expected = {case: "warning" if case.reader in WARNED_BY_DEFAULT else "stale error" for case in defaults}
-    assert owners.outcomes() == dict.fromkeys(CASES, "no quorum") | expected
+    assert owners.outcomes(cases) == dict.fromkeys(cases, "no quorum") | expected
 
-    requests = [case for case in CASES if case.level != "request" and case.reader != "continuous_query"]
+    requests = [case for case in cases if case.level != "request" and case.reader != "continuous_query"]
     assert owners.outcomes(requests, allow_stale="true") == dict.fromkeys(requests, "warning")
     assert owners.outcomes(requests, consistency="one", allow_stale="false") == dict.fromkeys(requests, "stale error")
 
@@ -160,16 +171,17 @@ def damage_wal(node):
         path.write_bytes(path.read_bytes().replace(b"host=h", b"host=X"))
 
 
-@pytest.mark.parametrize("damaged", ["local", "remote", "both", "wal"])
+@pytest.mark.parametrize("damaged", ["local", "remote", pytest.param("both", marks=pytest.mark.slow), "wal"])
 @guarantee("If no intact replica is reachable")
-def test_every_reader_warns_or_fails_without_an_intact_replica(cluster, damaged):
+@in_two_tiers(LANGUAGES)
+def test_every_reader_warns_or_fails_without_an_intact_replica(cluster, cases, damaged):
     settings = {"continuous_queries": SETTINGS["continuous_queries"]}
     node = owner = cluster.add(settings=settings, pgsql_port=free_port()).start()
     if damaged in ("remote", "both"):
         owner = cluster.add(join=[node.meta_address], settings=settings | {"meta": ["enabled = false"]}).start()
     owners = [node, owner] if damaged == "both" else [owner]
     start_s = int(time.time()) - 60
-    for case in CASES:
+    for case in cases:
         case.create(node, replicas=len(owners))
         lines = "\n".join(f"m,host=h{number} value=1 {start_s}" for number in range(POINTS))
         assert node.write(lines, db=case.database, precision="s", consistency="all").status == 204
@@ -181,29 +193,31 @@ def test_every_reader_warns_or_fails_without_an_intact_replica(cluster, damaged)
             damage_wal(one)
         else:
             one.stop()
-            damage_files(one)
+            damage_files(one, cases)
     for one in owners:
         one.start()
-    wait_until(lambda: "no intact replica" in str(node.status()["problems"]), "the status reports the loss", 60)
-    for case in CASES:
+    wait_until(lambda: "no intact replica" in str(node.status()["problems"]), "the status reports the loss", 60, 0.1)
+    for case in cases:
         write = partial(
             node.write, f"m value=1 {start_s}\nm value=1 1", db=case.database, precision="s", consistency="all"
         )
         wait_until(lambda write=write: write().status == 204, "the write")
 
     for _ in range(2):
-        for case in CASES:
+        for case in cases:
             is_warned = case.level == "default" and case.reader in WARNED_BY_DEFAULT
             assert case.outcome(node) == ("warning" if is_warned else "stale error"), case
-    for reader in READERS.keys() - {"continuous_query"}:
-        assert Case(reader, "policy").outcome(node, allow_stale="true") == "warning", reader
+    for case in cases:
+        if case.level == "policy" and case.reader != "continuous_query":
+            assert case.outcome(node, allow_stale="true") == "warning", case
 
     assert node.rows("SELECT count(value) FROM m", db="intact", allow_stale="false")[0][1] == 1
     assert "has restored" not in str(node.status())
 
+    if (case := Case("influxql", "default")) not in cases:
+        return
     owner.stop()
     owner.start()
-    case = Case("influxql", "default")
     wait_until(lambda: case.outcome(node) != "unavailable", "the owner is reachable")
     assert case.outcome(node) == "warning"
     assert node.rows("SELECT count(value) FROM m WHERE time < 2s", db=case.database, allow_stale="false")[0][1] == 1
@@ -232,11 +246,11 @@ def test_every_reader_warns_or_fails_if_it_may_not_know_a_shard(cluster):
         case.create(node, replicas=4)
     node.stop()
     for case in cases:
-        wait_until(lambda case=case: writer.write("m value=7", db=case.database).status == 204, "the write", 60)
+        wait_until(lambda case=case: writer.write("m value=7", db=case.database).status == 204, "the write", 60, 0.1)
     for other in (witness, writer, third):
         other.stop()
     node.start(wait=False)
-    wait_until(lambda: serves_queries(node), "the node serves its copy of the metadata", 60)
+    wait_until(lambda: serves_queries(node), "the node serves its copy of the metadata", 60, 0.1)
 
     for case in cases:
         assert case.outcome(node) == ("warning" if case == ("influxql", "default") else "stale error"), case

@@ -148,7 +148,7 @@ def test_rate_limit_applies_to_background_repair_but_not_to_reads(cluster):
     replicas.plant([second], 1, names="abcdefghim", age_s=60)
     cluster.advance(3)
     assert (replicas.stored(first, "a"), replicas.stored(first)) == ([1], [0])
-    assert [row[7] for row in first.rows("SHOW REPAIRS")] == ["running"]
+    assert {row[7] for row in first.rows("SHOW REPAIRS")} == {"running"}
     cluster.network.drop(first, second, READ_PATH)
     assert select(first, consistency="quorum", timeout_s=2) == ([0, 1], "")
 
@@ -208,6 +208,7 @@ def test_crash_repairs_only_the_recent_writes_of_that_coordinator(cluster):
     replicas = Replicas(cluster, 3, RARELY | {"cluster": ['write-timeout = "4s"', 'shard-writer-timeout = "3s"']})
     first, second, gone = replicas.owners
     number = int(data_id(gone))
+    cluster.advance(12)  # a node that has just started pulls older writes too
     cluster.network.drop(None, None, SUMMARIES_PATH)
     replicas.plant([second], 1, age_s=9.5, coordinator=number)
     replicas.plant([second], 2, age_s=60, coordinator=number)

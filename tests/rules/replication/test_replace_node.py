@@ -7,6 +7,8 @@ import random
 import shutil
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 from tests.helpers.databases import create, data_id, owned
 from tests.helpers.examples import by_profile
@@ -51,6 +53,7 @@ def parts(node: Daemon) -> list[Path]:
     return list(node.root.glob("data/*/*/*/transfer.tmp/*.part"))
 
 
+@pytest.mark.slow
 def test_node_replacement_survives_crash_during_transfer(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")

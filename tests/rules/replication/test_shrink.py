@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.helpers.databases import create, data_id, owned
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
@@ -56,6 +58,7 @@ class Reader(Client):
         return None
 
 
+@pytest.mark.slow
 def test_a_cluster_shrinks_from_five_nodes_to_three_under_load(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(5)
     create(nodes, "d", "REPLICATION 3")

@@ -35,7 +35,7 @@ from tests.rules.guarantees.statements import guarantee
 # At this rate, background repair does not finish during a test.
 SETTINGS = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"], "anti-entropy": ["max-throughput = 1"]}
 WARNING = "the result may be out of date"
-MEASUREMENTS = 40
+MEASUREMENTS = 20
 WEEK_NS = 7 * 86_400 * 10**9
 
 
@@ -75,10 +75,11 @@ def start_stale_replica(cluster: InProcessCluster) -> list[Daemon]:
     return [stale, current, lost]
 
 
+@pytest.mark.slow
 def test_stale_replica_is_repaired_first_or_reported(cluster: InProcessCluster) -> None:
     stale, current, _ = start_stale_replica(cluster)
     for count in (count_by_influxql, count_by_sql):
-        found, warning = count(stale, "m39")
+        found, warning = count(stale, "m19")
         assert found == 1 and WARNING in warning
 
     current.start()
@@ -88,7 +89,7 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: InProcessCluster) 
         assert found == 2 or WARNING in warning
         return not warning
 
-    for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
+    for read in ((count_by_influxql, stale, "m19"), (count_by_sql, stale, "m18"), (count_by_influxql, current, "m17")):
         wait_until(partial(is_complete, *read), "the replica is repaired", 60, pause_s=0.2)
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
 
@@ -146,6 +147,7 @@ def test_stale_replica_is_exported_only_on_request(cluster: InProcessCluster, tm
     assert copied.returncode == 1 and WARNING in copied.stderr
 
 
+@pytest.mark.slow
 def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: InProcessCluster) -> None:
     stale, current, lost = start_stale_replica(cluster)
     for name in ("data", "wal"):

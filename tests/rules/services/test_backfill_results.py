@@ -33,6 +33,7 @@ SELECTS = (
 
 
 @pytest.mark.parametrize(("seed", "resample"), list(enumerate(["", "FOR 3h", "EVERY 2h", "EVERY 40m FOR 150m"])))
+@pytest.mark.slow
 def test_backfill_matches_the_schedule(cluster: InProcessCluster, seed: int, resample: str) -> None:
     rng, (node,), queries = random.Random(seed), cluster.grow(1), []
     history.create(node)
@@ -69,6 +70,7 @@ def test_counter_increases_include_window_boundaries(cluster: InProcessCluster) 
     assert list(values(node, "SELECT sum FROM o").values()) == [10, *[20] * 7]
 
 
+@pytest.mark.slow
 def test_only_exact_results_are_computed_from_downsampled_data(cluster: InProcessCluster) -> None:
     node, _ = nodes = cluster.grow(2, settings=history.SETTINGS | OFTEN)
     history.create(node)

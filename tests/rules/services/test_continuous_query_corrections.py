@@ -7,6 +7,8 @@ import random
 import re
 import time
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 
@@ -130,6 +132,7 @@ def test_late_points_survive_a_crash_before_the_correction(cluster: InProcessClu
     wait_for(node.start(), "SELECT count FROM n", {late: 1})
 
 
+@pytest.mark.slow
 def test_results_converge_across_nodes_and_a_leader_failure(cluster: InProcessCluster) -> None:
     rng, nodes = random.Random(36), cluster.grow(3, settings=OFTEN)
     leader = cluster.leader()

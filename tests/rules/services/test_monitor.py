@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import META_ONLY, Daemon, wait_until
 
@@ -41,6 +43,7 @@ def test_node_stores_statistics_without_counting_them_as_writes(cluster: InProce
     )
 
 
+@pytest.mark.slow
 def test_statistics_are_stored_while_one_node_is_down(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, monitored=True, settings=EVERY_SECOND)
     one, two, three = nodes
