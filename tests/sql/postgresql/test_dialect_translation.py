@@ -8,6 +8,7 @@ import duckdb
 import pytest
 
 from dsdbd.model.field_type import FieldType
+from dsdbd.pgsql.sqlstate import pgsql_error
 from dsdbd.query import MeasurementSchema
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.timestamps import Context
@@ -107,3 +108,18 @@ def test_excessive_nesting_is_an_error(text: str) -> None:
 def test_long_lists_are_not_nesting() -> None:
     conditions = " OR ".join(f"n = -{number}" for number in range(3000))
     assert translated(f"SELECT 1 FROM cpu WHERE {conditions}").count(" OR ") == 2999
+
+
+@pytest.mark.parametrize(
+    ("text", "state"),
+    [
+        ("SELECT missing FROM cpu", "42703"),
+        ("SELECT 1 FROM cpu a JOIN cpu b USING (missing)", "42703"),
+        ("SELECT v FROM cpu a, cpu b", "42702"),
+        ("SELECT other.* FROM cpu", "42P01"),
+    ],
+)
+def test_invalid_name_has_the_sqlstate_of_postgresql(text: str, state: str) -> None:
+    with pytest.raises(SqlError) as caught:
+        translated(text)
+    assert pgsql_error(caught.value).state == state
