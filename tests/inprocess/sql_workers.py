@@ -14,16 +14,15 @@ from greenlet import greenlet
 from dsdbd.sql.execution import worker_process
 from tests.inprocess.scheduler import current
 from tests.inprocess.threads import replace_in_fibers
-from tests.live.preloaded import ForkedProcess, start_sql_worker
+from tests.live.preloaded import ForkedProcess, sql_worker_control, start_sql_worker
 
 if TYPE_CHECKING:
     import pytest
 
 
-def _start(command: list[str], *, pass_fds: list[int], env: dict[str, str], **_: Any) -> ForkedProcess:
-    (link,) = pass_fds
+def _start(command: list[str], **options: Any) -> ForkedProcess:
     # A plain greenlet is not a fiber, so the preloaded process and its sockets do not belong to the node.
-    child = greenlet(start_sql_worker).switch(command[command.index("-m") + 1 :], env, link)
+    child = greenlet(lambda: start_sql_worker(sql_worker_control(), command, **options)).switch()
     current().process.on_exit[child] = lambda: (child.kill(), child.wait())
     return child
 

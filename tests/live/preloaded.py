@@ -158,7 +158,7 @@ def start_dsdbd(
         preloaded = _preloaded_with("dsdbd.main", PYTHONPATH=environ["PYTHONPATH"])
     else:
         preloaded = _preloaded_with("dsdbd.main", next(_turns) % PRELOADED)
-    return _fork(preloaded, command, environ, output.fileno(), output.fileno())
+    return _fork(preloaded.control, command, environ, output.fileno(), output.fileno())
 
 
 def start_module(
@@ -166,14 +166,23 @@ def start_module(
 ) -> ForkedProcess:
     """Run ``module.main()`` in a new process; without ``errors`` it shares the standard error of the tests."""
     error_output = 2 if errors is None else errors.fileno()
-    return _fork(_preloaded_with(module), [module, *arguments], os.environ, output.fileno(), error_output)
+    return _fork(_preloaded_with(module).control, [module, *arguments], os.environ, output.fileno(), error_output)
 
 
-def start_sql_worker(command: Sequence[str], environ: Mapping[str, str], link: int) -> ForkedProcess:
-    """Start a SQL worker that is connected to its node by the socket ``link``."""
+def sql_worker_control() -> socket.socket:
+    """Return the control socket of the process that forks SQL workers. Other processes may use it too."""
     # Libraries read their settings on import.
+    environ = importlib.import_module("dsdbd.sql.execution.worker_process")._environment("")
     added = {name: environ[name] for name in sorted(environ.keys() - os.environ.keys() - {"TMPDIR", "PYTHONPATH"})}
-    return _fork(_preloaded_with("tests.live.sql.preloaded_worker", **added), command, environ, 1, 2, source=link)
+    return _preloaded_with("tests.live.sql.preloaded_worker", **added).control
+
+
+def start_sql_worker(
+    control: socket.socket, command: list[str], *, pass_fds: list[int], env: Mapping[str, str], **_: object
+) -> ForkedProcess:
+    """Start a SQL worker, given the arguments that a node passes to ``subprocess.Popen``."""
+    (link,) = pass_fds
+    return _fork(control, command[command.index("-m") + 1 :], env, 1, 2, source=link)
 
 
 def run_cli(
@@ -191,7 +200,9 @@ def run_cli(
         source, output, errors = (stack.enter_context(tempfile.TemporaryFile("w+", encoding="utf-8")) for _ in range(3))
         source.write(stdin)
         source.seek(0)
-        process = _fork(preloaded, command, environ, output.fileno(), errors.fileno(), directory, source.fileno())
+        process = _fork(
+            preloaded.control, command, environ, output.fileno(), errors.fileno(), directory, source.fileno()
+        )
         try:
             code = process.wait(timeout_s)
         finally:
@@ -203,20 +214,20 @@ def run_cli(
 
 @contextlib.contextmanager
 def module_starter(
-    module: str, environ: Mapping[str, str]
+    module: str, environ: Mapping[str, str], stdin: int | None = None
 ) -> Iterator[Callable[[Sequence[str], BinaryIO], ForkedProcess]]:
     """Like ``start_module``, with a dedicated preloaded process, for a module that reads ``environ`` on import."""
     preloaded = _Preloaded.start(module, environ)
     try:
         yield lambda arguments, output: _fork(
-            preloaded, [module, *arguments], environ, output.fileno(), output.fileno()
+            preloaded.control, [module, *arguments], environ, output.fileno(), output.fileno(), source=stdin
         )
     finally:
         preloaded.end()
 
 
 def _fork(
-    preloaded: _Preloaded,
+    control: socket.socket,
     command: Sequence[str],
     environ: Mapping[str, str],
     output: int,
@@ -230,7 +241,7 @@ def _fork(
     assert len(request) < _MAX_REQUEST_BYTES
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with theirs:
-        socket.send_fds(preloaded.control, [request], [theirs.fileno(), output, errors, *([source] if source else [])])
+        socket.send_fds(control, [request], [theirs.fileno(), output, errors, *([source] if source else [])])
     return ForkedProcess(command, ours)
 
 

@@ -2,7 +2,8 @@
 
 The product has no test hooks. This module replaces constants while the storage modules are imported, so that default
 arguments and derived constants see the new values. It also flushes and compacts on request, by calling the methods
-that the background threads call on their own schedule.
+that the background threads call on their own schedule. Its SQL workers are forked from a preloaded process, because
+each restart needs a new worker.
 """
 
 from __future__ import annotations
@@ -15,11 +16,14 @@ import sys
 import threading
 import time
 import traceback
+from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
+from tests.live.preloaded import start_sql_worker
 from tests.model_based.thresholds import SETTINGS
 
 if TYPE_CHECKING:
@@ -90,7 +94,10 @@ def _serve(listener: socket.socket, store: Store) -> None:
 
 
 def main() -> int:
-    """Run ``dsdbd``; the first argument is the maintenance port."""
+    """Run ``dsdbd``; the first argument is the maintenance port, and standard input is ``sql_worker_control``."""
+    sys.modules["dsdbd.sql.execution.worker_process"].subprocess = SimpleNamespace(
+        Popen=partial(start_sql_worker, socket.socket(fileno=os.dup(0))), DEVNULL=None
+    )
     listener = socket.create_server(("127.0.0.1", int(sys.argv.pop(1))))
     startup = sys.modules["dsdbd.startup.storage"]
     store_class = startup.Store
@@ -106,5 +113,6 @@ def main() -> int:
 
 assert "dsdbd.storage" not in sys.modules, "the storage modules were imported before their thresholds could be lowered"
 sys.meta_path.insert(0, _LoweringFinder)
-importlib.import_module("dsdbd.node")
+for _module in ("dsdbd.node", "dsdbd.sql.execution.worker_process", "cryptography.x509", "encodings.idna"):
+    importlib.import_module(_module)
 _program = importlib.import_module("dsdbd.main")

@@ -77,19 +77,19 @@ class Table:
             return value
         return float(value) if (type_of(value), kind) == ("integer", "float") else None
 
-    def values(self, name: str, kind: str = "", condition: Condition = EVERYTHING) -> Iterator[tuple[Key, Value]]:
+    def values(self, name: str, kind: str = "") -> Iterator[tuple[Key, Value]]:
         for key, fields in self.points.items():
             value = self.value(fields, name, kind)
-            if value is not None and condition.matches(key, fields, self.types):
+            if value is not None:
                 yield key, value
 
     def select(self, columns: Sequence[tuple[str, str]], condition: Condition = EVERYTHING) -> Result:
         """Return the raw rows of each series; ``columns`` are field keys with their casts."""
         result: Result = {}
         for key, fields in self.points.items():
-            if condition.matches(key, fields, self.types):
-                row = [self.value(fields, *column) for column in columns]
-                if any(value is not None for value in row):
+            if condition is EVERYTHING or condition.matches(key, fields, self.types):
+                row = [self.value(fields, name, kind) if name in fields else None for name, kind in columns]
+                if row.count(None) < len(row):
                     result.setdefault((self.name, key.tags), []).append([key.time, *row])
         return result
 
@@ -102,7 +102,7 @@ class Snapshot:
 
     def __init__(self, points: Points) -> None:
         self._tables = {place: Table(*place, part) for place, part in sorted(by_table(points).items())}
-        self.series = {(key.measurement, key.tags): key.series for key in points}
+        self.series = {series: key.series for series, key in {key[1:3]: key for key in points}.items()}
 
     def table(self, policy: str, name: str) -> Table:
         return self._tables.get((policy, name)) or Table(policy, name, {})

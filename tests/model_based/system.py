@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
-from tests.live.preloaded import module_starter
+from tests.live.preloaded import module_starter, sql_worker_control
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -158,12 +158,15 @@ def running_system(
 ) -> Iterator[System]:
     environ = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUXDB_"))}
     environ |= {"MODEL_THRESHOLDS": json.dumps(thresholds), "PYTHONHASHSEED": str(seed % 2**32)}
-    with module_starter("tests.model_based.daemon", environ) as starter, contextlib.closing(Cluster(root)) as cluster:
+    with (
+        module_starter("tests.model_based.daemon", environ, sql_worker_control().fileno()) as starter,
+        contextlib.closing(Cluster(root)) as cluster,
+    ):
         for number in range(1, nodes + 1):
             node = Node(
                 root / f"node{number}",
                 join=[first.meta_address for first in cluster.daemons[:1]],
-                settings={"data": ["query-log-enabled = false"]},
+                settings={"data": ["query-log-enabled = false"], "http": ["log-enabled = false"]},
                 monitored=False,
                 starter=starter,
             )
