@@ -8,7 +8,6 @@ from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import needs_influxd
 from tests.reference.servers.pair import Pair
 from tests.reference.statements.dataset import Body
-from tests.reference.statements.intended_table import is_intended
 from tests.reference.statements.notation import MUTATIONS, Rule, read
 
 SEQUENCES = [rule for path in sorted(MUTATIONS.glob("*.txt")) for rule in read(path, sequence=True)]
@@ -33,8 +32,7 @@ def test_sequences_leave_equal_data(pair: Pair, rule: Rule) -> None:
         if text.startswith("> "):
             found = write_difference(pair, Body(database, "", (text[2:],)))
         else:
-            ours, theirs = pair.ask(text, db=database)
-            found = "" if is_intended(text, ours, theirs) else difference(ours, theirs)
+            found = pair.difference(text, db=database)
         if found:
             report.append(f"{text}\n    {found}")
     assert pair.difference(f"drop database {database}") == ""

@@ -14,10 +14,9 @@ from tests.reference.histories.history import Ask, DropShard, Restart, Step, Wri
 from tests.reference.histories.questions import COPIES
 from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import influxd
-from tests.reference.servers.pair import Connection, Pair
+from tests.reference.servers.pair import Connection, Pair, unintended_difference
 from tests.reference.statements.dataset import Body
 from tests.reference.statements.intended import includes_other_types
-from tests.reference.statements.intended_table import is_intended
 
 SETTINGS = {
     "http": ["log-enabled = false"],
@@ -72,10 +71,9 @@ class Replay:
         else:
             for statement in step.statements if isinstance(step, Ask) else (step.statement,):
                 ours, theirs = self.pair.ask(statement, db=self.database)
-                is_expected = is_intended(statement, ours, theirs) or _PANIC in theirs.body
-                if isinstance(step, Ask) and step.is_typed and statement.startswith("SELECT"):
-                    is_expected = is_expected or includes_other_types(ours, theirs)
-                if found := "" if is_expected else difference(ours, theirs):
+                found = unintended_difference(statement, ours, theirs)
+                is_typed = isinstance(step, Ask) and step.is_typed and statement.startswith("SELECT")
+                if found and _PANIC not in theirs.body and not (is_typed and includes_other_types(ours, theirs)):
                     yield f"{statement}\n    {found}"
 
     def _shard(self, server: Connection, time_s: int) -> int | None:

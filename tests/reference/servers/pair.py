@@ -20,6 +20,12 @@ from tests.reference.statements.intended_table import is_intended
 TIMEOUT_S = 60.0
 
 
+def unintended_difference(statement: str, ours: Answer, theirs: Answer) -> str:
+    """Describe the first difference between two responses, or return an empty string if it is absent or intended."""
+    found = difference(ours, theirs)
+    return found if found and not is_intended(statement, ours, theirs) else ""
+
+
 @dataclass
 class Connection:
     """A keep-alive connection to one server, because the suite runs thousands of statements."""
@@ -90,9 +96,7 @@ class Pair:
 
     def difference(self, statement: str, accept: str = "application/json", **parameters: str) -> str:
         """Run a statement on both servers and return the first unintended difference, or an empty string."""
-        ours, theirs = self.ask(statement, accept, **parameters)
-        found = difference(ours, theirs)
-        return "" if is_intended(statement, ours, theirs) else found
+        return unintended_difference(statement, *self.ask(statement, accept, **parameters))
 
     def close(self) -> None:
         self.threads.shutdown()
