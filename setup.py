@@ -26,6 +26,8 @@ OPTIMIZATION = "-O0" if "noopt" in os.environ.get("DEB_BUILD_OPTIONS", "").split
 # Without a compiler or the Python headers, the daemon uses the pure Python fallbacks and reports this.
 # Builds of packages and images set this variable, so that they fail instead.
 REQUIRED = os.environ.get("REQUIRE_COMPILED_MODULES") == "1"
+# The packaging tests reuse the extensions that `make setup` has compiled. See packaging/deb/build.sh.
+PREBUILT = {path.partition(".")[0] for path in os.environ.get("PREBUILT_EXTENSIONS", "").split()}
 
 setup(
     ext_modules=[
@@ -38,5 +40,6 @@ setup(
             optional=not REQUIRED,
         )
         for module, headers in HEADERS.items()
+        if module not in PREBUILT
     ]
 )

@@ -6,6 +6,7 @@
 #   PYTHON             interpreter to build for; the package will require the same minor version
 #   SOURCE_DATE_EPOCH  modification time for all files, in Unix seconds; defaults to the time of the last commit
 #   DEB_BUILD_OPTIONS  with `noopt`, the extensions compile faster and run slower; for tests only
+#   PREBUILT_EXTENSIONS  compiled extensions to copy from the source tree instead of building them; for tests only
 #
 # The build is reproducible: the same sources, libraries and SOURCE_DATE_EPOCH produce an identical package.
 # Needs dpkg-deb, and pip for PYTHON or in .venv; runs as any user.
@@ -73,7 +74,7 @@ prune_libraries() (
 
 # Builds from a copy, because the build leaves files in the source tree.
 copy_program() {
-    local source=$work/source built=$work/built
+    local source=$work/source built=$work/built extension
     mkdir "$source"
     tar --create --directory="$repository" --exclude=__pycache__ --exclude='*.so' --exclude='*.cpp' \
         README.md pyproject.toml setup.py dsdbd dsdb_cli dsdb_tools | tar --extract --directory="$source"
@@ -82,6 +83,9 @@ copy_program() {
         --no-compile --no-deps --no-warn-script-location --root-user-action=ignore --target "$built" "$source" ||
         fail "DSDB could not be built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
     cp -R "$built/dsdbd" "$built/dsdb_cli" "$built/dsdb_tools" "$library"
+    for extension in ${PREBUILT_EXTENSIONS:-}; do
+        cp "$repository/$extension" "$library/$extension"
+    done
     # Use hash-based bytecode files, because the package must not depend on the build time.
     "$PYTHON" -m compileall -q -j 0 --invalidation-mode unchecked-hash -s "$stage" "$library"
 }

@@ -33,6 +33,8 @@ ENVIRON = {
 }
 GATEWAY = "192.0.2.254"
 """The address of the bridge, where a test can run servers for the hosts."""
+SHARED = "/opt/shared"
+"""Where a host sees its shared directory, which is read-only."""
 _PROGRAMS = ("unshare", "nsenter", "ip", "pivot_root", "setpriv", "pgrep", "script", "curl", "dpkg", "service")
 _LOG_TAIL = """grep -Ev '"logger": "(http|query)"' /var/log/dsdb/dsdb.log | tail -n 20"""
 _BRIDGE = f"""\
@@ -45,13 +47,14 @@ read -r _
 """
 # Overlay and devices need this machine's root user. The rest runs in the user namespace, once its IDs are mapped.
 # The host ends when standard input is closed, so that it cannot outlive the test.
-_PREPARE = """\
+_PREPARE = f"""\
 mount -t tmpfs tmpfs "$1"
 cd "$1"
 mkdir root upper work
 mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
 mount -t tmpfs -o mode=755 tmpfs root/dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty root/dev
+[ -z "$4" ] || mount --bind -o ro,X-mount.mkdir "$4" root{SHARED}
 exec unshare --user sh -ec 'echo unmapped; read -r _; "$@" & read -r _ || kill -KILL $!' sh \\
     unshare --net --mount --uts --ipc --pid --fork --kill-child sh -ec "$3" sh "$1" "$2"
 """
@@ -73,6 +76,8 @@ pivot_root . run/old
 cd /
 umount --lazy /run/old
 rm -rf /usr/sbin/policy-rc.d /etc/hosts /etc/hostname /etc/resolv.conf /root/.aws /root/.dsdb
+# Otherwise, installing a package would index all the man pages of this machine.
+rm -f /var/lib/man-db/auto-update
 echo "$2" >/etc/hostname
 hostname "$2"
 ip link set lo up
@@ -206,11 +211,11 @@ class Network:
         """Start a local server that the hosts can reach at ``GATEWAY``."""
         self._start(self._at_bridge(*command), is_server=True)
 
-    def add_host(self, name: str, *, with_systemd: bool = False) -> Host:
-        """Start a new host. Thread-safe."""
+    def add_host(self, name: str, *, with_systemd: bool = False, shared: Path | None = None) -> Host:
+        """Start a new host, which sees the directory ``shared`` at ``SHARED``. Thread-safe."""
         boot = _BOOT + (_WITH_SYSTEMD if with_systemd else _WITHOUT_SYSTEMD)
         private_mounts = ["unshare", "--mount", "--propagation", "private"]
-        holder = self._start([*private_mounts, "sh", "-ec", _PREPARE, "sh", self._place, name, boot])
+        holder = self._start([*private_mounts, "sh", "-ec", _PREPARE, "sh", self._place, name, boot, shared or ""])
         _expect(holder, b"unmapped\n")
         for kind in ("uid", "gid"):
             Path(f"/proc/{holder.pid}/{kind}_map").write_text("0 0 65536\n")

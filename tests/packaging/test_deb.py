@@ -61,18 +61,13 @@ def test_package_contains_only_runtime_files(members: dict[str, tarfile.TarInfo]
     for root in ("dsdbd", "dsdb_cli", "dsdb_tools"):
         own = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / root).rglob("*.py")}
         assert own == {name for name in sources if name.startswith(root + "/")}
+    extensions = {str(path.relative_to(REPOSITORY).with_suffix("")) for path in REPOSITORY.glob("dsdbd/**/*.pyx")}
+    assert extensions <= {name.partition(".")[0] for name in library if name.endswith(".so")}
     page = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / "dsdbd/http/page/files").rglob("*.*")}
     assert page and page <= set(library)
     assert sum(member.size for member in members.values()) < 345 << 20  # DuckDB is 68 MB, and Arrow's S3 client 17 MB
     assert "/usr/share/dsdb/prometheus/alerts.yml" in members
     assert "/usr/share/dsdb/grafana/cluster.json" in members
-
-
-@pytest.fixture(scope="module")
-def extracted(built_deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("extracted")
-    run("dpkg-deb", "--extract", built_deb, directory)
-    return directory
 
 
 def test_every_bundled_library_has_a_licence_notice(extracted: Path) -> None:

@@ -6,18 +6,14 @@ libraries that are unpacked only once. ``test_deb.py`` installs, upgrades and re
 
 from __future__ import annotations
 
+import shutil
+from pathlib import Path
+
 import pytest
 
 from tests.helpers.tools import needs
 from tests.packaging.hosts import Host
 
-REPACK = """\
-dpkg-deb --raw-extract dist/dsdb_*.deb unpacked
-mv unpacked/usr/lib/dsdb /usr/lib/dsdb-unpacked
-ln -s dsdb-unpacked unpacked/usr/lib/dsdb
-sed -i '\\| usr/lib/dsdb/|d' unpacked/DEBIAN/md5sums
-dpkg-deb -Znone --build unpacked linked.deb
-"""
 INSTALL = "dpkg --force-depends --install linked.deb"
 RESTART = "try-restart dsdb.service"
 WITH_DAEMON = """\
@@ -41,11 +37,11 @@ pytestmark = [pytest.mark.slow, needs("systemctl", "deb-systemd-invoke")]
 
 
 @pytest.fixture(scope="module")
-def machine(host: Host) -> Host:
+def machine(host: Host, linked_deb: Path) -> Host:
     """A host with a simulated systemd. The module's tests share it, and are largely independent of each other."""
     host.path("/usr/local/sbin/systemctl").write_text(SYSTEMCTL)
     host.run("chmod 755 /usr/local/sbin/systemctl; mkdir -p /run/systemd/system")
-    host.run(REPACK)
+    shutil.copy(linked_deb, host.path("/root/linked.deb"))
     return host
 
 

@@ -31,13 +31,13 @@ class Site:
     package: Path
     with_systemd: bool
 
-    def install(self, *names: str) -> list[Host]:
+    def install(self, *names: str, package: Path | None = None, shared: Path | None = None) -> list[Host]:
         """Create hosts and follow the installation page on each, which leaves a running single node."""
         steps = block(INSTALL, "apt install").replace(command(INSTALL, "make deb"), "")
 
         def one(name: str) -> Host:
-            host = self.lan.add_host(name, with_systemd=self.with_systemd)
-            host.receive(self.package)
+            host = self.lan.add_host(name, with_systemd=self.with_systemd, shared=shared)
+            host.receive(package or self.package)
             host.run("rm -rf /var/lib/apt/lists/*")  # apt would spend seconds on them
             assert re.search(r"status +pass", printed := host.run(steps)), printed
             return host

@@ -15,9 +15,14 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.usefixtures("hosts_available")
-def test_form_invite_back_up_restore_and_recover(built_deb: Path, tmp_path: Path) -> None:
+def test_form_invite_back_up_restore_and_recover(
+    built_deb: Path, linked_deb: Path, extracted: Path, tmp_path: Path
+) -> None:
     with procedures.site(tmp_path, built_deb, with_systemd=False) as site:
-        *founders, invited = site.install("influx1", "influx2", "influx3", "influx4")
+        # Unpacking is the same on every host, so only the first one installs the unmodified package.
+        hosts = site.install("influx1")
+        hosts += site.install("influx2", "influx3", "influx4", package=linked_deb, shared=extracted)
+        *founders, invited = hosts
         procedures.form_cluster(founders)
         procedures.write_points(founders[1])
         procedures.invite(founders[0], invited)
