@@ -48,6 +48,8 @@ DEBIAN_PACKAGES = {
 """The tools in each package: names of programs, or patterns of absolute paths. ``.ci/run`` installs these packages."""
 _SOURCES = {tool: f"the Debian package {package}" for package, tools in DEBIAN_PACKAGES.items() for tool in tools}
 _SOURCES["minio"] = "the conda-forge package minio-server"
+NOT_COMPILED = "the extensions are not built: install the Debian packages g++ and python3-dev; run `make clean setup`"
+"""The reason to skip a test of a native extension."""
 
 
 def find(tool: str) -> str | None:

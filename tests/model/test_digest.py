@@ -28,6 +28,7 @@ from dsdbd.model.digest import (
     value_hashes,
 )
 from dsdbd.model.field_type import FieldType
+from tests.helpers.tools import NOT_COMPILED
 
 MASK = (1 << 64) - 1
 GOLDEN = 0x9E3779B97F4A7C15
@@ -158,7 +159,7 @@ def test_cell_sums_are_order_independent_and_totals_include_measurement() -> Non
     assert Grid.of("m", one_more).total != grid.total
 
 
-@pytest.mark.skipif(digest.add_value_hashes is digest.add_hashes, reason="the compiled sums are not built")
+@pytest.mark.skipif(digest.add_value_hashes is digest.add_hashes, reason=NOT_COMPILED)
 @given(st.lists(st.tuples(*[st.integers(0, 2**64 - 1)] * 3, st.booleans()), max_size=9), st.integers(0, 2**64 - 1))
 def test_compiled_sums_match_python(rows: list[tuple[int, int, int, bool]], seed: int) -> None:
     columns = [np.array([row[place] for row in rows], dtype=np.uint64) for place in range(3)]

@@ -17,6 +17,7 @@ from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
 from dsdbd.model.point_sets import count_rows
 from dsdbd.model.samples import Samples, Target
 from tests.helpers.samples import rows_of, samples_of_rows
+from tests.helpers.tools import NOT_COMPILED
 
 TARGETS = [
     Target(measurement, f"{measurement},host={host}".encode(), field)
@@ -150,7 +151,7 @@ def test_unknown_batch_format_is_rejected(batch_format: int) -> None:
 
 @given(written.filter(bool), st.integers(1, 5))
 def test_the_compiled_split_equals_the_reference(points: list[Point], parts: int) -> None:
-    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
     samples = samples_of(points)
     part_of = (samples.time_ns + samples.key_of) % parts * 2
 
@@ -175,12 +176,12 @@ def test_concatenation_preserves_points_and_write_order(requests: list[tuple[lis
     assert (whole.rows, len(set(whole.fields))) == (len(everything), len(whole.fields))
     encoded = encode_batch(Batch(1, whole))
     assert rows_of(list(decode_batch(encoded).points)) == expected(everything)
-    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
     assert encode_batch(Batch(1, compiled.concat_samples(parts))) == encoded
 
 
 def test_string_values_are_not_concatenated() -> None:
-    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
     for concat in (Samples.concat, compiled.concat_samples):
         with pytest.raises(ValueError, match="string values"):
             concat([samples_of([(0, 0, {"f": 1.0})]), samples_of([(0, 0, {"s": "a"})])])

@@ -19,8 +19,9 @@ from dsdbd.promql.reading.runs import Runs
 from dsdbd.promql.reading.samples import SeriesRuns
 from dsdbd.promql.syntax.tree import Grouping
 from dsdbd.query.cancel import never_cancelled
+from tests.helpers.tools import NOT_COMPILED
 
-pytestmark = pytest.mark.skipif(not kernel.IS_COMPILED, reason="the extension is not built")
+pytestmark = pytest.mark.skipif(not kernel.IS_COMPILED, reason=NOT_COMPILED)
 SPECIAL = (math.nan, math.inf, -math.inf, 0.0, -0.0)
 
 

@@ -104,8 +104,8 @@ def test_backup_retention_verification_and_restore(minio: Minio, cluster: Cluste
     assert node.write("m v=2 2000000000000000", db="d").status == 204
     with open_destination(place).protect("meta.00"):
         second = must_run("backup", *host, "-database", "d", "-keep", "1", place)
-    assert "2 files, 2 rows" in second and "newly copied: 1 file," in second and "reading them: meta.00" in second
-    assert "newest 1: meta.00, meta.01" in must_run("backup", *host, "-database", "d", "-keep", "1", place)
+    assert "2 files, 2 rows" in second and "newly copied: 1 file," in second and "next backup: meta.00" in second
+    assert "-keep 1: meta.00, meta.01" in must_run("backup", *host, "-database", "d", "-keep", "1", place)
     assert "2 rows, all intact" in must_run("restore", "-verify", place)
     assert "digests match the backup" in must_run("restore", *host, "-database", "d", "-newdb", "back", place)
     assert [name for name in open_destination(place).names() if not name.startswith("d.")] == ["meta.02"]

@@ -29,6 +29,7 @@ def class_of(answer: Answer) -> type[DSDBError]:
     return kind
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [*RELEASES, "current"])
 def test_responses_are_translated(cluster: Cluster, version: str) -> None:
     environ = released_environ(version) if version in RELEASES else {}

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd.model.line_protocol.parser import IS_COMPILED
+from tests.helpers.tools import NOT_COMPILED
 from tests.live.daemons import Cluster
 from tests.live.preloaded import run_cli
 
@@ -33,7 +34,7 @@ def test_daemon_without_compiled_parser_works_and_warns(cluster: Cluster, tmp_pa
     assert "compiled" not in daemon.get("/health").body.decode()
 
 
-@pytest.mark.skipif(not IS_COMPILED, reason="the compiled reader is not built")
+@pytest.mark.skipif(not IS_COMPILED, reason=NOT_COMPILED)
 def test_daemon_with_compiled_parser_does_not_warn(cluster: Cluster) -> None:
     daemon = cluster.add().start()
     assert TEXT not in daemon.log

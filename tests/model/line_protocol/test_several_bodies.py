@@ -13,11 +13,12 @@ from dsdbd.model.field_type import field_of
 from dsdbd.model.line_protocol import line_reader, parser
 from dsdbd.model.line_protocol.parsed import Parsed
 from dsdbd.model.memo import SERIES_MEMOS
+from tests.helpers.tools import NOT_COMPILED
 from tests.model.line_protocol.fuzz import random_body
 
 read_compiled = parser.read_bodies
 """The ``reader`` fixture replaces the attribute for the rest of the module."""
-compiled_only = pytest.mark.skipif(not parser.IS_COMPILED, reason="the compiled reader is not built")
+compiled_only = pytest.mark.skipif(not parser.IS_COMPILED, reason=NOT_COMPILED)
 UNFINISHED = [b'm s="open', b"m v=1 1\\", b"m\\", b'" 1', b"m,b=1,a=2 v=1", b"m,a=2,b=1 v=2", b"m,a=2 v=3", b"#", b""]
 
 

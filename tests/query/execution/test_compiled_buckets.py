@@ -11,11 +11,12 @@ import pytest
 from dsdbd.query.execution import aggregate_scan, fill
 from dsdbd.query.tables import groups
 from tests.helpers.examples import by_profile
+from tests.helpers.tools import NOT_COMPILED
 from tests.query.influx_reference import same_json
 from tests.query.query_engine import MemoryShard, Row, json_answer
 
 KERNEL = aggregate_scan.compiled_buckets
-pytestmark = pytest.mark.skipif(KERNEL is None, reason="the kernel is not compiled")
+pytestmark = pytest.mark.skipif(KERNEL is None, reason=NOT_COMPILED)
 
 SECOND_NS = 10**9
 QUERIES = by_profile(quick=100, full=250)

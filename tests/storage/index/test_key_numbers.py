@@ -12,8 +12,9 @@ import pytest
 from dsdbd.storage.blocks.value_table import column_numbers
 from dsdbd.storage.index.key_numbers import KeyNumbers, PlainKeyNumbers
 from tests.helpers.samples import samples_of_rows
+from tests.helpers.tools import NOT_COMPILED
 
-compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
 
 
 def found(table: KeyNumbers, keys: Sequence[bytes]) -> list[int]:

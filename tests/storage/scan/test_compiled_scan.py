@@ -18,9 +18,10 @@ from dsdbd.storage.reading import shard_scan
 from dsdbd.storage.segment import columns
 from dsdbd.storage.shard import shared_flush
 from tests.helpers.examples import by_profile
+from tests.helpers.tools import NOT_COMPILED
 from tests.storage.storage_model import Model, open_store, put, scan, series_of
 
-pytestmark = pytest.mark.skipif(not shard_scan.IS_COMPILED, reason="the kernel is not compiled")
+pytestmark = pytest.mark.skipif(not shard_scan.IS_COMPILED, reason=NOT_COMPILED)
 
 HOSTS = "abcde"
 SHARD_NS = 1_000
