@@ -30,12 +30,12 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     """
     command = [require("git"), "archive", RELEASES[version], "dsdb*", *([] if version == "0.1.0" else ["client"])]
     try:
-        found = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True)
+        directory = _extract(*command)
     except (OSError, subprocess.CalledProcessError) as error:
         detail = str(error) if isinstance(error, OSError) else error.stderr.decode(errors="replace").strip()
         reason = f"cannot extract version {version} (commit {RELEASES[version]}); fetch the full history: {detail}"
         pytest.skip(reason)
-    environ = {"PYTHONPATH": _extract(found.stdout)}
+    environ = {"PYTHONPATH": directory}
     if version != "0.1.0":
         # Daemon omits [sql] from the configuration of a release, and the nodes cannot share the default port.
         environ["DSDB_SQL_PGSQL_BIND_ADDRESS"] = '""'
@@ -43,8 +43,9 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
 
 
 @functools.cache
-def _extract(archive: bytes) -> str:
+def _extract(*command: str) -> str:
     """Extract a release once per test process, so that its modules are compiled and preloaded only once."""
+    archive = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True).stdout
     directory = tempfile.mkdtemp(prefix="dsdb-release-")
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:

@@ -117,7 +117,7 @@ def test_full_and_incremental_backups_of_release_are_restored(cluster: Cluster, 
 
 
 @needs("git")
-def test_missing_release_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("GIT_DIR", str(tmp_path / "no history"))
+def test_missing_release_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(RELEASES, "0.1.0", "0" * 40)
     with pytest.raises(pytest.skip.Exception, match="cannot extract version"):
         released_environ()

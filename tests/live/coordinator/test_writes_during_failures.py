@@ -97,13 +97,12 @@ def test_kill_under_load_loses_no_acknowledged_point(cluster: Cluster, replicati
 def test_client_disconnect_cancels_query(cluster: Cluster) -> None:
     nodes = cluster.grow(2)
     create(nodes, "d", "REPLICATION 1")
-    for start in range(0, 900_000, 300_000):
-        lines = "\n".join(f"cpu,host=h{n % 50} value={n % 977} {n * 1000}" for n in range(start, start + 300_000))
-        assert nodes[0].write(lines, db="d", timeout_s=120).status == 204
-    text = "; ".join(["SELECT stddev(value), median(value) FROM cpu GROUP BY time(1ms), host fill(none)"] * 40)
+    lines = "\n".join(f"cpu,host=h{n % 50} value={n % 977} {n * 1000}" for n in range(150_000))
+    assert nodes[0].write(lines, db="d", timeout_s=120).status == 204
+    text = "; ".join(["SELECT stddev(value), median(value) FROM cpu GROUP BY time(1ms), host fill(none)"] * 400)
     connection = http.client.HTTPConnection(nodes[0].address, timeout=60)
     connection.request("POST", "/query", urllib.parse.urlencode({"db": "d", "q": text}))
-    time.sleep(0.5)
+    wait_until(lambda: nodes[1].request_count("/internal/read") > 1, "both nodes work on the query")
     connection.close()
 
     def idle() -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import re
@@ -114,12 +115,7 @@ class Session:
 
     def log_events(self) -> set[str]:
         """Return the event names in the source, because a run logs only a few of them, depending on its timing."""
-        levels = log_page.LEVELS | {"info": "info"}
-        names = {event.text for event in log_page.events(self._source / "dsdbd", levels)}
-        for table in self._source.glob("dsdbd/system/**/legacy_events.py"):  # The directory depends on the release.
-            legacy = runpy.run_path(str(table))["LEGACY_EVENTS"]
-            names |= {old for name in names for old in legacy.get(name, "").split(" | ") if old}
-        return names
+        return _log_events(self._source)
 
     def join(self) -> None:
         self._cluster.add(environ=self._environ, join=[self._node.meta_address], monitored=False).start()
@@ -148,6 +144,16 @@ class Session:
             return run_cli(*words, environ=environ, directory=root)
         words = [str(DSDBD.with_name(program)), *words]
         return subprocess.run(words, cwd=root, env=environ, input="", capture_output=True, text=True, timeout=120)
+
+
+@functools.cache
+def _log_events(source: Path) -> set[str]:
+    levels = log_page.LEVELS | {"info": "info"}
+    names = {event.text for event in log_page.events(source / "dsdbd", levels)}
+    for table in source.glob("dsdbd/system/**/legacy_events.py"):  # The directory depends on the release.
+        legacy = runpy.run_path(str(table))["LEGACY_EVENTS"]
+        names |= {old for name in names for old in legacy.get(name, "").split(" | ") if old}
+    return names
 
 
 def _decoded(text: str) -> Any:
