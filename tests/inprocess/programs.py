@@ -18,6 +18,7 @@ import pytest
 
 import dsdb_cli.main
 import dsdb_tools.__main__
+import dsdbd.main
 from tests.inprocess.scheduler import Process, current
 from tests.inprocess.threads import replace_in_fibers
 from tests.live import daemons
@@ -34,6 +35,11 @@ _patch = pytest.MonkeyPatch()
 def run_cli(*words: object, stdin: str = "", timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
     """Run ``dsdb`` with the test's environment, and capture its output. It also works in ``cluster.background``."""
     return run_program(dsdb_cli.main.run, *words, stdin=stdin, timeout_s=timeout_s)
+
+
+def run_dsdbd(*words: object) -> subprocess.CompletedProcess[str]:
+    """Run a command of ``dsdbd`` that starts no node, such as ``recover``."""
+    return run_program(dsdbd.main._dispatch, *words)
 
 
 def run_program(
@@ -101,6 +107,7 @@ def _install() -> None:
         setattr(sys, name, _Stream(name))
     replace_in_fibers(_patch, signal, "signal", lambda *_: signal.SIG_DFL)
     replace_in_fibers(_patch, gc, "set_threshold", lambda *_: None)
+    replace_in_fibers(_patch, gc, "freeze", lambda: None)
     replace_in_fibers(_patch, os, "execv", lambda _, words: sys.exit(dsdb_tools.__main__.main(words[1:])))
     replace_in_fibers(_patch, asyncio.events, "new_event_loop", asyncio.SelectorEventLoop)
 

@@ -1,4 +1,4 @@
-"""Tests of the daemon as a process: signals, the exit code after a disk error, and an empty -join."""
+"""Tests of the daemon as a process: signals, the exit code after a disk error, and the service's environment."""
 
 from __future__ import annotations
 
@@ -58,7 +58,16 @@ def test_disk_error_exit_code_lets_systemd_restart(cluster: Cluster) -> None:
     assert node.start().rows("SELECT v FROM m WHERE time = 1", db="d")[0][1] == 1
 
 
-def test_empty_join_warns_only_at_the_first_start(cluster: Cluster) -> None:
-    node = cluster.add(arguments=["-join", ""]).start()
-    node.stop()
-    assert node.start().log.count("starts a cluster of its own") == 1
+def test_misparsed_join_option_does_not_bootstrap_cluster(cluster: Cluster, tmp_path: Path) -> None:
+    settings = tmp_path / "default"
+    settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
+    daemon = cluster.add(environ={"DSDB_DEFAULTS": str(settings)}).start(wait=False)
+    assert daemon.wait_exit() == 2
+    assert f"{settings}:1: INFLUXD_OPTS was not parsed as intended" in daemon.log
+    settings.write_text("")
+    daemon.start()
+    daemon.stop()
+    # A member no longer needs -join, and must still start.
+    settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
+    daemon.start()
+    assert any("was not parsed as intended" in line and '"warning"' in line for line in daemon.log.splitlines())

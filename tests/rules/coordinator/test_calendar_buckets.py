@@ -5,7 +5,11 @@ from __future__ import annotations
 import random
 from datetime import UTC, datetime
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster
+
+pytestmark = pytest.mark.slow
 
 # Asuncion skipped midnight on 2017-10-01 and 2023-10-01, and Amman on 2016-04-01.
 ZONES = ("UTC", "Europe/Berlin", "Asia/Kolkata", "Australia/Lord_Howe", "America/Asuncion", "Asia/Amman")

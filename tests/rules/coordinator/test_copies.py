@@ -54,7 +54,8 @@ ALTERATIONS = [
 REWRITERS = [
     DOWNSAMPLE,
     "UNDROP {raw}",
-    *ALTERATIONS,
+    *ALTERATIONS[:2],
+    *(pytest.param(statement, marks=pytest.mark.slow) for statement in ALTERATIONS[2:]),
     "ALTER MEASUREMENT m RENAME TO n; ALTER MEASUREMENT n RENAME TO m",
     "DROP DATABASE {db}",
     "DROP DATABASE {db} NOW; CREATE DATABASE {db} WITH NAME p",
@@ -378,13 +379,16 @@ def test_an_export_starts_again_at_most_twice(source: Source, times: int) -> Non
 
 @guarantee("The next run starts from the beginning")
 def test_an_import_starts_from_the_beginning_after_a_rewrite(source: Source) -> None:
+    source.rewrite("CREATE RETENTION POLICY q ON {db} DURATION INF REPLICATION 2")
+    assert source.rewriter.write("m w=1 1", db=source.db, rp="q").status == 204
     words = "import", "-host", source.destination.address, "-database", source.db, f"http://{source.reader.address}"
     with Breakpoint(source.reader, "list-rewrites") as check:
         running = source.reader.cluster.background(source.cli, *words)
+        for _ in ("after the listing", "after the first retention policy"):
+            check.wait()
+            check.release()
         check.wait()
-        check.release()
-        check.wait()
-        wait_until(lambda: source.destination.rows("SELECT w FROM m", db=source.db), "points have been copied")
+        wait_until(lambda: source.destination.rows("SELECT w FROM q.m", db=source.db), "points have been copied")
         source.rewrite(REWRITERS[-1])
     first = running.result()
     assert (first.returncode, "a drop changed" in first.stderr) == (1, True), first

@@ -52,6 +52,7 @@ def shell(node: Node, *arguments: str) -> str:
     return done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_preview_equals_the_effect_of_the_delete(nodes: list[Node]) -> None:
     rng = random.Random(1)
     create(nodes, "preview", "REPLICATION 2 SHARD DURATION 1d")
@@ -76,6 +77,7 @@ def test_preview_equals_the_effect_of_the_delete(nodes: list[Node]) -> None:
         assert sum(row[2] for row in tables.get("measurements", ())) == len(removed)
 
 
+@pytest.mark.slow
 def test_downsampled_points_are_previewed_and_purged(nodes: list[Node]) -> None:
     node = nodes[0]
     history.create(node, 2)

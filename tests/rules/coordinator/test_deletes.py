@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.helpers.databases import create
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
@@ -23,6 +25,7 @@ def counts(node: Node, database: str) -> dict[str, int]:
     return {one["tags"]["host"]: one["values"][0][1] for one in series}
 
 
+@pytest.mark.slow
 def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     for replication in (1, 3):

@@ -68,6 +68,7 @@ def db(nodes: list[Node]) -> Database:
     return Database(nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["FROM pump", "FROM /pump/", ""])
 def test_points_without_the_field_survive_everywhere(db: Database, source: str) -> None:
     db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
@@ -124,6 +125,7 @@ def test_all_nodes_accept_new_type_after_last_value_is_deleted(db: Database) -> 
         db.run("DELETE FROM m WHERE time = 1s")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", ["DELETE FROM m WHERE v > 100", "DELETE WHERE host = 'bad'"])
 @pytest.mark.parametrize("dropped", ["shards", "policy"])
 def test_deleted_values_are_not_restored(db: Database, dropped: str, statement: str) -> None:
@@ -137,6 +139,7 @@ def test_deleted_values_are_not_restored(db: Database, dropped: str, statement: 
     assert db.values("SELECT v FROM raw.m") == [1, 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement", ["DELETE FROM /cel/", "DELETE FROM cellar WHERE s != 'ok'", "DROP MEASUREMENT cellar"]
 )

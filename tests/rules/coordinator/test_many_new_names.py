@@ -6,6 +6,8 @@ import pytest
 
 from tests.inprocess.cluster import InProcessCluster
 
+pytestmark = pytest.mark.slow
+
 LINES = 5_000
 
 

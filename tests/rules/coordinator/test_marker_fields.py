@@ -18,6 +18,8 @@ from tests.live.backup.programs import must_run
 from tests.live.daemons import free_port, wait_until
 from tests.rules.services.sinks import HttpSink
 
+pytestmark = pytest.mark.slow
+
 MINUTE_NS = 60 * 10**9
 MARKERS = ("__stale__", "__nonfinite__value", "__histogram__")
 RANGE = "time >= 0 AND time < 5h"

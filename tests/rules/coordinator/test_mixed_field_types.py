@@ -47,6 +47,7 @@ def write(node: Node, *lines: str) -> None:
     assert node.write("\n".join(lines), db="e", precision="s", consistency="all").status == 204
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [

@@ -129,6 +129,7 @@ def test_read_consistency_is_set_shown_and_cleared(cluster: InProcessCluster) ->
     assert optional_cells() == [[""], ["all"]]
 
 
+@pytest.mark.slow
 def test_sql_reads_the_requested_retention_policy(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")

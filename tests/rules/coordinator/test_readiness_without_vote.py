@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import signal
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def send(number: signal.Signals, *nodes: Node) -> None:

@@ -85,6 +85,7 @@ STATEMENTS = [
 FORMS: list[dict[str, str]] = [{}, {"epoch": "ms", "chunked": "true", "chunk_size": "7"}, {"partial": "true"}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", STATEMENTS)
 def test_remote_result_equals_local_result(nodes: tuple[Node, Node], statement: str) -> None:
     owner, other = nodes
@@ -116,6 +117,7 @@ def test_a_large_result_takes_several_requests(nodes: tuple[Node, Node]) -> None
     assert requests_of(owner, other, "SELECT v FROM many") > 2
 
 
+@pytest.mark.slow
 def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Node, Node]) -> None:
     """Each week has different fields, types and tags, so the schema from the previous query is often wrong."""
     owner, other = nodes

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.helpers.databases import create
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import wait_until
@@ -11,6 +13,7 @@ from tests.rules.coordinator.test_deletes import DONE, HOUR_NS, counts, fill
 RENAME = "ALTER MEASUREMENT old RENAME TO cpu"
 
 
+@pytest.mark.slow
 def test_a_measurement_is_renamed_in_every_replica(cluster: InProcessCluster) -> None:
     settings = {"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']}
     nodes = cluster.grow(3, settings=settings)
@@ -26,7 +29,7 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: InProcessCluster) ->
     assert others[0].rows("SHOW MEASUREMENTS", db="d") == [["mem"], ["old"]]
     assert others[0].write(f"old,host=h0 v=7 {4 * HOUR_NS}", db="d").status == 204
     victim.start()
-    wait_until(lambda: others[1].query(RENAME, db="d") == DONE, "all owners take part", 30)
+    wait_until(lambda: others[1].query(RENAME, db="d") == DONE, "all owners take part", 30, 1)
     whole["h0"] += 1
     wait_until(lambda: all(counts(node, "d") == whole for node in nodes), "every point has the new name")
     wait_until(lambda: are_equal(nodes, "d"), "the replicas agree", 30)

@@ -8,6 +8,8 @@ import pytest
 
 from tests.inprocess.cluster import InProcessCluster, Node
 
+pytestmark = pytest.mark.slow
+
 HOUR_NS = 3600 * 10**9
 DAY_NS = 24 * HOUR_NS
 ITEMS = 12

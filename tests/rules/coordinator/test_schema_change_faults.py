@@ -18,6 +18,8 @@ from tests.rules.coordinator.test_deletes import DONE, HOUR_NS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+pytestmark = pytest.mark.slow
+
 HOSTS, TIMES = "abcd", (1, 2, HOUR_NS + 1)
 ORIGINAL = sorted(f"m,host={host} {field}={at} {at}" for host in HOSTS for field in "vw" for at in TIMES)
 TAG_VALUE = "ALTER MEASUREMENT m RENAME TAG host VALUE 'a' TO 'z'"
@@ -79,7 +81,9 @@ def altered(statement: str, lines: list[str] = ORIGINAL) -> list[str]:
 
 
 def assert_finishes(nodes: list[Node], database: str, expected: list[str]) -> None:
-    wait_until(lambda: nodes[0].query("DELETE FROM m WHERE time < 0", db=database) == DONE, "the change has ended", 60)
+    wait_until(
+        lambda: nodes[0].query("DELETE FROM m WHERE time < 0", db=database) == DONE, "the change has ended", 60, 1
+    )
     for node in nodes:
         assert values(node, database) == expected
 

@@ -13,6 +13,8 @@ from tests.live.daemons import request
 from tests.rules.coordinator.test_deletes import HOUR_NS
 from tests.rules.coordinator.test_marker_fields import create
 
+pytestmark = pytest.mark.slow
+
 QUERIES = (
     "SELECT * FROM m GROUP BY *",
     "SELECT v::string, x::string, v::boolean, x::boolean FROM m GROUP BY *",

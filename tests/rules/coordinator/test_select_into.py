@@ -39,6 +39,7 @@ def written(node: Node, statement: str) -> int:
     return int(count)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [

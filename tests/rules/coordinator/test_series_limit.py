@@ -6,6 +6,7 @@ import json
 import socket
 
 import pyarrow as pa
+import pytest
 
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inputs.prometheus.requests import request_1, series
@@ -82,6 +83,7 @@ def test_every_input_reports_the_limit(cluster: InProcessCluster) -> None:
     assert series_count(node) == 1
 
 
+@pytest.mark.slow
 def test_replicas_store_the_same_points_and_hints_are_not_rejected(cluster: InProcessCluster) -> None:
     first, second = cluster.grow(2, settings={"data": ["series-limit = 100"]})
     limited = cluster.add(join=[first.meta_address], settings={"data": ["series-limit = 5"]}).start()

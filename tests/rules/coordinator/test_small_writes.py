@@ -5,10 +5,14 @@ from __future__ import annotations
 import contextlib
 import http.client
 
+import pytest
+
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
+
+pytestmark = pytest.mark.slow
 
 CLIENTS, TURNS = 16, by_profile(quick=20, full=40)
 ROUTES = ("/internal/shards/{shard_id}", BATCHES_PATH)

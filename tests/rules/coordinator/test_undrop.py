@@ -33,6 +33,7 @@ def has_files(node: Node, name: str) -> bool:
     return (node.root / "data" / name).exists()
 
 
+@pytest.mark.slow
 def test_undrop_restores_database_on_every_replica(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     first = cluster.leader()

@@ -114,6 +114,7 @@ def test_permanent_errors_are_not_retryable(
     assert "bad" not in stored(nodes[0])
 
 
+@pytest.mark.slow
 def test_acknowledged_points_are_seen_through_every_node(nodes: list[Node]) -> None:
     """Create a shard group with each point, overwrite it through other nodes, and read it back immediately."""
     for copies in (1, 2, 3):
@@ -130,6 +131,7 @@ def test_acknowledged_points_are_seen_through_every_node(nodes: list[Node]) -> N
                     assert [row[1] for row in reader.rows(f"SELECT v FROM m{number}", db=name)] == [value]
 
 
+@pytest.mark.slow
 def test_acknowledged_points_are_visible_during_node_restart(nodes: list[Node]) -> None:
     """Peers briefly keep writing without the restarted node, so its replicas must not be read as complete."""
     first, second, third = nodes

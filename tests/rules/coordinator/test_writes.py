@@ -43,6 +43,7 @@ def owners(node: Node, database: str) -> list[set[str]]:
     return [set(row[7].split(",")) for row in node.rows("SHOW SHARDS") if row[1] == database]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replication", [1, 2, 3])
 def test_points_written_through_one_node_are_visible_on_all(nodes: list[Node], replication: int) -> None:
     name = f"shown{replication}"
@@ -122,6 +123,7 @@ def close(ours: Any, theirs: Any) -> bool:
     return bool(ours == theirs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("replication", [1, 2])
 def test_sharded_results_match_single_node(nodes: list[Node], lone: Node, replication: int) -> None:
     name = f"same{replication}"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 
+import pytest
+
 from tests.helpers.databases import create, data_id, owned
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
@@ -99,6 +101,7 @@ def test_reads_fail_over_when_owner_is_down(cluster: InProcessCluster) -> None:
     assert (answer.status, answer.json["code"]) == (503, "shard_unavailable")
 
 
+@pytest.mark.slow
 def test_drop_reaches_a_node_that_was_down(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings={"data": ['cache-snapshot-write-cold-duration = "1s"']})
     for name in ("gone", "kept"):

@@ -27,9 +27,9 @@ from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.query import decode_schema
 from tests.inprocess.cluster import InProcessCluster
 from tests.inprocess.programs import run_cli
-from tests.live.cluster.test_older_copies import accept_loss
 from tests.live.daemons import Daemon, request, wait_until
 from tests.live.digests import signed_request
+from tests.rules.cluster.test_older_copies import accept_loss
 from tests.rules.guarantees.statements import guarantee
 
 # At this rate, background repair does not finish during a test.

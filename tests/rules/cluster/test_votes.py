@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import msgspec
 import pytest
 
 from dsdbd.meta.identity import load_identity, save_identity
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.stored_metadata import CACHE_NAME
-from tests.live.cluster.test_bootstrap import no_traceback
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
-
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
-
-pytestmark = pytest.mark.slow
+from tests.rules.cluster.test_bootstrap import no_traceback
 
 
-def voters(daemon: Daemon) -> set[str]:
+def voters(daemon: Node) -> set[str]:
     """Return the addresses of the voters according to the cluster status."""
     return {node["tcp_addr"] for node in daemon.status()["nodes"] if node["votes"]}
 
 
-def test_lost_voter_is_replaced_and_role_follows_setting(cluster: Cluster) -> None:
+@pytest.mark.slow
+def test_lost_voter_is_replaced_and_role_follows_setting(cluster: InProcessCluster) -> None:
     quick = {"meta": ['replace-voter-after = "1s"']}
     first = cluster.grow(3, settings=quick)[0]
     fourth = cluster.add(join=[first.meta_address], settings=quick).start()
@@ -62,7 +57,7 @@ def test_lost_voter_is_replaced_and_role_follows_setting(cluster: Cluster) -> No
     no_traceback(cluster.daemons)
 
 
-def test_learner_finds_unknown_leader(cluster: Cluster) -> None:
+def test_learner_finds_unknown_leader(cluster: InProcessCluster) -> None:
     """A node crashed after it was offered a vote, and the voters changed before it returned."""
     first = cluster.grow(3)[0]
     fourth = cluster.add(join=[first.meta_address]).start()
@@ -77,7 +72,7 @@ def test_learner_finds_unknown_leader(cluster: Cluster) -> None:
     fourth.rows("CREATE DATABASE d")
 
 
-def test_non_voter_reports_missing_leader_and_metadata(cluster: Cluster) -> None:
+def test_non_voter_reports_missing_leader_and_metadata(cluster: InProcessCluster) -> None:
     voter = cluster.add().start()
     follower = cluster.add(join=[voter.meta_address], settings={"meta": ["enabled = false"]}).start()
     voter.kill()

@@ -3,33 +3,33 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
-from tests.live.cluster.test_bootstrap import no_traceback
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.network import RAFT
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import META_ONLY, free_port, wait_until
-from tests.live.timing import without_timeouts
+from tests.rules.cluster.test_bootstrap import no_traceback, start_and_freeze
+from tests.rules.guarantees.statements import guarantee
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
-
-pytestmark = pytest.mark.slow
 DATA_ONLY = {"meta": ["enabled = false"]}
 
 
-def meta_id(cluster: Cluster, daemon: Daemon) -> int:
+def meta_id(cluster: InProcessCluster, daemon: Node) -> int:
     return next(row[0] for row in some(cluster).servers()["meta_nodes"] if row[2] == daemon.address)
 
 
-def data_id(cluster: Cluster, daemon: Daemon) -> int:
+def data_id(cluster: InProcessCluster, daemon: Node) -> int:
     return next(row[0] for row in some(cluster).servers()["data_nodes"] if row[2] == daemon.address)
 
 
-def some(cluster: Cluster) -> Daemon:
+def some(cluster: InProcessCluster) -> Node:
     return cluster.running()[0]
 
 
@@ -38,16 +38,16 @@ def error(document: Any) -> str:
     return str(found)
 
 
-def empty(daemon: Daemon) -> None:
+def empty(daemon: Node) -> None:
     for name in ("meta", "data", "wal", "hh"):
         shutil.rmtree(daemon.root / name, ignore_errors=True)
 
 
-def numbers(daemon: Daemon) -> list[int]:
+def numbers(daemon: Node) -> list[int]:
     return sorted(row[0] for rows in daemon.servers().values() for row in rows)
 
 
-def test_fourth_and_fifth_nodes_join_through_followers(cluster: Cluster) -> None:
+def test_fourth_and_fifth_nodes_join_through_followers(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     followers = [daemon for daemon in cluster.daemons if not daemon.is_leader()]
     fourth = cluster.add(join=[followers[0].meta_address]).start()
@@ -57,14 +57,14 @@ def test_fourth_and_fifth_nodes_join_through_followers(cluster: Cluster) -> None
     no_traceback(cluster.daemons)
 
 
-def test_joining_while_the_leader_is_killed(cluster: Cluster) -> None:
+def test_joining_while_the_leader_is_killed(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     others = [daemon for daemon in cluster.daemons if daemon is not leader]
     newcomer = cluster.add(join=[leader.meta_address, *(daemon.meta_address for daemon in others)])
-    newcomer.start(wait=False)
-    wait_until(lambda: (newcomer.root / "meta" / "node.json").exists(), "the new node starts to join")
+    start_and_freeze(newcomer)
     leader.kill()
+    newcomer.process.send_signal(signal.SIGCONT)
     newcomer.wait_ready()
     leader.start()
     cluster.wait_servers(4)
@@ -73,13 +73,12 @@ def test_joining_while_the_leader_is_killed(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-@pytest.mark.parametrize("moment_s", [0.0, 0.05, 0.15, 0.4])
-def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: Cluster, moment_s: float) -> None:
+@pytest.mark.slow
+@pytest.mark.parametrize("syncs", [0, 2, 4, 6])
+def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: InProcessCluster, syncs: int) -> None:
     cluster.grow(3)
     joiner = cluster.add(join=[cluster.daemons[1].meta_address])
-    joiner.start(wait=False)
-    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
-    time.sleep(moment_s)
+    start_and_freeze(joiner, syncs)
     joiner.kill()
     # A node that died while joining does not block the cluster.
     cluster.daemons[0].rows("CREATE DATABASE meanwhile")
@@ -89,41 +88,42 @@ def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: Cluster, moment
     no_traceback(cluster.daemons)
 
 
-def test_dead_joiner_does_not_block_another_join(cluster: Cluster) -> None:
+def test_dead_joiner_does_not_block_another_join(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdbd.cluster.membership.voters.CATCH_UP_S", 3600.0)
     # With two members, a majority remains even if the joining node becomes a voter before it is killed.
-    first = cluster.grow(2, environ=without_timeouts("dsdbd.cluster.membership.voters.CATCH_UP_S"))[0]
+    first = cluster.grow(2)[0]
     dead = cluster.add(join=[first.meta_address])
-    dead.start(wait=False)
-    wait_until(lambda: (dead.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
-    dead.kill()
+    with cluster.network.block(dead, None, RAFT), cluster.network.block(None, dead, RAFT):
+        dead.start(wait=False)
+        cluster.advance(0.5)
+        assert '"joining"' in (dead.root / "meta" / "node.json").read_text()
+        dead.kill()
     # The leader keeps waiting for the dead node to connect; other joins must not queue behind that wait.
     other = cluster.add(join=[first.meta_address]).start()
     assert other.get("/ready").status == 200
 
 
-def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: Cluster) -> None:
+def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: InProcessCluster) -> None:
     """A listed node that has no cluster yet is not a foreign cluster, so the half-joined node keeps waiting."""
     first = cluster.add().start()
     waits = cluster.add(join=[f"127.0.0.1:{free_port()}"])
     waits.start(wait=False)
     wait_until(lambda: "waiting for" in waits.log, "the other node waits")
     joiner = cluster.add(join=[first.meta_address, waits.meta_address])
-    joiner.start(wait=False)
-    wait_until(lambda: (joiner.root / "meta" / "node.json").exists(), "the node starts to join", pause_s=0.002)
+    start_and_freeze(joiner)
     joiner.kill()
     first.kill()
     before = len(joiner.log)
     joiner.start(wait=False)
-    if '"joining"' in (joiner.root / "meta" / "node.json").read_text():
-        reason = f"{waits.meta_address} is not a member yet"
-        wait_until(lambda: reason in joiner.log[before:], "it contacted the node without a cluster", 30)
+    reason = f"{waits.meta_address} is not a member yet"
+    wait_until(lambda: reason in joiner.log[before:], "it contacted the node without a cluster", 30)
     first.start(wait=False)
     joiner.wait_ready()
     assert numbers(joiner) == [1, 2, 3, 4]
     assert "Traceback" not in joiner.log
 
 
-def test_concurrent_joins_through_different_members(cluster: Cluster) -> None:
+def test_concurrent_joins_through_different_members(cluster: InProcessCluster) -> None:
     cluster.grow(2)
     newcomers = [cluster.add(join=[daemon.meta_address]) for daemon in cluster.daemons[:2]]
     for daemon in newcomers:
@@ -134,7 +134,7 @@ def test_concurrent_joins_through_different_members(cluster: Cluster) -> None:
     assert numbers(newcomers[0]) == list(range(1, 9))
 
 
-def test_dropping_both_roles_removes_follower_permanently(cluster: Cluster) -> None:
+def test_dropping_both_roles_removes_follower_permanently(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     gone = next(daemon for daemon in cluster.daemons if daemon is not leader)
@@ -159,7 +159,7 @@ def test_dropping_both_roles_removes_follower_permanently(cluster: Cluster) -> N
     no_traceback(cluster.daemons)
 
 
-def test_node_dropped_while_down_exits_on_restart(cluster: Cluster) -> None:
+def test_node_dropped_while_down_exits_on_restart(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     gone, other = (daemon for daemon in cluster.daemons if daemon is not leader)
@@ -175,7 +175,7 @@ def test_node_dropped_while_down_exits_on_restart(cluster: Cluster) -> None:
     assert "Traceback" not in gone.log
 
 
-def test_leader_can_be_dropped(cluster: Cluster) -> None:
+def test_leader_can_be_dropped(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     others = [daemon for daemon in cluster.daemons if daemon is not leader]
@@ -194,7 +194,7 @@ def test_leader_can_be_dropped(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-def test_node_continues_as_meta_node_after_losing_data_role(cluster: Cluster) -> None:
+def test_node_continues_as_meta_node_after_losing_data_role(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     node = cluster.daemons[2]
     node.rows(f"DROP DATA SERVER {data_id(cluster, node)}")
@@ -211,7 +211,8 @@ def test_node_continues_as_meta_node_after_losing_data_role(cluster: Cluster) ->
     no_traceback(cluster.daemons)
 
 
-def test_invalid_drops_are_rejected(cluster: Cluster) -> None:
+@guarantee("remove the last replica of a shard", "The error message explains why")
+def test_invalid_drops_are_rejected(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     assert "final node" in error(first.query("DROP META SERVER 1"))
     assert error(first.query("DROP DATA SERVER 2"))
@@ -233,7 +234,8 @@ def test_invalid_drops_are_rejected(cluster: Cluster) -> None:
     assert first.write("cpu value=2 691200", db="d", precision="s").status == 204
 
 
-def test_dropping_voter_needed_for_quorum_is_rejected(cluster: Cluster) -> None:
+@guarantee("leave the voters without a majority", "The error message explains why")
+def test_dropping_voter_needed_for_quorum_is_rejected(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
     dead, alive = (daemon for daemon in cluster.daemons if daemon is not leader)
@@ -257,7 +259,7 @@ def test_dropping_voter_needed_for_quorum_is_rejected(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-def test_concurrent_drops_preserve_quorum(cluster: Cluster) -> None:
+def test_concurrent_drops_preserve_quorum(cluster: InProcessCluster) -> None:
     """Each of the three removals is allowed individually, but together they would leave one of two voters down."""
     cluster.grow(5)
     leader = cluster.leader()
@@ -266,8 +268,7 @@ def test_concurrent_drops_preserve_quorum(cluster: Cluster) -> None:
     statements = [f"DROP META SERVER {meta_id(cluster, daemon)}" for daemon in others]
     dead.kill()
     leader.wait_down(dead)
-    with ThreadPoolExecutor(3) as pool:
-        results = [str(document) for document in pool.map(leader.query, statements)]
+    results = [str(document) for document in cluster.map(leader.query, statements)]
     # All three are safe if the leader demoted the dead node between two of them.
     rejected = sum("would lose the metadata quorum" in result for result in results)
     dead_votes = any(node["votes"] for node in leader.status()["nodes"] if node["tcp_addr"] == dead.address)
@@ -276,7 +277,7 @@ def test_concurrent_drops_preserve_quorum(cluster: Cluster) -> None:
 
 
 @pytest.fixture
-def mixed(cluster: Cluster) -> list[Daemon]:
+def mixed(cluster: InProcessCluster) -> list[Node]:
     """A meta-only, a hybrid and a data-only node."""
     hybrid = cluster.add().start()
     meta = cluster.add(join=[hybrid.meta_address], settings=META_ONLY)
@@ -289,7 +290,7 @@ def mixed(cluster: Cluster) -> list[Daemon]:
     return [meta, hybrid, data]
 
 
-def test_nodes_with_one_role(cluster: Cluster, mixed: list[Daemon]) -> None:
+def test_nodes_with_one_role(cluster: InProcessCluster, mixed: list[Node]) -> None:
     meta, hybrid, data = mixed
     data.rows("CREATE DATABASE d WITH REPLICATION 2")
     status = data.status()
@@ -322,14 +323,14 @@ def test_nodes_with_one_role(cluster: Cluster, mixed: list[Daemon]) -> None:
     no_traceback(cluster.daemons)
 
 
-def answers(daemon: Daemon, path: str, **params: str) -> bool:
+def answers(daemon: Node, path: str, **params: str) -> bool:
     try:
         return daemon.get(path, **params).status == 200
     except OSError:
         return False
 
 
-def test_nodes_with_one_role_are_dropped(cluster: Cluster, mixed: list[Daemon]) -> None:
+def test_nodes_with_one_role_are_dropped(cluster: InProcessCluster, mixed: list[Node]) -> None:
     meta, hybrid, data = mixed
     hybrid.rows(f"DROP META SERVER {meta_id(cluster, meta)}")
     assert meta.wait_exit() == 13
@@ -338,16 +339,17 @@ def test_nodes_with_one_role_are_dropped(cluster: Cluster, mixed: list[Daemon]) 
     no_traceback(cluster.daemons)
 
 
-def test_stopping_does_not_wait_for_long_polls(cluster: Cluster) -> None:
-    environ = without_timeouts(
+def test_stopping_does_not_wait_for_long_polls(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    for timeout in (
         "dsdbd.cluster.metadata_follower.LONG_POLL_S",
         "dsdbd.http.internal.metadata.LONG_POLL_S",
         "dsdbd.http.network._STOP_TIMEOUT_S",
         "dsdbd.node._STOP_TIMEOUT_S",
-    )
-    hybrid = cluster.add(environ=environ).start()
+    ):
+        monkeypatch.setattr(timeout, 3600.0)
+    hybrid = cluster.add().start()
     for settings in META_ONLY, DATA_ONLY, DATA_ONLY:
-        cluster.add(join=[hybrid.meta_address], settings=settings, environ=environ).start()
+        cluster.add(join=[hybrid.meta_address], settings=settings).start()
     _, meta, data, last = cluster.daemons
     # Stop a node that is polling, the nodes that are being polled, and a node that has nobody left to poll.
     for daemon in data, meta, hybrid, last:
@@ -355,21 +357,22 @@ def test_stopping_does_not_wait_for_long_polls(cluster: Cluster) -> None:
     no_traceback(cluster.daemons)
 
 
-def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> None:
+@pytest.mark.slow
+def test_changes_reach_all_nodes_during_membership_changes(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     made: list[str] = []
     stop = threading.Event()
 
     def work() -> None:
         number = 0
-        while not stop.wait(0.02 if number else 0):
+        while not stop.is_set():
             name = f"d{number}"
             number += 1
             if not error({"results": [{}], **cluster.daemons[0].query(f"CREATE DATABASE {name}", timeout_s=30)}):
                 made.append(name)
+            time.sleep(0.02)
 
-    worker = threading.Thread(target=work)
-    worker.start()
+    worker = cluster.background(work)
     try:
         fourth = cluster.add(join=[cluster.daemons[1].meta_address]).start()
         victim = cluster.daemons[2]
@@ -378,7 +381,7 @@ def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> 
         assert victim.wait_exit() == 13
     finally:
         stop.set()
-        worker.join()
+        worker.result()
     assert made
     for daemon in cluster.running():
         wait_until(
@@ -386,3 +389,37 @@ def test_changes_reach_all_nodes_during_membership_changes(cluster: Cluster) -> 
             "the node has every database",
         )
     assert fourth in cluster.running()
+
+
+@guarantee("add, replace and remove nodes while clients write points with any timestamp")
+def test_nodes_are_added_replaced_and_removed_during_writes_with_any_timestamp(cluster: InProcessCluster) -> None:
+    first, second = cluster.grow(2)
+    first.rows("CREATE DATABASE d WITH REPLICATION 1")
+    origins_ns, written, stop = [time.time_ns(), MIN_TIME_NS], [], threading.Event()
+
+    def write() -> None:
+        while not stop.is_set():
+            points = [[origin_ns + number, number] for number, origin_ns in enumerate(origins_ns * 4, len(written))]
+            response = first.write("\n".join(f"m,host={v % 7} v={v} {at}" for at, v in points), db="d")
+            assert response.status == 204, response
+            written.extend(points)
+            time.sleep(0.1)
+
+    def change(command: str, new_origin_ns: int, *nodes: Node) -> None:
+        """Run a command while points arrive in the existing shard groups and in a new one."""
+        before = len(written)
+        origins_ns.append(new_origin_ns)
+        done = run_cli("node", command, *(node.address for node in nodes), "-host", first.address)
+        assert done.returncode == 0 and len(written) > before, done
+
+    writer = cluster.background(write)
+    third = cluster.add(join=[first.meta_address]).start()
+    change("add", MAX_TIME_NS - 10**6, third)
+    fourth = cluster.add(join=[first.meta_address]).start()
+    change("replace", 0, second, fourth)
+    change("remove", 4 * 10**18, third)
+    stop.set()
+    writer.result()
+    assert second.wait_exit() == third.wait_exit() == 13
+    for node in (first, fourth):
+        assert node.rows("SELECT v FROM m", db="d", epoch="ns") == sorted(written)

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import itertools
-import time
+import signal
 from typing import TYPE_CHECKING
 
 import pytest
 
 from dsdbd.meta.identity import Identity, Phase, save_identity
 from tests.helpers.examples import by_profile
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
-    from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 ORDERS = list(itertools.permutations(range(3)))
 STARTS = by_profile(
     # Nodes with equal join lists are interchangeable, so these cases cover every position of the bootstrapping node.
@@ -27,13 +25,13 @@ STARTS = by_profile(
 )
 
 
-def no_traceback(daemons: Sequence[Daemon]) -> None:
+def no_traceback(daemons: Sequence[Node]) -> None:
     for daemon in daemons:
         assert "Traceback" not in daemon.log, daemon.log
         assert "never retrieved" not in daemon.log, daemon.log
 
 
-def one_cluster(cluster: Cluster, count: int = 3) -> dict[str, list[list[object]]]:
+def one_cluster(cluster: InProcessCluster, count: int = 3) -> dict[str, list[list[object]]]:
     """Check that all nodes form one cluster with sequential IDs, and return the list of servers."""
     for daemon in cluster.daemons:
         daemon.wait_ready()
@@ -46,15 +44,29 @@ def one_cluster(cluster: Cluster, count: int = 3) -> dict[str, list[list[object]
     return servers
 
 
-def start_in_order(daemons: Sequence[Daemon], order: Sequence[int], gap_s: float) -> None:
+def start_in_order(daemons: Sequence[Node], order: Sequence[int], gap_s: float) -> None:
     for position, number in enumerate(order):
         if position:
             # The delay is part of the scenario; it does not wait for a condition.
-            time.sleep(gap_s)
+            daemons[0].cluster.advance(gap_s)
         daemons[number].start(wait=False)
 
 
-def set_join_lists(kind: str, daemons: Sequence[Daemon]) -> None:
+def start_and_freeze(node: Node, syncs: int = 0) -> None:
+    """Start a new node, and pause it after it has stored its identity and made this many further sync calls."""
+    calls = itertools.count()
+
+    def freeze(_: int) -> None:
+        if (node.root / "meta" / "node.json").exists() and next(calls) == syncs:
+            node.process.send_signal(signal.SIGSTOP)
+
+    node.on_sync = freeze
+    node.cluster.scheduler.run(lambda: node.start(wait=False))  # the node runs only when its process is assigned
+    wait_until(lambda: node.process.is_frozen, "the node starts to join")
+    assert '"ready"' not in node.log
+
+
+def set_join_lists(kind: str, daemons: Sequence[Node]) -> None:
     """Set each daemon's join list."""
     addresses = [daemon.meta_address for daemon in daemons]
     for number, daemon in enumerate(daemons):
@@ -71,14 +83,16 @@ def set_join_lists(kind: str, daemons: Sequence[Daemon]) -> None:
                 daemon.join = [addresses[(number + 1) % len(addresses)]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "order"), STARTS, ids=lambda value: "".join(map(str, value)))
-def test_any_start_order_forms_one_cluster(cluster: Cluster, kind: str, order: tuple[int, ...]) -> None:
+def test_any_start_order_forms_one_cluster(cluster: InProcessCluster, kind: str, order: tuple[int, ...]) -> None:
     daemons = [cluster.add() for _ in range(3)]
     set_join_lists(kind, daemons)
     start_in_order(daemons, order, 0.5 if kind == "guide" else 0.0)
     one_cluster(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "order", "gap_s"),
     [
@@ -91,7 +105,7 @@ def test_any_start_order_forms_one_cluster(cluster: Cluster, kind: str, order: t
     ],
 )
 def test_other_join_lists_and_longer_start_delays(
-    cluster: Cluster, kind: str, order: tuple[int, ...], gap_s: float
+    cluster: InProcessCluster, kind: str, order: tuple[int, ...], gap_s: float
 ) -> None:
     daemons = [cluster.add() for _ in range(3)]
     set_join_lists(kind, daemons)
@@ -99,7 +113,7 @@ def test_other_join_lists_and_longer_start_delays(
     one_cluster(cluster)
 
 
-def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: Cluster) -> None:
+def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: InProcessCluster) -> None:
     daemons = [cluster.add() for _ in range(3)]
     set_join_lists("identical", daemons)
     start_in_order(daemons, (2, 1, 0), 0.0)
@@ -107,43 +121,36 @@ def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: Cluste
     assert servers["meta_nodes"][0][:2] == [1, min(daemon.meta_address for daemon in daemons)]
 
 
-def test_unreachable_join_addresses_are_skipped(cluster: Cluster) -> None:
+def test_unreachable_join_addresses_are_skipped(cluster: InProcessCluster, unknown_host: str) -> None:
     first = cluster.add().start()
     dead = f"127.0.0.1:{free_port()}"
     second = cluster.add(join=[dead, first.meta_address]).start()
-    third = cluster.add(join=["no-such-host.invalid:8091", dead, second.meta_address]).start()
+    third = cluster.add(join=[f"{unknown_host}:8091", dead, second.meta_address]).start()
     one_cluster(cluster)
     assert third.exit_code is None
 
 
-def test_join_accepts_node_port_instead_of_meta_port(cluster: Cluster) -> None:
+def test_join_accepts_node_port_instead_of_meta_port(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     cluster.add(join=[first.address]).start()
     cluster.wait_servers(2)
 
 
-def test_cluster_forms_after_kill_during_bootstrap(cluster: Cluster) -> None:
-    """Kill two nodes at a different point of the bootstrap in each round, then restart them unchanged."""
-    for moment_s in (0.1, 0.3, 0.6, 1.2):
-        daemons = [cluster.add() for _ in range(3)]
-        set_join_lists("identical", daemons)
-        start_in_order(daemons, (0, 1, 2), 0.0)
-        time.sleep(moment_s)
-        for daemon in daemons[:2]:
-            daemon.kill()
-        for daemon in daemons[:2]:
-            daemon.start(wait=False)
-        for daemon in daemons:
-            daemon.wait_ready()
-        cluster.wait_servers(3)
-        no_traceback(daemons)
-        for daemon in daemons:
-            daemon.kill()
-        cluster.daemons.clear()
-        cluster.root = cluster.root / "next"
+@pytest.mark.slow
+@pytest.mark.parametrize("syncs", [0, 3, 8, 14])
+def test_cluster_forms_after_kill_during_bootstrap(cluster: InProcessCluster, syncs: int) -> None:
+    """Kill the bootstrapping node and another node at some point of the bootstrap, then restart them unchanged."""
+    daemons = sorted((cluster.add() for _ in range(3)), key=lambda daemon: daemon.meta_address)
+    set_join_lists("identical", daemons)
+    start_in_order(daemons, (1, 2), 0.0)
+    start_and_freeze(daemons[0], syncs)
+    for daemon in daemons[:2]:
+        daemon.kill()
+    start_in_order(daemons, (0, 1), 0.0)
+    one_cluster(cluster)
 
 
-def test_joining_node_is_admitted_without_knowing_leader(cluster: Cluster) -> None:
+def test_joining_node_is_admitted_without_knowing_leader(cluster: InProcessCluster) -> None:
     """A node that crashed while joining knows only the voters of that time; a newer node may be the leader now."""
     nodes = cluster.grow(2)
     leader = cluster.leader()
@@ -158,7 +165,7 @@ def test_joining_node_is_admitted_without_knowing_leader(cluster: Cluster) -> No
     one_cluster(cluster)
 
 
-def test_joining_node_reports_missing_leader(cluster: Cluster) -> None:
+def test_joining_node_reports_missing_leader(cluster: InProcessCluster) -> None:
     joiner = cluster.add()
     (joiner.root / "meta").mkdir(parents=True)
     dead = f"127.0.0.1:{free_port()}"
@@ -172,7 +179,7 @@ def test_joining_node_reports_missing_leader(cluster: Cluster) -> None:
     assert dead in checks["leader"]
 
 
-def test_waiting_node_responds_and_reports_awaited_address(cluster: Cluster) -> None:
+def test_waiting_node_responds_and_reports_awaited_address(cluster: InProcessCluster) -> None:
     dead = f"127.0.0.1:{free_port()}"
     daemon = cluster.add(join=[dead])
     daemon.start(wait=False)
@@ -196,21 +203,12 @@ def test_waiting_node_responds_and_reports_awaited_address(cluster: Cluster) -> 
     assert answer.status == 503, answer
     assert answer.json["error"]
     # After several join attempts, the reason has been logged only once.
-    time.sleep(3)
+    cluster.advance(3)
     assert daemon.log.count(f"waiting for {dead}") == 1, daemon.log
     no_traceback([daemon])
 
 
-def test_misparsed_join_option_does_not_bootstrap_cluster(cluster: Cluster, tmp_path: Path) -> None:
-    settings = tmp_path / "default"
-    settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
-    daemon = cluster.add(environ={"DSDB_DEFAULTS": str(settings)}).start(wait=False)
-    assert daemon.wait_exit() == 2
-    assert f"{settings}:1: INFLUXD_OPTS was not parsed as intended" in daemon.log
-    settings.write_text("")
-    daemon.start()
-    daemon.stop()
-    # A member no longer needs -join, and must still start.
-    settings.write_text("INFLUXD_OPTS = -join 127.0.0.1:1\n")
-    daemon.start()
-    assert any("was not parsed as intended" in line and '"warning"' in line for line in daemon.log.splitlines())
+def test_empty_join_warns_only_at_the_first_start(cluster: InProcessCluster) -> None:
+    node = cluster.add(arguments=["-join", ""]).start()
+    node.stop()
+    assert node.start().log.count("starts a cluster of its own") == 1

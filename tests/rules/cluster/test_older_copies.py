@@ -16,34 +16,33 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import Store
 from tests.helpers.databases import data_id
-from tests.live.cluster.test_disks import checks, count, fill
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import META_ONLY, request, wait_until
-from tests.live.preloaded import run_cli
+from tests.rules.cluster.test_disks import checks, count, fill
 from tests.storage.storage_model import make_points
 
 if TYPE_CHECKING:
     import subprocess
     from collections.abc import Sequence
 
-    from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 DATA_ONLY = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"]}
 MONTH_NS = 30 * 86_400 * 10**9
 
 
-def dsdb(daemon: Daemon, command: str) -> subprocess.CompletedProcess[str]:
+def dsdb(daemon: Node, command: str) -> subprocess.CompletedProcess[str]:
     """Run a ``dsdb`` command line from a message against a node."""
     program, *words = shlex.split(command)
     assert program == "dsdb", command
     return run_cli(*words, "-host", daemon.host, "-port", daemon.http_port)
 
 
-def warning(daemon: Daemon, name: str) -> str:
+def warning(daemon: Node, name: str) -> str:
     return " | ".join(check["message"] for check in daemon.get("/health").json["checks"] if check["name"] == name)
 
 
-def two_owners(cluster: Cluster) -> tuple[Daemon, Daemon]:
+def two_owners(cluster: InProcessCluster) -> tuple[Node, Node]:
     """Start a meta node and two data nodes without hinted handoff, which both own the shard of database d."""
     meta = cluster.add(settings=META_ONLY).start()
     first, second = (cluster.add(join=[meta.meta_address], settings=DATA_ONLY) for _ in range(2))
@@ -54,7 +53,7 @@ def two_owners(cluster: Cluster) -> tuple[Daemon, Daemon]:
     return first, second
 
 
-def fill_long_ago(daemon: Daemon) -> None:
+def fill_long_ago(daemon: Node) -> None:
     """Store ten points with a version whose tombstones could have expired by now."""
     version = time.time_ns() - MONTH_NS
     points = make_points([(f"h{number}", number + 1, {"i": number}) for number in range(10)])
@@ -66,14 +65,14 @@ def fill_long_ago(daemon: Daemon) -> None:
     assert response.json == {"dropped": []}
 
 
-def snapshot(daemon: Daemon, names: Sequence[str] = ("data", "wal")) -> None:
+def snapshot(daemon: Node, names: Sequence[str] = ("data", "wal")) -> None:
     """Kill a node, so that its newest rows are only in the WAL, and copy its directories."""
     daemon.kill()
     for name in names:
         shutil.copytree(daemon.root / name, daemon.root / "snapshot" / name)
 
 
-def roll_back(daemon: Daemon) -> None:
+def roll_back(daemon: Node) -> None:
     """Restore a stopped node's snapshot, and accept the loss at its next startup."""
     for copy in (daemon.root / "snapshot").iterdir():
         shutil.rmtree(daemon.root / copy.name)
@@ -81,12 +80,12 @@ def roll_back(daemon: Daemon) -> None:
     accept_loss(daemon)
 
 
-def accept_loss(daemon: Daemon) -> None:
+def accept_loss(daemon: Node) -> None:
     numbers = json.loads((daemon.root / "meta" / "disks.json").read_text())["numbers"]
     daemon.arguments = [f"-accept-lost-data={numbers['data']}"]
 
 
-def rows_set_aside(daemon: Daemon, database: str) -> int:
+def rows_set_aside(daemon: Node, database: str) -> int:
     """Return the number of rows of a database in the node's quarantined directories, excluding its WAL."""
     rows = 0
     for number, directory in enumerate((daemon.root / "data" / ".set-aside").glob("*/data")):
@@ -101,7 +100,8 @@ def rows_set_aside(daemon: Daemon, database: str) -> int:
     return rows
 
 
-def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: Cluster) -> None:
+@pytest.mark.slow
+def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: InProcessCluster) -> None:
     older, intact = two_owners(cluster)
     fill_long_ago(older)
     intact.kill()
@@ -129,7 +129,7 @@ def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: Clust
     assert rows_set_aside(older, "d") == 11
 
 
-def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: Cluster) -> None:
+def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: InProcessCluster) -> None:
     older, dead = two_owners(cluster)
     fill(older, 10)
     dead_id = data_id(dead)
@@ -146,7 +146,7 @@ def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: Cluster) -> 
     assert "lost" in checks(older)
 
 
-def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: Cluster) -> None:
+def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: InProcessCluster) -> None:
     older, empty = two_owners(cluster)
     fill_long_ago(older)
     snapshot(older)
@@ -162,7 +162,7 @@ def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: Cluste
     wait_until(lambda: count(empty) == count(older) == 10, "the points are back")
 
 
-def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: Cluster) -> None:
+def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     for name in ("d", "dropped"):
         node.rows(f"CREATE DATABASE {name}")
@@ -184,7 +184,7 @@ def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: C
     assert "lost" not in checks(node.start())
 
 
-def test_lost_warning_clears_when_data_role_is_removed(cluster: Cluster) -> None:
+def test_lost_warning_clears_when_data_role_is_removed(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
     fill(node, 1)
@@ -200,7 +200,7 @@ def test_lost_warning_clears_when_data_role_is_removed(cluster: Cluster) -> None
     wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning clears")
 
 
-def test_shards_with_ids_reused_by_older_metadata_are_quarantined(cluster: Cluster) -> None:
+def test_shards_with_ids_reused_by_older_metadata_are_quarantined(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d; CREATE DATABASE other")
     snapshot(node, ["meta"])

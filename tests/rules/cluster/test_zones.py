@@ -1,36 +1,35 @@
-"""Zones and pauses with real daemons: replica placement, paused nodes and the loss of a zone."""
+"""Zones and pauses: replica placement, paused nodes and the loss of a zone."""
 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from tests.helpers.databases import data_id, owned
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import request, wait_until
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
+pytestmark = pytest.mark.slow
 
-pytestmark = [pytest.mark.slow]
 WEEK_NS = 7 * 86_400 * 10**9
 WAIT_S = 60.0
 
 
-def apply_operation(through: Daemon, op: str, node: str, **more: str) -> Any:
+def apply_operation(through: Node, op: str, node: str, **more: str) -> Any:
     body = json.dumps({"op": op, "node": int(node), **more}).encode()
     answer = request("POST", through.url("/cluster/apply"), body, timeout_s=60)
     assert answer.status == 200, answer.body
     return answer.json
 
 
-def row_of(through: Daemon, node: Daemon) -> dict[str, Any]:
+def row_of(through: Node, node: Node) -> dict[str, Any]:
     return next(row for row in through.status()["nodes"] if row["tcp_addr"] == node.address)
 
 
-def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> None:
-    nodes: list[Daemon] = []
+def test_replicas_span_zones_through_pause_and_zone_loss(cluster: InProcessCluster) -> None:
+    nodes: list[Node] = []
     for zone in "abbcc":
         settings = {"cluster": [f'zone = "{zone}"', 'restore-grace = "1s"']}
         node = cluster.add(join=[one.meta_address for one in nodes[:1]], settings=settings)
@@ -54,7 +53,7 @@ def test_replicas_span_zones_through_pause_and_zone_loss(cluster: Cluster) -> No
     assert apart(), before
 
     # Each zone has a replica of every shard, so no query has to read from another zone.
-    def queried_nodes(node: Daemon) -> set[str]:
+    def queried_nodes(node: Node) -> set[str]:
         lines = node.rows("EXPLAIN ANALYZE SELECT count(v) FROM m", db="d")
         requests = [str(line[0]).split(":")[0].split() for line in lines if "select request" in str(line[0])]
         return {words[1] for words in requests}

@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
-
-import pytest
 
 from dsdbd.cluster.clocks.version_clock import CeilingFile
+from tests.inprocess.cluster import InProcessCluster
 
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster
-
-pytestmark = [pytest.mark.slow]
 HOUR_NS = 3600 * 10**9
 
 
-def test_writes_after_restart_win_although_clock_was_set_back(cluster: Cluster) -> None:
+def test_writes_after_restart_win_although_clock_was_set_back(cluster: InProcessCluster) -> None:
     """A stored version ceiling one hour in the future simulates a clock that was set back by an hour."""
     node = cluster.add()
     (node.root / "meta").mkdir(parents=True)

@@ -5,14 +5,12 @@ from __future__ import annotations
 import contextlib
 import itertools
 import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from dsdbd.errors import IdentityError
 from tests.live.daemons import wait_until
 
-pytestmark = pytest.mark.slow
 OPT_IN = {"DSDB_CLUSTER_REPLACE_LOST_NODE": "true"}
 LINES = "\n".join(f"m,host=h{number} v=1 {number}" for number in range(100))
 
@@ -49,6 +47,7 @@ def wait_reason(node, text):
     wait_until(is_reported, f"the node reports: {text}", 60)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_replacement_under_writes_has_every_acknowledged_point(cluster, is_leader):
     nodes = start_cluster(cluster, 3)
@@ -58,20 +57,20 @@ def test_replacement_under_writes_has_every_acknowledged_point(cluster, is_leade
     acknowledged, stop = set(range(100)), threading.Event()
 
     def write():
-        for time in itertools.takewhile(lambda _: not stop.wait(0.01), itertools.count(100)):
+        for time in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(100)):
             if survivors[time % 2].write(f"m v=1 {time}", db="d", consistency="quorum").status == 204:
                 acknowledged.add(time)
+            cluster.advance(0.05)
 
-    with ThreadPoolExecutor() as pool:
-        writer = pool.submit(write)
-        try:
-            detach_volume(lost)
-            lost.start()
-            cluster.wait_servers(3)
-            wait_until(lambda: owners(lost) == [set(data_ids(lost).values())], "the replica is restored", 60)
-        finally:
-            stop.set()
-        writer.result()
+    writer = cluster.background(write)
+    try:
+        detach_volume(lost)
+        lost.start()
+        cluster.wait_servers(3)
+        wait_until(lambda: owners(lost) == [set(data_ids(lost).values())], "the replica is restored", 60)
+    finally:
+        stop.set()
+    writer.result()
     assert len(acknowledged) > 100
     wait_until(lambda: not lost.status()["problems"], "the cluster is healthy", 60)
     survivors[0].kill()
@@ -94,6 +93,7 @@ def test_rejected_replacement_lets_the_volume_return(cluster, replication, envir
     assert lost.rows("SELECT count(v) FROM m", db="d")[0][1] == 100
 
 
+@pytest.mark.slow
 def test_replacement_waits_while_all_replicas_of_a_shard_are_missing(cluster):
     nodes = start_cluster(cluster, 2, count=5)
     ids, pair = data_ids(nodes[0]), owners(nodes[0])[0]
@@ -111,6 +111,7 @@ def test_replacement_waits_while_all_replicas_of_a_shard_are_missing(cluster):
     assert other.rows("SELECT count(v) FROM m", db="d")[0][1] == 100
 
 
+@pytest.mark.slow
 def test_two_empty_nodes_of_three_do_not_form_a_second_cluster(cluster):
     one, other, intact = start_cluster(cluster, 3)
     intact.kill()

@@ -7,19 +7,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import request, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
-    from tests.live.daemons import Cluster, Daemon
 
 pytestmark = pytest.mark.slow
+
 SECRET = "0123456789abcdef"
 
 
-def write_file(path: Path, machines: Mapping[str, Daemon], roles: Mapping[str, str]) -> None:
+def write_file(path: Path, machines: Mapping[str, Node], roles: Mapping[str, str]) -> None:
     """Write a cluster file, and use it for each daemon that has no arguments yet."""
     text = f'secret = "{SECRET}"\n'
     for name, daemon in machines.items():
@@ -30,7 +31,7 @@ def write_file(path: Path, machines: Mapping[str, Daemon], roles: Mapping[str, s
     path.chmod(0o600)
 
 
-def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
+def test_one_file_forms_one_cluster(cluster: InProcessCluster, tmp_path: Path) -> None:
     path = tmp_path / "cluster.toml"
     machines = {name: cluster.add() for name in ("a", "b", "c", "d")}
     write_file(path, machines, {"d": "[]", "b": '["meta", "data"]\nmaster = true'})
@@ -52,7 +53,7 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     assert {(daemon.root / "meta" / "cluster.secret").read_text().strip() for daemon in machines.values()} == {SECRET}
 
     # Every node reports a cluster file with different settings until the file is corrected.
-    def differing(daemon: Daemon) -> list[str]:
+    def differing(daemon: Node) -> list[str]:
         checks = daemon.get("/health").json["checks"]
         return [check["message"] for check in checks if check["name"] == "machines"]
 
@@ -94,7 +95,7 @@ def test_one_file_forms_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
     assert machines["e"].status()["cluster_id"] == voters[0].status()["cluster_id"]
 
 
-def test_previously_standalone_nodes_form_one_cluster(cluster: Cluster, tmp_path: Path) -> None:
+def test_previously_standalone_nodes_form_one_cluster(cluster: InProcessCluster, tmp_path: Path) -> None:
     machines = {name: cluster.add() for name in ("a", "b", "c")}
     for daemon in machines.values():
         daemon.start()
@@ -113,7 +114,7 @@ def test_previously_standalone_nodes_form_one_cluster(cluster: Cluster, tmp_path
     assert len(list((machines["a"].root).glob("*.alone-*"))) == 4
 
 
-def test_new_node_reports_stale_cluster_file(cluster: Cluster, tmp_path: Path) -> None:
+def test_new_node_reports_stale_cluster_file(cluster: InProcessCluster, tmp_path: Path) -> None:
     path, stale = tmp_path / "cluster.toml", tmp_path / "stale.toml"
     member, late = cluster.add(), cluster.add()
     write_file(path, {"a": member}, {})

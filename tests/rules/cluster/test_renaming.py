@@ -17,12 +17,12 @@ from dsdbd.meta.identity import Identity, Phase, load_identity, save_identity
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.raft.log.offline import read_stored, rename_voter
 from dsdbd.system.tls.link_security import LinkSecurity
+from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import START_TIMEOUT_S, free_port, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.live.daemons import Cluster, Daemon
 
 FORMER, NEW, NEWEST = "localhost:1", "b:8088", "c:8088"
 IDENTITY = Identity("u" * 32, "c" * 32, FORMER, Phase.MEMBER, (FORMER,), 1, 2)
@@ -95,14 +95,14 @@ def test_host_name_that_resolves_to_loopback_is_reported(host: str, named: bool)
     assert all(host in sentence and "/etc/hosts" in sentence for sentence in said)
 
 
-def move(daemon: Daemon) -> None:
+def move(daemon: Node) -> None:
     """Stop a node and restart it on different ports."""
     assert daemon.stop() == 0
     daemon.http_port, daemon.meta_port = free_port(), free_port()
     daemon.start()
 
 
-def wait_known(cluster: Cluster) -> None:
+def wait_known(cluster: InProcessCluster) -> None:
     """Wait until the registrations and the Raft configuration have every node's current address."""
 
     def agreed() -> bool:
@@ -117,8 +117,7 @@ def wait_known(cluster: Cluster) -> None:
     wait_until(agreed, "the cluster knows all nodes by their new addresses", pause_s=0.1)
 
 
-@pytest.mark.slow
-def test_sole_voter_changes_address_and_peers_follow(cluster: Cluster) -> None:
+def test_sole_voter_changes_address_and_peers_follow(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
     assert first.write("m v=1i 1", db="d").status == 204
@@ -138,8 +137,7 @@ def test_sole_voter_changes_address_and_peers_follow(cluster: Cluster) -> None:
     second.rows("CREATE DATABASE e")
 
 
-@pytest.mark.slow
-def test_each_of_two_voters_changes_address(cluster: Cluster) -> None:
+def test_each_of_two_voters_changes_address(cluster: InProcessCluster) -> None:
     first, second = cluster.grow(2)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")
     numbers = [row[0] for row in first.servers()["data_nodes"]]
@@ -164,7 +162,7 @@ def test_each_of_two_voters_changes_address(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_node_remains_member_during_address_change(cluster: Cluster) -> None:
+def test_node_remains_member_during_address_change(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     witness = cluster.add(join=[nodes[0].meta_address], settings={"meta": ["enabled = false"]}).start()
     nodes[0].join = [witness.address]
@@ -182,11 +180,11 @@ def test_node_remains_member_during_address_change(cluster: Cluster) -> None:
         assert "membership" not in [check["name"] for check in moved.get("/health").json["checks"]]
         return "node address changed" in moved.log
 
-    wait_until(has_moved, "the vote has moved", START_TIMEOUT_S, pause_s=0)
+    wait_until(has_moved, "the vote has moved", START_TIMEOUT_S, pause_s=0.02)
 
 
 @pytest.mark.slow
-def test_all_nodes_change_address_simultaneously(cluster: Cluster) -> None:
+def test_all_nodes_change_address_simultaneously(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     nodes[0].rows("CREATE DATABASE d")
     for daemon in nodes:
@@ -230,8 +228,7 @@ def test_all_nodes_change_address_simultaneously(cluster: Cluster) -> None:
     wait_known(cluster)
 
 
-@pytest.mark.slow
-def test_member_becomes_data_node_when_data_role_is_enabled(cluster: Cluster) -> None:
+def test_member_becomes_data_node_when_data_role_is_enabled(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     member = cluster.add(join=[first.meta_address], settings={"data": ["enabled = false"]}).start()
     assert len(first.servers()["data_nodes"]) == 1

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import select
 import shutil
 import socket
-import subprocess
 
 import pytest
 
+from tests.inprocess.programs import run_cli, run_dsdbd
 from tests.live.backup.programs import must_run, run
-from tests.live.cluster.test_renaming import wait_known
 from tests.live.daemons import free_port, wait_until
-from tests.live.preloaded import DSDBD, start_dsdbd
+from tests.rules.cluster.test_renaming import wait_known
 from tests.rules.replication.test_read_failures import serves_queries
 
 pytestmark = pytest.mark.slow
+
 DATA_ONLY = {"meta": ["enabled = false"]}
 
 
@@ -55,10 +54,8 @@ def rejection(copy):
 
 
 def detach(node, *flags):
-    config, path = node.write_config(), node.root / "detach.log"
-    with path.open("wb") as output:
-        code = start_dsdbd(["detach", "-config", str(config), *flags], os.environ, output).wait(30)
-    return code, path.read_text()
+    done = run_dsdbd("detach", "-config", node.write_config(), *flags)
+    return done.returncode, done.stdout + done.stderr
 
 
 def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
@@ -189,7 +186,7 @@ def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
     fresh = cluster.add().start()
     for node in (current, lagging):
         for path in (node.root, *node.root.glob("data/.set-aside")):
-            subprocess.run([DSDBD.with_name("dsdb"), "import", "-host", fresh.address, path], check=True)
+            run_cli("import", "-host", fresh.address, path).check_returncode()
     for name in ("common", "forgotten", "later"):
         assert fresh.rows("SELECT v FROM m", db=name, epoch="ns") == [[1, 1]]
 
@@ -316,10 +313,10 @@ def test_detached_copy_is_independent(cluster, tmp_path, source):
         assert (
             "use another directory" in run("backup", "-host", copy.address, "-keep", "1", tmp_path / "backups").output
         )
-        command = [DSDBD.with_name("dsdb"), "import", "-host", copy.address, "-database", "split", other.root]
-        subprocess.run(command, check=True)
+        run_cli("import", "-host", copy.address, "-database", "split", other.root).check_returncode()
         assert copy.rows("SELECT count(v) FROM m", db="split")[0][1] == 20
         cluster.add(join=[copy.meta_address]).start()
         cluster.wait_servers(2)
+        cluster.advance(3)
         assert copy.stop() == 0
         assert not select.select([production], [], [], 0)[0], "the copy contacted the original cluster"

@@ -2,36 +2,29 @@
 
 from __future__ import annotations
 
-import os
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 
 from dsdbd.storage import Store
 from dsdbd.storage.blocks.tombstone import Tombstone
-from tests.live.cluster.test_bootstrap import no_traceback
-from tests.live.cluster.test_older_copies import dsdb, rows_set_aside
-from tests.live.cluster.test_votes import voters
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_dsdbd
 from tests.live.daemons import wait_until
-from tests.live.preloaded import start_dsdbd
-
-if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
+from tests.rules.cluster.test_bootstrap import no_traceback
+from tests.rules.cluster.test_older_copies import dsdb, rows_set_aside
+from tests.rules.cluster.test_votes import voters
 
 pytestmark = pytest.mark.slow
 
 
-def recover(daemon: Daemon, *flags: str) -> tuple[int, str]:
+def recover(daemon: Node, *flags: str) -> tuple[int, str]:
     """Run `dsdbd recover` with a node's configuration, and return the exit code and output."""
-    path = daemon.root / "recover.log"
-    with path.open("wb") as output:
-        process = start_dsdbd(["recover", "-config", str(daemon.root / "dsdb.conf"), *flags], os.environ, output)
-        code = process.wait(30)
-    return code, path.read_text()
+    done = run_dsdbd("recover", "-config", daemon.root / "dsdb.conf", *flags)
+    return done.returncode, done.stdout + done.stderr
 
 
-def test_survivor_continues_alone_and_previous_voters_rejoin(cluster: Cluster) -> None:
+def test_survivor_continues_alone_and_previous_voters_rejoin(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     left, second, third = cluster.daemons
     left.rows("CREATE DATABASE d")
@@ -84,7 +77,7 @@ def test_survivor_continues_alone_and_previous_voters_rejoin(cluster: Cluster) -
     no_traceback(cluster.daemons)
 
 
-def test_unknown_shards_are_reported_with_restore_command(cluster: Cluster) -> None:
+def test_unknown_shards_are_reported_with_restore_command(cluster: InProcessCluster) -> None:
     first, second, left = cluster.grow(3)
     first.rows("CREATE DATABASE known")
     wait_until(lambda: ["known"] in left.rows("SHOW DATABASES"), "the survivor knows the database")
@@ -128,7 +121,7 @@ def test_unknown_shards_are_reported_with_restore_command(cluster: Cluster) -> N
     no_traceback(cluster.daemons)
 
 
-def delete_offline(daemon: Daemon, database: str, tombstone: Tombstone) -> None:
+def delete_offline(daemon: Node, database: str, tombstone: Tombstone) -> None:
     """Store a tombstone in the shards of a stopped node."""
     store = Store(data_dir=daemon.root / "data", wal_dir=daemon.root / "wal")
     store.open(lambda _: None)
@@ -138,11 +131,11 @@ def delete_offline(daemon: Daemon, database: str, tombstone: Tombstone) -> None:
         store.close()
 
 
-def test_replicas_keep_both_field_types_if_recovery_lost_the_type(cluster: Cluster) -> None:
+def test_replicas_keep_both_field_types_if_recovery_lost_the_type(cluster: InProcessCluster) -> None:
     week = 7 * 86_400 * 10**9
     first, second, left = cluster.grow(3)
 
-    def write(daemon: Daemon, lines: str, consistency: str) -> None:
+    def write(daemon: Node, lines: str, consistency: str) -> None:
         response = daemon.write(lines, db="d", consistency=consistency)
         assert response.status == 204, response.body
 
@@ -160,7 +153,7 @@ def test_replicas_keep_both_field_types_if_recovery_lost_the_type(cluster: Clust
     first.start()
     second.start()
 
-    def values(daemon: Daemon, name: str) -> list[object]:
+    def values(daemon: Node, name: str) -> list[object]:
         answer = daemon.query(f"SELECT v::integer FROM {name}; SELECT v::string FROM {name}", db="d")
         series = [one for result in answer.get("results", []) for one in result.get("series", [])]
         return [row[1] for one in series for row in one["values"]]

@@ -7,15 +7,15 @@ import contextlib
 import pytest
 
 from dsdbd.errors import ConfigError, SecretError
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
-from tests.live.preloaded import run_cli
 
-pytestmark = pytest.mark.slow
 SECRET, PASSWORD = "the secret of this cluster", 'it\'s a \\ "pässword"'
 ADMIN = {"u": "root", "p": PASSWORD}
 AUTH = {"INFLUXDB_HTTP_AUTH_ENABLED": "true", "INFLUXDB_ADMIN_USER": "root"}
 
 
+@pytest.mark.slow
 def test_cluster_has_its_users_before_it_serves_any_client(cluster, tmp_path):
     (tmp_path / "secret").write_text(SECRET + "\n")
     (tmp_path / "secret").chmod(0o600)
