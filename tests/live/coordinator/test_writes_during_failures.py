@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.helpers.databases import create, data_id, owned  # noqa: F401
+from tests.helpers.databases import create
 from tests.helpers.tools import needs
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.rules.coordinator.test_writes_during_failures import count

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd import limits
-from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.helpers.databases import data_id
 from tests.live.daemons import META_ONLY, Cluster, wait_until
 from tests.live.offline.imports import file_contents, points, run_import, wait_for_newest_format, write
 from tests.live.released import RELEASES, released_environ

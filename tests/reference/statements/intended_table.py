@@ -26,7 +26,7 @@ from tests.reference.statements.intended import (
 _SUBQUERIES = "tests/query/test_subqueries_against_influxd.py"
 _SHOW = "tests/reference/test_show_and_ddl.py"
 _USERS = "tests/reference/test_reference_http_users.py"
-_MIXED_TYPES = "tests/live/coordinator/test_mixed_field_types.py"
+_MIXED_TYPES = "tests/rules/coordinator/test_mixed_field_types.py"
 _NO_OPERATION = b"must contain at least one variable|incompatible types"
 _CQ = "tests/rules/services/test_continuous_queries.py"
 
@@ -245,10 +245,10 @@ INTENDED: tuple[Intended, ...] = (
         proof="tests/live/coordinator/test_running_queries.py",
     ),
     Intended("Statements after a cancelled statement", proof="tests/live/coordinator/test_running_queries.py"),
-    Intended("`DELETE` with a field in `WHERE`", proof="tests/live/coordinator/test_deletes.py"),
+    Intended("`DELETE` with a field in `WHERE`", proof="tests/rules/coordinator/test_deletes.py"),
     Intended("`DROP SERIES` with a field in `WHERE`", proof="tests/live/http/test_dialogues.py"),
     Intended(
-        "`DELETE … WHERE host > 'a'`, or a comparison of two tags", proof="tests/live/coordinator/test_deletes.py"
+        "`DELETE … WHERE host > 'a'`, or a comparison of two tags", proof="tests/rules/coordinator/test_deletes.py"
     ),
     Intended(
         "`SHOW SERIES EXACT CARDINALITY` over several shards",
@@ -353,7 +353,7 @@ INTENDED: tuple[Intended, ...] = (
         same_times,
     ),
     Intended("`DELETE`, `DROP SERIES` or `DROP CONTINUOUS QUERY` by a non-admin user", proof=_USERS),
-    Intended("`DELETE` with an [unquoted date](#times)", proof="tests/live/coordinator/test_delete_safety.py"),
+    Intended("`DELETE` with an [unquoted date](#times)", proof="tests/rules/coordinator/test_delete_safety.py"),
     Intended("`DROP RETENTION POLICY` by a non-admin user", proof=_USERS),
     Intended("`SET PASSWORD FOR` or `SHOW GRANTS FOR` on your own account", proof=_USERS),
     Intended("`KILL QUERY` by a non-admin user", proof=_USERS),

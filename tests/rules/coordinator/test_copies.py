@@ -431,6 +431,7 @@ def test_routine_expiry_fails_no_copy(source: Source) -> None:
     end = next(row[5] for row in source.reader.rows("SHOW SHARDS") if row[1] == source.db)
     age_s = int(time.time() - datetime.fromisoformat(end).timestamp())
     source.rewrite(f"ALTER RETENTION POLICY p ON {{db}} DURATION {age_s + 3600}s")
+    # An import skips the older points, which have already expired.
     assert (
         source.rewriter.write(
             f"m,host=a value=1,w=2 {int(time.time()) - age_s - 5}", db=source.db, precision="s"

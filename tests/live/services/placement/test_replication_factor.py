@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.helpers.databases import data_id
 from tests.live.daemons import Cluster, Daemon, wait_until
 
 pytestmark = pytest.mark.slow
