@@ -72,3 +72,15 @@ def test_invalid_requests_and_responses_are_rejected() -> None:
         decode_digest_request(encode(DigestsRequest(0, 1, {}, 0, format=2)), DigestsRequest)
     with pytest.raises(ShardUnavailable, match=r"^cannot decode the response from peer:1"):
         decode_response(b"", SummariesResponse, "peer:1")
+
+
+def test_unknown_or_oversized_frame_is_rejected():
+    async def read(header):
+        async def pieces():
+            yield header
+
+        return [frame async for frame in frames(pieces(), "the owner")]
+
+    for kind, size, error in ((9, 0, "invalid"), (1, 2**26 + 1, "invalid"), (1, 2**26, "ended unexpectedly")):
+        with pytest.raises(ShardUnavailable, match=error):
+            asyncio.run(read(bytes([kind]) + size.to_bytes(4, "little")))

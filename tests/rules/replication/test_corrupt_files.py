@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import urllib.request
 from typing import TYPE_CHECKING
 
 import pyarrow.parquet as pq
@@ -76,30 +77,36 @@ def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProc
     """The worker has already received rows of the first shard, and must not count them twice."""
     node, _ = cluster.grow(2, settings=SETTINGS)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
-    home, rows = node.root / "data" / "d", 4_000
+    rows = 4_000
     # The rows fill several messages to the worker.
     lines = "\n".join(f'm v=1,s="{at:05000}" {at % 10 * 10**15 + at}' for at in range(rows))
     assert node.write(lines, db="d", consistency="all").status == 204
     wait_until(lambda: len(segments(node, "d")) >= 10, "the first flushes")
 
-    def add_corrupt_shard(time_ns: int) -> None:
-        known = set(home.glob("*/*"))
-        assert node.write(f"m v=1 {time_ns}", db="d", consistency="all").status == 204
-        (path,) = wait_until(lambda: [one for one in segments(node, "d") if one.parents[1] not in known], "the flush")
-        with path.open("r+b") as file:
-            file.write(bytes(path.stat().st_size))
+    def erase(*paths: Path) -> None:
+        for path in paths:
+            with path.open("r+b") as file:
+                file.write(bytes(path.stat().st_size))
 
-    add_corrupt_shard(10**18)
+    earlier = set(segments(node, "d"))
+    assert node.write(f"m v=1 {10**18}", db="d", consistency="all").status == 204
+    erase(*wait_until(lambda: set(segments(node, "d")) - earlier, "the flush"))
     response = node.get("/sql", q="SELECT sum(abs(v)), median(v), max(length(s)) FROM m", db="d", timeout_s=60)
     assert response.json.get("rows") == [[rows + 1, 1, 5000]], response
 
     wait_for_health(node, "has restored")
-    add_corrupt_shard(11 * 10**17)
-    try:
-        body = node.get("/sql", q="SELECT v, length(s), unnest(range(300)) FROM m", db="d", timeout_s=60).body
-    except http.client.IncompleteRead as aborted:
-        body = aborted.partial
-    assert b"[1" in body[:1000] and b"corrupt" in body[-1000:], (body[:200], body[-500:])
+    url = node.url("/sql", db="d", q="SELECT length(s), unnest(range(200)) FROM m WHERE time < '1971-01-01'")
+
+    def read_while_files_are_erased() -> bytes:
+        with urllib.request.urlopen(url, timeout=60) as streamed:
+            assert b"[5000," in streamed.read(1000)
+            erase(*earlier)
+            try:
+                return streamed.read()
+            except http.client.IncompleteRead as aborted:
+                return aborted.partial
+
+    assert b"retry the query" in cluster.background(read_while_files_are_erased).result()[-1000:]
 
 
 def fill(node: Daemon, database: str, replicas: int, start_ns: int = 0) -> None:
