@@ -43,6 +43,8 @@ def journal(disk) -> Iterator[Journal]:
             journal.add(b"\x01", index, 0)
         journal.sync()
         yield journal
+    disk.close()
+    assert not [link for link in Path("/proc/self/fd").iterdir() if link.resolve().is_relative_to(disk.root)]
 
 
 def test_each_change_is_durable_after_a_sync(disk, journal):
@@ -54,6 +56,7 @@ def test_each_change_is_durable_after_a_sync(disk, journal):
     disk.check(journal.sync, indexes, [1, 2])
     journal.clear()
     assert len(journal) == journal.last.log_index == journal.last.term == 0 and journal.at(1) is None
+    assert journal.getRaftCommitIndex() == 1
     disk.check(journal.close, indexes, [])
     assert journal.fsyncs == 4
 
@@ -108,6 +111,8 @@ def test_compaction_is_atomic_and_later_entries_reach_the_new_file(disk, journal
         journal.deleteEntriesTo(position)
     journal.setRaftCommitIndex(3)
     disk.check(lambda: journal.deleteEntriesTo(1), indexes, [1, 2, 3], [2, 3])
+    journal.onOneSecondTimer()
+    assert journal.size_bytes == journal.synced_bytes == journal.path.stat().st_size
     assert journal.compactions == 1 and not journal.has_unsynced and disk.recover(commit_index, disk.image()) == 3
     journal.add(b"\x01", 4, 0)
     disk.check(journal.sync, indexes, [2, 3, 4])

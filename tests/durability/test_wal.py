@@ -195,6 +195,33 @@ def test_a_corrupt_file_that_cannot_be_quarantined_is_reported_and_unchanged(dis
     assert reports[0].path.read_bytes() == damaged
 
 
+RECORD = b"".join(encode_record(*records("a")))
+
+
+@pytest.mark.parametrize(
+    ("content", "is_corrupt"),
+    [
+        (bytes(HEADER_BYTES), [False, False]),
+        (b"x" * HEADER_BYTES, [False, False]),
+        (bytes(HEADER_BYTES + 1), [True, True]),
+        (b"x" * (HEADER_BYTES + 1), [True, True]),
+        (encode_header(1) + RECORD[:-1], [False, False]),
+        (encode_header(1) + bytes(50), [False, False]),
+        (encode_header(1) + RECORD[:-1] + b"x", [False, True]),
+        (encode_header(1) + b"x" * 50, [False, True]),
+        (encode_header(1) + b"x" + RECORD, [True, True]),
+    ],
+    ids=range(9),
+)
+def test_what_counts_as_corruption_in_the_newest_and_in_an_older_file(disk, content, is_corrupt):
+    for expected in is_corrupt:
+        reports = []
+        (disk.root / FIRST).write_bytes(content)
+        assert replayed(disk.root, reports.append) == "a" * content.endswith(RECORD)
+        assert len(reports) == expected
+        (disk.root / "00000002.wal").write_bytes(encode_header(2))
+
+
 def test_an_unreadable_file_may_hold_records_of_any_shard(tmp_path):
     assert shards_of_corrupt_file(tmp_path / FIRST, [KEY]) == [KEY]
 
