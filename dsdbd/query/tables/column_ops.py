@@ -22,7 +22,8 @@ def cast_column(column: Column, field_type: FieldType) -> Column:
     if column.type is field_type:
         return column
     if can_cast(column.type, field_type):
-        return Column(field_type, column.values.astype(_DTYPES[field_type]), column.valid)
+        with np.errstate(invalid="ignore"):  # as in InfluxDB, a float outside the integer range is not an error
+            return Column(field_type, column.values.astype(_DTYPES[field_type]), column.valid)
     return Column.missing(field_type, len(column))
 
 
