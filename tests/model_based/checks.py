@@ -70,6 +70,9 @@ def _run(node: Node, query: Query) -> None:
         if problem:
             raise Difference(f"{node}, {query.protocol}, request {attempt} of {repeats}: {query.text}\n{problem}")
         verified = body
+        if node.repeated.get(query.text) == body:
+            return  # this request already followed several others with the same result
+    node.repeated[query.text] = body
 
 
 def _send(node: Node, query: Query) -> tuple[int, bytes]:

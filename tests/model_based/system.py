@@ -36,6 +36,8 @@ class Node(Daemon):
 
     starter: Callable[[Sequence[str], BinaryIO], ForkedProcess] | None = None
     maintenance_port: int = field(default_factory=free_port)
+    repeated: dict[str, bytes] = field(default_factory=dict)
+    """The last response to each query that has been repeated since the last restart, maintenance or shard move."""
 
     def __str__(self) -> str:
         return self.root.name
@@ -98,6 +100,7 @@ class System:
     def maintain(self, node: Node, command: str) -> None:
         """Run ``flush``, ``merge``, ``full merge``, ``purge`` or ``expire`` on every shard of a node."""
         self.trace.append(f"  {node}: {command}")
+        self._forget_repetitions()
         with socket.create_connection((node.host, node.maintenance_port), TIMEOUT_S) as connection:
             connection.sendall(f"{command}\n".encode())
             with connection.makefile() as stream:
@@ -106,6 +109,7 @@ class System:
             raise Difference(f"{command} failed:\n{response}")
 
     def restart(self, nodes: Sequence[Node], *, kill: bool) -> None:
+        self._forget_repetitions()
         for node in nodes:
             self.trace.append(f"  {node}: {'kill -9' if kill else 'stop'} and start")
             node.disconnect()
@@ -116,6 +120,10 @@ class System:
         for node in nodes:
             node.start(wait=False)
         self.wait_available()
+
+    def _forget_repetitions(self) -> None:
+        for node in self.nodes:
+            node.repeated.clear()
 
     def wait_available(self) -> None:
         """Wait until every node is ready, has a leader and considers its peers up."""
@@ -133,6 +141,7 @@ class System:
     def move_shards(self, node: Node) -> None:
         """Move all replicas off a node, then move a third of the cluster's replicas back to it."""
         self.trace.append(f"  {node}: drain, cancel and rebalance")
+        self._forget_repetitions()
         data_id = next(row["data_id"] for row in node.status()["nodes"] if row["tcp_addr"] == node.address)
         for operation in ({"op": "drain", "node": data_id}, {"op": "cancel", "node": data_id}, {"op": "rebalance"}):
             wait_until(lambda body=operation: self._apply(node, body), f"{operation} is done", TIMEOUT_S, 0.1)
