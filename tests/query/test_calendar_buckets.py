@@ -43,7 +43,7 @@ def rows(text: str, points) -> list[tuple]:
     return [row for one in found for row in zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True)]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [pytest.param(n, marks=() if n == 1 else pytest.mark.slow) for n in range(12)])
 def test_months_equal_fixed_buckets_on_a_uniform_axis(seed: int) -> None:
     rng, zone = random.Random(seed), ZONES[seed % len(ZONES)]
     hours = rng.choice((0, 0, 6, -5, 14 * 24))

@@ -73,6 +73,7 @@ MANY = [
 
 
 @pytest.mark.parametrize("shards", [1, 6])
+@pytest.mark.slow
 def test_many_small_measurements_match_in_memory_rows(tmp_path: Path, shards: int) -> None:
     day = 86_400 * S
     rows = []

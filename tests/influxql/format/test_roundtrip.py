@@ -3,6 +3,7 @@ from __future__ import annotations
 import contextlib
 import string
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -187,6 +188,7 @@ def test_printed_text_parses_to_the_same_tree(statement: ast.Statement) -> None:
     assert parse(text) == (statement,), text
 
 
+@pytest.mark.slow
 def test_printed_reference_statements_parse_to_the_same_trees() -> None:
     differ, parsed = [], 0
     for rule in tables():

@@ -45,6 +45,7 @@ def test_regex_after_non_breaking_space_is_unchanged() -> None:
 
 
 @pytest.mark.parametrize("piece", [",", "/* ", "'\\", '"\\', "=~ ", "“", "‘\n", "(/\\", "from ", "--", "“'", ",/a\n"])
+@pytest.mark.slow
 def test_unterminated_constructs_take_linear_time(piece: str) -> None:
     text = "ü" + piece * 300_000
     assert len(normalize_pasted_query(text)) == len(text)

@@ -260,6 +260,7 @@ def test_body_with_too_many_distinct_tag_keys_is_rejected() -> None:
         parse(b"\n".join(b"m,%s v=1" % tag for tag in tags))
 
 
+@pytest.mark.slow
 def test_concurrent_parsing_is_thread_safe() -> None:
     bodies = [body_of("hard", seed, 240).encode() for seed in range(6)]
     expected = [rows_of(parse(body)) for body in bodies]

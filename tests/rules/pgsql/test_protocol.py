@@ -133,6 +133,7 @@ def test_disconnected_clients_release_their_slots(one_slot: Daemon) -> None:
         assert wire.ask("MOVE ALL FROM c")[0] == (b"C", b"MOVE 199999\0")
 
 
+@pytest.mark.slow
 def test_idle_cursors_free_their_slots_for_other_clients(one_slot: Daemon) -> None:
     with contextlib.ExitStack() as stack:
         wires = [stack.enter_context(Wire(one_slot)) for _ in range(3)]

@@ -78,6 +78,7 @@ def test_first_and_last_follow_the_subquery(session, text):
         "SELECT v FROM (SELECT * {} ORDER BY v DESC)",
     ],
 )
+@pytest.mark.slow
 def test_first_follows_a_correlated_subquery(session, rows):
     first = f"(SELECT first(v) AS f FROM ({rows.format('FROM m b WHERE b.v % 50 = a.k')}))"
     expected = [(k, max(v for *_, v in ROWS if v % 50 == k)) for k in range(50)]
@@ -174,6 +175,7 @@ def test_equal_intervals_give_the_same_results_together_as_alone(session, dialec
         "SELECT time + CASE WHEN v > 5 THEN {0} END, time + CASE WHEN v > 5 THEN {1} END FROM {m} WHERE v > 5",
     ],
 )
+@pytest.mark.slow
 def test_constant_intervals_give_the_same_results_as_columns(session, text):
     table = "(SELECT *, to_months(sign(v + 1)) AS a, to_days(sign(v + 1) * 30) AS b FROM m)"
     for (one, a), (other, b) in itertools.permutations([("INTERVAL 1 MONTH", "a"), ("to_days(30)", "b")]):

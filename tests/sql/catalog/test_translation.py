@@ -145,6 +145,7 @@ def test_oid_and_name_arrays_can_be_parameters(server: Asker) -> None:
 
 
 @pytest.mark.parametrize("part", ["quote_ident(", "(", "CASE WHEN version() = ("])
+@pytest.mark.slow
 def test_translation_of_deep_expression_is_bounded(part: str) -> None:
     text = f"SELECT pg_catalog.version(), {part * 10_000}'a'{')' * 10_000}"
     try:

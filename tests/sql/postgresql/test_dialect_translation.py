@@ -100,6 +100,7 @@ def test_nested_functions_do_not_grow_exponentially(form: str) -> None:
     ],
     ids=range(6),
 )
+@pytest.mark.slow
 def test_excessive_nesting_is_an_error(text: str) -> None:
     with pytest.raises(SqlError, match="nesting limit"):
         translated(text)
