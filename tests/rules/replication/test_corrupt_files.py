@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow.parquet as pq
 
 from dsdbd.errors import STALE_RESULT
+from dsdbd.storage.scan.block_reader import DEFAULT_BATCH_ROWS
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
 from tests.live.digests import are_equal
@@ -77,11 +78,12 @@ def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProc
     """The worker has already received rows of the first shard, and must not count them twice."""
     node, _ = cluster.grow(2, settings=SETTINGS)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
-    rows = 4_000
-    # The rows fill several messages to the worker.
-    lines = "\n".join(f'm v=1,s="{at:05000}" {at % 10 * 10**15 + at}' for at in range(rows))
-    assert node.write(lines, db="d", consistency="all").status == 204
-    wait_until(lambda: len(segments(node, "d")) >= 10, "the first flushes")
+    # A scan would read smaller shards together.
+    rows = 3 * DEFAULT_BATCH_ROWS
+    for start_ns in range(0, 3 * 10**15, 10**15):
+        lines = "m v=1 " + "\nm v=1 ".join(map(str, range(start_ns, start_ns + DEFAULT_BATCH_ROWS)))
+        assert node.write(lines, db="d", consistency="all").status == 204
+    wait_until(lambda: len({path.parent for path in segments(node, "d")}) == 3, "the first flushes")
 
     def erase(*paths: Path) -> None:
         for path in paths:
@@ -91,22 +93,23 @@ def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProc
     earlier = set(segments(node, "d"))
     assert node.write(f"m v=1 {10**18}", db="d", consistency="all").status == 204
     erase(*wait_until(lambda: set(segments(node, "d")) - earlier, "the flush"))
-    response = node.get("/sql", q="SELECT sum(abs(v)), median(v), max(length(s)) FROM m", db="d", timeout_s=60)
-    assert response.json.get("rows") == [[rows + 1, 1, 5000]], response
+    response = node.get("/sql", q="SELECT sum(abs(v)), median(v) FROM m", db="d", timeout_s=60)
+    assert response.json.get("rows") == [[rows + 1, 1]], response
 
     wait_for_health(node, "has restored")
-    url = node.url("/sql", db="d", q="SELECT length(s), unnest(range(200)) FROM m WHERE time < '1971-01-01'")
+    url = node.url("/sql", db="d", q="SELECT v + year(time) AS x FROM m WHERE time < '1971-01-01'")
 
     def read_while_files_are_erased() -> bytes:
         with urllib.request.urlopen(url, timeout=60) as streamed:
-            assert b"[5000," in streamed.read(1000)
+            assert b"[1971" in streamed.read(1000)
             erase(*earlier)
             try:
                 return streamed.read()
             except http.client.IncompleteRead as aborted:
                 return aborted.partial
 
-    assert b"retry the query" in cluster.background(read_while_files_are_erased).result()[-1000:]
+    end = cluster.background(read_while_files_are_erased).result()[-1000:]
+    assert b"retry the query" in end
 
 
 def fill(node: Daemon, database: str, replicas: int, start_ns: int = 0) -> None:
