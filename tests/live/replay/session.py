@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 RECORDINGS = Path(__file__).with_name("recordings")
 _PROSE = ("error", "message", "text")
 """The JSON keys whose wording can change."""
+_help: dict[tuple[Path, str], subprocess.CompletedProcess[str]] = {}
+"""The help of each command, which is the same in the replays of all releases."""
 
 
 class Session:
@@ -92,7 +94,9 @@ class Session:
         return {"exit": done.returncode, "output": _decoded(done.stdout)}
 
     def flags(self, command: str) -> set[str]:
-        done = self._run(f"{command} -help")
+        if (self._source, command) not in _help:
+            _help[self._source, command] = self._run(f"{command} -help")
+        done = _help[self._source, command]
         return set(re.findall(r"(?:^ +|, |\[)-?(-[a-z][\w-]*)", done.stdout + done.stderr, re.MULTILINE))
 
     def settings(self) -> Any:
