@@ -27,8 +27,8 @@ shift 2
     tests/cli/{shell,importing/tables,importing/running_server/test_responses.py} \
     tests/live/cluster/test_restarts.py \
     tests/rules/cluster/test_restarts.py \
-    tests/live/http/test_{bad_input,dialogues,http_1_0,metrics,request_bodies,sql}.py \
-    tests/live/inputs/test_otlp.py tests/rules/pgsql/test_protocol.py tests/rules/promql/test_api.py
+    tests/live/http/test_{bad_input,http_1_0,metrics,request_bodies}.py tests/rules/http/test_{dialogues,sql}.py \
+    tests/rules/inputs/test_otlp.py tests/rules/pgsql/test_protocol.py tests/rules/promql/test_api.py
 
 requirements() { # FILE KEY...
     "$python" - "$@" <<'PYTHON_END'

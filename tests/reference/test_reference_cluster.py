@@ -10,13 +10,13 @@ import pytest
 
 from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster
-from tests.live.http.servers import dsdbd_settings
 from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import needs_influxd
 from tests.reference.servers.pair import Connection, Pair
 from tests.reference.statements.dataset import SETUP
 from tests.reference.statements.intended_table import is_intended
 from tests.reference.statements.notation import tables
+from tests.rules.http.servers import dsdbd_settings
 
 ELSEWHERE = frozenset({"statements_ddl", "show_cardinality", "parse_errors", "forecasts"})
 """Statement tables that are skipped because they read no points, change metadata, or are slow."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.live.daemons import Daemon
-from tests.live.http.servers import dsdbd_settings
+from tests.rules.http.servers import dsdbd_settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

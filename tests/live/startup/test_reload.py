@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import socket
 from pathlib import Path
@@ -31,7 +30,7 @@ def reload(daemon: Daemon, *settings: tuple[str, str], said: str = "configuratio
     daemon.write_config()
     before = len(daemon.log)
     assert daemon.process is not None
-    os.kill(daemon.process.pid, signal.SIGHUP)
+    daemon.process.send_signal(signal.SIGHUP)
     wait_until(lambda: said in daemon.log[before:], said)
     return daemon.log[before:]
 

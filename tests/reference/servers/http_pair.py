@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.live.daemons import Daemon
-from tests.live.http.dialogue import unpacked
 from tests.reference.servers.influxd import Influxd, influxd
+from tests.rules.http.dialogue import unpacked
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.live.daemons import Answer, Daemon
-from tests.live.http.servers import dsdbd_settings
 from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import influxd
 from tests.reference.statements.dataset import SETUP, Body, bodies
 from tests.reference.statements.intended_table import is_intended
+from tests.rules.http.servers import dsdbd_settings
 
 TIMEOUT_S = 60.0
 

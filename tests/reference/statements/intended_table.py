@@ -239,14 +239,14 @@ INTENDED: tuple[Intended, ...] = (
         proof="tests/query/output/test_documents.py",
     ),
     Intended('`KILL QUERY 7 ON "host"`', r"kill query", "kill query 1 on host"),
-    Intended("A statement that exceeds `max-select-point`", proof="tests/live/http/test_select_limits.py"),
+    Intended("A statement that exceeds `max-select-point`", proof="tests/rules/http/test_select_limits.py"),
     Intended(
         "`SHOW QUERIES` or `KILL QUERY` above `max-concurrent-queries`",
         proof="tests/live/coordinator/test_running_queries.py",
     ),
     Intended("Statements after a cancelled statement", proof="tests/live/coordinator/test_running_queries.py"),
     Intended("`DELETE` with a field in `WHERE`", proof="tests/rules/coordinator/test_deletes.py"),
-    Intended("`DROP SERIES` with a field in `WHERE`", proof="tests/live/http/test_dialogues.py"),
+    Intended("`DROP SERIES` with a field in `WHERE`", proof="tests/rules/http/test_dialogues.py"),
     Intended(
         "`DELETE … WHERE host > 'a'`, or a comparison of two tags", proof="tests/rules/coordinator/test_deletes.py"
     ),

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
 from dsdb_tools.backup import program as backup_program
 from dsdb_tools.diagnosis import program as report_program
 from tests.live.daemons import request
@@ -17,7 +15,6 @@ if TYPE_CHECKING:
 
     from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 ADMIN = {"u": "olga", "p": "Sesame-of-olga"}
 
 

@@ -10,12 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.live.daemons import Daemon
-from tests.live.http.dialogue import DIRECTORY, ask, read_dialogue
-from tests.live.http.servers import dsdbd_settings
 from tests.reference.servers.influxd import influxd, needs_influxd
+from tests.rules.http.dialogue import DIRECTORY, ask, read_dialogue
+from tests.rules.http.servers import dsdbd_settings
 
 NAMES = sorted(path.stem for path in DIRECTORY.glob("*.txt"))
-pytestmark = pytest.mark.slow
 
 
 def check_ours(name: str, daemon: Daemon) -> None:
@@ -40,15 +39,12 @@ def check_influxd(name: str, address: str) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_daemon_responds_as_recorded(name: str, tmp_path: Path) -> None:
-    daemon = Daemon(tmp_path / "dsdb", settings=dsdbd_settings(auth=name == "auth")).start()
-    try:
-        check_ours(name, daemon)
-    finally:
-        daemon.kill()
+def test_daemon_responds_as_recorded(name: str, cluster) -> None:
+    check_ours(name, cluster.add(settings=dsdbd_settings(auth=name == "auth")).start())
 
 
 @pytest.mark.debian
+@pytest.mark.slow
 @needs_influxd
 @pytest.mark.parametrize("name", NAMES)
 def test_influxd_responds_as_recorded(name: str, tmp_path: Path) -> None:

@@ -6,14 +6,11 @@ import json
 import socket
 from typing import TYPE_CHECKING
 
-import pytest
-
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 
 DATABASE = "agents"
 

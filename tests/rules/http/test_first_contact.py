@@ -12,21 +12,17 @@ from dsdbd.version import INFLUXDB_VERSION, VERSION
 from tests.live.daemons import Daemon, request, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    pass
 
-pytestmark = pytest.mark.slow
 ROOT = {"u": "root", "p": "rootword"}
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    made = Daemon(tmp_path_factory.mktemp("contact"), settings={"http": ["auth-enabled = true"]}).start()
-    try:
-        made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
-        assert made.query("CREATE DATABASE d", **ROOT) == {"results": [{"statement_id": 0}]}
-        yield made
-    finally:
-        made.kill()
+def daemon(shared_cluster) -> Daemon:
+    made = shared_cluster.add(settings={"http": ["auth-enabled = true"]}).start()
+    made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
+    assert made.query("CREATE DATABASE d", **ROOT) == {"results": [{"statement_id": 0}]}
+    return made
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])

@@ -8,7 +8,6 @@ import io
 import json
 import subprocess
 import threading
-from collections.abc import Iterator
 from typing import Any
 
 import pyarrow as pa
@@ -20,8 +19,6 @@ from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import META_ONLY, Answer, Cluster, Daemon, request, wait_until
 from tests.live.preloaded import run_cli
 from tests.live.startup.test_reload import reload
-
-pytestmark = pytest.mark.slow
 
 TIME_NS = 1_767_225_600 * 10**9
 ROWS = 200_000
@@ -35,22 +32,18 @@ def ask(node: Daemon, text: str, headers: dict[str, str] | None = None, **params
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Daemon]]:
+def nodes(shared_cluster) -> dict[str, Daemon]:
     """Three nodes: two that own all shards, and ``stranger``, which owns no shards."""
-    cluster = Cluster(tmp_path_factory.mktemp("sql"))
-    try:
-        first, second = cluster.grow(2, settings=LIMITS)
-        stranger = cluster.add(join=[first.meta_address], settings={**LIMITS, **META_ONLY}).start()
-        first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 2 SHARD DURATION 52w")
-        lines = [f'cpu,host=h{n % 2} v={n}.5,n={n}i,s="a,\\"{n}" {TIME_NS + n * 10**9}' for n in range(4)]
-        assert first.write("\n".join(lines), db="d", consistency="all").status == 204
-        (first.root / "data" / ".sql-temp" / "left").mkdir(parents=True)
-        for start in range(0, ROWS, 50_000):
-            part = "\n".join(f'big v={n},s="{"x" * 20}" {TIME_NS + n}' for n in range(start, start + 50_000))
-            assert first.write(part, db="d", consistency="all").status == 204
-        yield {"owner0": first, "owner1": second, "stranger": stranger}
-    finally:
-        cluster.close()
+    first, second = shared_cluster.grow(2, settings=LIMITS)
+    stranger = shared_cluster.add(join=[first.meta_address], settings={**LIMITS, **META_ONLY}).start()
+    first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 2 SHARD DURATION 52w")
+    lines = [f'cpu,host=h{n % 2} v={n}.5,n={n}i,s="a,\\"{n}" {TIME_NS + n * 10**9}' for n in range(4)]
+    assert first.write("\n".join(lines), db="d", consistency="all").status == 204
+    (first.root / "data" / ".sql-temp" / "left").mkdir(parents=True)
+    for start in range(0, ROWS, 50_000):
+        part = "\n".join(f'big v={n},s="{"x" * 20}" {TIME_NS + n}' for n in range(start, start + 50_000))
+        assert first.write(part, db="d", consistency="all").status == 204
+    return {"owner0": first, "owner1": second, "stranger": stranger}
 
 
 def test_csv_escapes_formulas_on_request(nodes: dict[str, Daemon]) -> None:
@@ -115,6 +108,7 @@ def test_statement_can_be_sent_as_json_url_or_form(nodes: dict[str, Daemon]) -> 
     assert node.get("/sql", q="SELECT min(time) FROM cpu", db="d", epoch="s").json["rows"] == [[TIME_NS // 10**9]]
 
 
+@pytest.mark.slow
 def test_shell_runs_sql(nodes: dict[str, Daemon]) -> None:
     def shell(statement: str, flag: str = "-execute") -> subprocess.CompletedProcess[str]:
         words = ["-port", str(nodes["stranger"].http_port), "-database", "d", "-format", "csv", flag, statement]

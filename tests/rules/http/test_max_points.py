@@ -16,11 +16,8 @@ import pytest
 from tests.live.daemons import request
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from tests.live.daemons import Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 HOSTS, ROWS = 2, 150_000
 """The rows per host, which are more than one batch holds."""
 PEAK = 77_777
@@ -35,16 +32,16 @@ def value(second: int) -> float:
 
 
 @pytest.fixture(scope="module")
-def daemon(open_daemon: Daemon) -> Iterator[Daemon]:
-    open_daemon.query("CREATE DATABASE curves")
+def daemon(shared_cluster) -> Daemon:
+    node = shared_cluster.add().start()
+    node.query("CREATE DATABASE curves")
     for host in range(HOSTS):
         for start in range(0, ROWS, 50_000):
             lines = (f"m,host=h{host} v={value(second)} {second}" for second in range(start, start + 50_000))
-            assert open_daemon.write("\n".join(lines), db="curves", precision="s", timeout_s=60).status == 204
+            assert node.write("\n".join(lines), db="curves", precision="s", timeout_s=60).status == 204
     lines = (f"small v={value(second + PEAK - 150)} {second}" for second in range(300))
-    assert open_daemon.write("\n".join(lines), db="curves", precision="s").status == 204
-    yield open_daemon
-    open_daemon.query("DROP DATABASE curves")
+    assert node.write("\n".join(lines), db="curves", precision="s").status == 204
+    return node
 
 
 def ask(daemon: Daemon, statement: str, accept: str = "*/*", **parameters: str) -> bytes:

@@ -13,17 +13,17 @@ from tests.live.daemons import request
 if TYPE_CHECKING:
     from tests.live.daemons import Daemon
 
-pytestmark = pytest.mark.slow
 
 TIME_NS = 1_500_000_000_123_456_789
 SELECT = "SELECT v FROM m"
 
 
-@pytest.fixture
-def node(open_daemon: Daemon) -> Daemon:
-    open_daemon.rows("CREATE DATABASE epochs")
-    assert open_daemon.write(f"m v=1i {TIME_NS}", db="epochs").status == 204
-    return open_daemon
+@pytest.fixture(scope="module")
+def node(shared_cluster) -> Daemon:
+    node = shared_cluster.add().start()
+    node.rows("CREATE DATABASE epochs")
+    assert node.write(f"m v=1i {TIME_NS}", db="epochs").status == 204
+    return node
 
 
 @pytest.mark.parametrize("chunked", ["false", "true"])

@@ -12,7 +12,7 @@ A step starts with ``--- what it shows`` and continues with these lines:
     < 204                 the status, then headers (< Name: value) and the body's lines (<| text)
     < code parse_error    the stable code of the error, in a header that influxd does not have
 
-``python -m tests.live.http.dialogue FILE…`` records influxd's responses in the files (or DSDB's, if a step
+``python -m tests.rules.http.dialogue FILE…`` records influxd's responses in the files (or DSDB's, if a step
 differs). Review the changes before you commit them.
 """
 
@@ -197,8 +197,8 @@ def main() -> None:
     import tempfile
 
     from tests.live.daemons import Daemon
-    from tests.live.http.servers import dsdbd_settings
     from tests.reference.servers.influxd import influxd
+    from tests.rules.http.servers import dsdbd_settings
 
     for name in sys.argv[1:]:
         path = Path(name)

@@ -11,28 +11,24 @@ import pytest
 from tests.live.daemons import Answer, Daemon, request
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    pass
 
-pytestmark = pytest.mark.slow
 DAY_S = 86400
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def daemon(shared_cluster) -> Daemon:
     """A node with an administrator and bob, who may read the database ``shared``."""
-    made = Daemon(tmp_path_factory.mktemp("buckets"), settings={"http": ["auth-enabled = true"]}).start()
-    try:
-        made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
-        for text in (
-            "CREATE DATABASE shared",
-            "CREATE DATABASE private",
-            "CREATE USER bob WITH PASSWORD 'bobword'",
-            "GRANT READ ON shared TO bob",
-        ):
-            made.query(text, u="root", p="rootword")
-        yield made
-    finally:
-        made.kill()
+    made = shared_cluster.add(settings={"http": ["auth-enabled = true"]}).start()
+    made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
+    for text in (
+        "CREATE DATABASE shared",
+        "CREATE DATABASE private",
+        "CREATE USER bob WITH PASSWORD 'bobword'",
+        "GRANT READ ON shared TO bob",
+    ):
+        made.query(text, u="root", p="rootword")
+    return made
 
 
 def ask(daemon: Daemon, method: str, path: str, order: Any = None, user: str = "root", **params: str) -> Answer:

@@ -13,29 +13,24 @@ import pytest
 from tests.live.daemons import Daemon, free_port, request, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    pass
 
-pytestmark = [pytest.mark.slow]
 ROOT = {"u": "root", "p": "rootword"}
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+def daemon(shared_cluster) -> Daemon:
     """A node with authentication, its API on one loopback address, and its node address on all interfaces."""
     port = free_port()
-    made = Daemon(
-        tmp_path_factory.mktemp("guards"),
+    made = shared_cluster.add(
         http_port=port,
         settings={"http": ["auth-enabled = true", "log-enabled = true"]},
         environ={"DSDB_META_BIND_ADDRESS": f":{port}"},
         arguments=["-hostname", "127.0.0.1"],
     )
     made.start()
-    try:
-        made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
-        yield made
-    finally:
-        made.kill()
+    made.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
+    return made
 
 
 def send(daemon: Daemon, head: str, host: str = "") -> bytes:

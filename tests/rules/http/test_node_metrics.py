@@ -9,19 +9,14 @@ import pytest
 from tests.live.daemons import Daemon
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    pass
 
-pytestmark = pytest.mark.slow
 WEEK_S = 7 * 86400
 
 
 @pytest.fixture(scope="module")
-def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    made = Daemon(tmp_path_factory.mktemp("figures"), settings={"http": ["max-body-size = 100000"]}).start()
-    try:
-        yield made
-    finally:
-        made.kill()
+def daemon(shared_cluster) -> Daemon:
+    return shared_cluster.add(settings={"http": ["max-body-size = 100000"]}).start()
 
 
 def figures(daemon: Daemon, name: str, **tags: str) -> list[dict[str, Any]]:

@@ -20,7 +20,6 @@ from tests.live.daemons import request
 if TYPE_CHECKING:
     from tests.live.daemons import Answer, Cluster, Daemon
 
-pytestmark = pytest.mark.slow
 
 JSON = {"Content-Type": "application/json"}
 PROTOBUF = {"Content-Type": "application/x-protobuf"}

@@ -3,26 +3,20 @@
 import pytest
 
 from dsdbd.limits import SLICE_ROWS
-from tests.live.daemons import Daemon
 
 SETTINGS = {"cluster": ["max-select-series = 3", "max-select-buckets = 4", "max-select-point = 20"]}
 HOUR_S = 3600
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    daemon = Daemon(tmp_path_factory.mktemp("limits"), settings=SETTINGS)
+def node(shared_cluster):
+    daemon = shared_cluster.add(settings=SETTINGS)
     daemon.start()
-    try:
-        assert "results" in daemon.query("CREATE DATABASE d")
-        lines = [f"tank level={hour} {hour * HOUR_S}" for hour in (1, 2, 6)]
-        lines += [f"pump,at=p{number} runs=1,rate=2 {second}" for number in range(4) for second in range(4)]
-        assert daemon.write("\n".join(lines), db="d", precision="s").status == 204
-        yield daemon
-    finally:
-        daemon.stop()
+    assert "results" in daemon.query("CREATE DATABASE d")
+    lines = [f"tank level={hour} {hour * HOUR_S}" for hour in (1, 2, 6)]
+    lines += [f"pump,at=p{number} runs=1,rate=2 {second}" for number in range(4) for second in range(4)]
+    assert daemon.write("\n".join(lines), db="d", precision="s").status == 204
+    return daemon
 
 
 def one(node, statement):

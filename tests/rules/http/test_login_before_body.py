@@ -14,12 +14,11 @@ import pytest
 
 from dsdbd.limits import MAX_LOGIN_FORM_BYTES, MAX_LOGIN_FORM_BYTES_HELD, MAX_QUERY_CHARS, MAX_SQL_MESSAGE_BYTES
 from tests.live.daemons import Daemon, request, wait_until
-from tests.live.http.servers import dsdbd_settings
+from tests.rules.http.servers import dsdbd_settings
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    pass
 
-pytestmark = pytest.mark.slow
 
 FORM, JSON = "application/x-www-form-urlencoded", "application/json"
 ROOT = {"u": "root", "p": "Sesame"}
@@ -27,11 +26,10 @@ STATEMENTS = {"/query": "SHOW DATABASES", "/sql": "SELECT 1"}
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path_factory.mktemp("login"), settings=dsdbd_settings(auth=True)).start()
+def node(shared_cluster) -> Daemon:
+    daemon = shared_cluster.add(settings=dsdbd_settings(auth=True)).start()
     daemon.query("CREATE USER root WITH PASSWORD 'Sesame' WITH ALL PRIVILEGES")
-    yield daemon
-    daemon.kill()
+    return daemon
 
 
 def send_head(node: Daemon, path: str, content_type: str, size_bytes: int) -> socket.socket:
