@@ -76,7 +76,8 @@ def test_query_fails_over_from_corrupt_replica(cluster: InProcessCluster) -> Non
 @guarantee("A SQL statement that has already sent rows from a local replica fails instead")
 def test_sql_restarts_on_a_corrupt_shard_unless_it_has_sent_rows(cluster: InProcessCluster) -> None:
     """The worker has already received rows of the first shard, and must not count them twice."""
-    node, _ = cluster.grow(2, settings=SETTINGS)
+    one_thread = ['max-memory = "120m"', "max-concurrent-queries = 1"]  # more threads would read further ahead
+    node, _ = cluster.grow(2, settings=SETTINGS | {"sql": one_thread})
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
     # A scan would read smaller shards together.
     rows = 3 * DEFAULT_BATCH_ROWS
