@@ -18,6 +18,8 @@ from pathlib import Path
 
 from hypothesis import settings
 
+from dsdbd.system.memory import usage
+
 pytest_plugins = [f"tests.runner.{name}" for name in ("seeds", "skips", "tiers", "workers")]
 
 # Tests start hundreds of daemons, and startup takes four times as long without cached bytecode.
@@ -28,6 +30,8 @@ os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # Without a compiler, every daemon would report a health warning, and many tests wait for a healthy node.
 if not any(Path(__file__).parents[1].glob("dsdbd/model/compiled*.so")):
     os.environ.setdefault("REQUIRE_COMPILED_MODULES", "0")
+# As in the daemon; otherwise, each read from a socket maps and unmaps its buffer.
+usage.keep_freed_memory(usage.physical_memory_bytes())
 # Collection creates millions of objects that live until the end, so scanning them for garbage is wasted time.
 gc.disable()
 

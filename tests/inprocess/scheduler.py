@@ -301,10 +301,9 @@ class Scheduler:
         return 1 if self.outside_clients else 0
 
     def _has_new_threads(self) -> bool:
-        # Python also lists the native threads of libraries that have called it, even after they have ended.
-        return any(
-            one not in self._known_threads and type(one) is not threading._DummyThread for one in threading.enumerate()
-        )
+        # Python also lists the native threads of libraries, even after they have ended. Timers enforce test timeouts.
+        ignored = (threading._DummyThread, threading.Timer)
+        return any(one not in self._known_threads and not isinstance(one, ignored) for one in threading.enumerate())
 
     def _pass_time(self) -> None:
         pace = self._pace() if self.timers else 0

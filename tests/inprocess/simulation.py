@@ -75,6 +75,8 @@ class Simulation(daemons.Timekeeper):
                 self._undo.close()
             web_app._cached_build_middleware.cache_clear()  # it refers to the handlers of the nodes
             gc.collect()
+            if not self._users:
+                gc.freeze()  # the next collection need not scan the results of earlier tests again
             logging.disable(logging.NOTSET)
         errors, self.scheduler.errors = self.scheduler.errors, []
         if errors:

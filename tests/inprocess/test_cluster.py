@@ -1,15 +1,14 @@
 """The in-process cluster controls time and the network, and leaves nothing behind."""
 
-import gc
 import os
 import threading
 import time
 import urllib.request
+import weakref
 from pathlib import Path
 
 import pytest
 
-from dsdbd.storage import Store
 from tests.inprocess.cluster import InProcessCluster
 from tests.inprocess.network import RAFT
 from tests.live.daemons import wait_until
@@ -127,9 +126,12 @@ def test_failure_in_the_background_is_not_lost(tmp_path):
 
 
 def test_closing_leaves_nothing_behind(tmp_path):
+    stores = []
+
     def use(name):
         with InProcessCluster(tmp_path / name) as cluster:
             first, second = cluster.grow(2)
+            stores.extend(one.call(lambda services: weakref.ref(services.storage.opened)) for one in (first, second))
             first.rows("CREATE DATABASE d")
             assert first.write("m v=1", db="d").status == 204
             cluster.network.isolate(first)
@@ -145,5 +147,5 @@ def test_closing_leaves_nothing_behind(tmp_path):
     descriptors = open_descriptors()
     use("second")
     assert open_descriptors() <= descriptors
-    assert not [one for one in gc.get_objects() if type(one) is Store and str(tmp_path) in repr(vars(one))]
+    assert [store() for store in stores] == [None] * 4
     assert (time.time, threading.Lock, os.fsync) == functions
