@@ -88,6 +88,9 @@ class Simulation(daemons.Timekeeper):
     def sleep(self, seconds: float) -> None:
         self.scheduler.run(lambda: time.sleep(seconds))
 
+    def run(self, client: Callable[[], Any]) -> Any:
+        return self.scheduler.run(client)
+
     def exchange(self, url: str, send: Callable[[], Any]) -> Any:
         parts = urllib.parse.urlsplit(url)
         return self.scheduler.run(send) if parts.scheme == "http" and sockets.is_simulated(parts.port) else send()

@@ -10,6 +10,7 @@ import _thread
 import queue
 import threading
 from collections import defaultdict, deque
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from tests.inprocess.scheduler import Fiber, current
@@ -103,6 +104,29 @@ class _Queue:
         return self._items.popleft()
 
 
+class _Local:
+    """A ``threading.local`` with separate attributes for each fiber."""
+
+    def __init__(self) -> None:
+        vars(self)["_by_thread"] = defaultdict(SimpleNamespace)
+
+    def _own(self) -> SimpleNamespace:
+        return self._by_thread[current() or threading.current_thread()]
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._own(), name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._own(), name, value)
+
+
+class _ThreadingWithLocal:
+    local = _Local
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(threading, name)
+
+
 def _start(thread: threading.Thread) -> None:
     parent, ended = current(), threading.Event()
 
@@ -123,6 +147,8 @@ def _start(thread: threading.Thread) -> None:
 def install(patch: pytest.MonkeyPatch) -> None:
     for name in ("dsdbd.meta.identity._WRITING", "dsdbd.storage.catalog.series_catalog._index_build_lock"):
         patch.setattr(name, _ModuleLock())
+    # The class is replaced only where it is instantiated at run time, because other modules subclass it.
+    patch.setattr("dsdb_cli.exporting.exporter.threading", _ThreadingWithLocal())
     replace_in_fibers(patch, threading, "Lock", _Lock)
     replace_in_fibers(patch, threading, "_allocate_lock", _Lock)
     replace_in_fibers(patch, threading, "RLock", threading._PyRLock)

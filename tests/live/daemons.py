@@ -78,6 +78,10 @@ class Timekeeper:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
+    def run(self, client: Callable[[], Any]) -> Any:
+        """Call a function that talks only to the nodes, and that waits on this clock."""
+        return client()
+
     def exchange(self, url: str, send: Callable[[], Answer]) -> Answer:
         """Call a function that sends a request and waits for the response."""
         return send()

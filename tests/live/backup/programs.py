@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dsdb_tools.backup import program
+from tests.live import daemons
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,7 +26,7 @@ def run(*words: str | Path) -> Run:
     """Run ``dsdb backup`` or ``dsdb restore`` in-process; starting a process takes longer than most backups."""
     output = io.StringIO()
     with contextlib.redirect_stderr(output), contextlib.redirect_stdout(output):
-        code = program.run([str(word) for word in words], {})
+        code = daemons.timekeeper.run(lambda: program.run([str(word) for word in words], {}))
     return Run(code, output.getvalue())
 
 

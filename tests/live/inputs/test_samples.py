@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.backup.test_backups import run
+from tests.live.backup.programs import run
 from tests.live.daemons import free_port, wait_until
 from tests.live.released import released_environ
 from tests.rules.inputs.test_samples import HOUR_S, NAMES, QUICK, send, settings, stored, wait_stored

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from dsdb_tools.offline import program
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT, load_identity
+from tests.live import daemons
 from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ def run_import(target: Daemon | None, *words: str | Path, code: int = 0) -> str:
     output = io.StringIO()
     server = ["-dry-run"] if target is None else ["-host", target.address]
     with contextlib.redirect_stderr(output):
-        status = program.run([*server, *map(str, words)], {})
+        status = daemons.timekeeper.run(lambda: program.run([*server, *map(str, words)], {}))
     assert status == code, output.getvalue()
     return output.getvalue()
 

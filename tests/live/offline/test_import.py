@@ -1,20 +1,14 @@
-"""`dsdb import` of a node's directories, compared with what the node itself returned."""
+"""`dsdb import` of the directories of each release's killed daemon, compared with what the node itself returned."""
 
 from __future__ import annotations
 
 import random
 import shutil
-import subprocess
-import sys
-import time
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdbd import limits
-from tests.helpers.databases import data_id
-from tests.live.daemons import META_ONLY, Cluster, wait_until
+from tests.live.daemons import Cluster, wait_until
 from tests.live.offline.imports import file_contents, points, run_import, wait_for_newest_format, write
 from tests.live.released import RELEASES, released_environ
 
@@ -107,148 +101,3 @@ def test_import_matches_data_of_killed_node(cluster: Cluster, target: Daemon, se
     assert target.rows("SHOW DATABASES") == [["d"]]
     assert "Total: 0 rows added" in run_import(target, node.root)
     assert file_contents(node.root) == files
-
-
-def test_metadata_supplies_names_durations_and_drops(cluster: Cluster, target: Daemon) -> None:
-    node = cluster.add().start()
-    now_ns = time.time_ns()
-    node.rows('CREATE DATABASE d WITH DURATION 30d NAME "a month"; CREATE DATABASE gone; CREATE DATABASE old')
-    write(node, f"m v=1 {now_ns}")
-    write(node, "m v=2 1", "gone")
-    write(node, "m v=3 1", "old")
-    node.rows("ALTER MEASUREMENT m RENAME TO renamed", db="d")
-    node.rows("DROP DATABASE gone; DROP DATABASE old; UNDROP DATABASE old AS new")
-    node.stop()
-
-    assert "it was dropped" in run_import(target, node.root)
-    assert target.rows("SHOW DATABASES") == [["d"], ["new"]]
-    assert [(row[0], row[1], row[4]) for row in target.rows("SHOW RETENTION POLICIES ON d")] == [
-        ("a month", "720h0m0s", True)
-    ]
-    assert points(target, "d", "a month") == {("renamed", now_ns, "v"): 1}
-    assert points(target, "new") == {("m", 1, "v"): 3}
-
-    target.rows("DROP DATABASE d NOW")
-    output = run_import(target, node.root, "-meta-dir", "none")
-    assert "d.a month with duration INF. The original duration is unknown" in output
-    assert target.rows("SELECT v FROM renamed", db="d", epoch="ns") == [[now_ns, 1]]
-    assert points(target, "gone") == {("m", 1, "v"): 2}
-
-
-def test_field_types_expiry_and_selection(cluster: Cluster, target: Daemon) -> None:
-    node = cluster.add().start()
-    node.rows("CREATE DATABASE d")
-    write(node, "m v=0.5 1")
-    write(node, f"m v=2i {30 * DAY_NS}\nm v=3i {30 * DAY_NS + 1}")
-    node.stop()
-
-    # The cluster has seen the two types of the field in the opposite order, and has a newer value.
-    target.rows("CREATE DATABASE d")
-    write(target, f"m v=9i {30 * DAY_NS}")
-    run_import(target, node.root)
-    assert [row[1] for row in target.rows("SELECT v FROM m", db="d")] == [0.5, 9, 3]
-
-    target.rows("CREATE DATABASE strings; CREATE DATABASE brief WITH DURATION 1d NAME autogen")
-    write(target, 'm v="text" 1', "strings")
-    output = run_import(target, node.root, "-database", "d", "-newdb", "strings", code=1)
-    assert "is string in the cluster and" in output and "Nothing was imported" in output
-    assert points(target, "strings") == {("m", 1, "v"): "text"}
-    output = run_import(target, node.root, "-database", "d", "-newdb", "brief", code=1)
-    assert "not stored: points beyond retention policy" in output
-
-    run_import(target, node.root, "-database", "d", "-newdb", "late", "-since", "1970-01-20", "-pps", "1000")
-    write(target, f"m v=7i {30 * DAY_NS}", "late")
-    assert [row[1] for row in target.rows("SELECT v FROM m", db="late")] == [7, 3]
-    assert "in the directory: d.autogen" in run_import(target, node.root, "-database", "typo", code=1)
-
-
-def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    node = cluster.add().start()
-    node.rows("CREATE DATABASE d; CREATE DATABASE e")
-    write(node, "m v=1 1\nm v=2 2\nm v=3 3")
-    write(node, "m v=1 1", "e")
-    node.stop()
-    aside = node.root / "data/.set-aside/20260101T000000Z/data"
-    for database in ("d", "e"):
-        shutil.copytree(node.root / "data" / database, aside / database)
-    # The node loses the shard of d, so the third point is missing although there is no tombstone.
-    shutil.rmtree(node.root / "data/d")
-    node.start()
-    write(node, "m v=10 1")
-    node.rows("DELETE FROM m WHERE time = 2; DROP DATABASE e", db="d")
-    assert "in use by a running daemon" in run_import(node, node.root / "data", code=1)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(limits, "LATE_BATCH_NS", 0)
-        output = run_import(node, aside.parents[1], code=1)
-    assert "is missing 1 of the shard's 3 rows" in output
-    assert "this cluster has dropped it" in output
-    assert points(node) == {("m", 1, "v"): 10}
-    assert node.rows("SHOW DATABASES") == [["d"]]
-
-    output = run_import(node, aside.parents[1], "-force")
-    assert "2 rows added, 1 already in the cluster with the same or newer values, 1 not added" in output
-    assert points(node) == {("m", 1, "v"): 10, ("m", 3, "v"): 3}
-    assert points(node, "e") == {("m", 1, "v"): 1}
-
-
-def test_dropped_retention_policy_is_not_recreated(cluster: Cluster) -> None:
-    node = cluster.add().start()
-    node.rows("CREATE DATABASE d; CREATE RETENTION POLICY dropped ON d DURATION INF REPLICATION 1")
-    write(node, "m v=1 1")
-    assert node.write("m v=2 2", db="d", rp="dropped").status == 204
-    node.stop()
-    copy = node.root / "copy"
-    for name in ("meta", "data", "wal"):
-        shutil.copytree(node.root / name, copy / name)
-    node.start()
-    node.rows("DROP RETENTION POLICY dropped ON d")
-    assert "this cluster has dropped it" in run_import(node, copy, code=1)
-    assert [row[0] for row in node.rows("SHOW RETENTION POLICIES ON d")] == ["autogen"]
-
-
-def test_sole_replica_is_imported_after_forced_node_drop(cluster: Cluster) -> None:
-    meta = cluster.add(settings=META_ONLY).start()
-    lost = cluster.add(join=[meta.meta_address], settings={"meta": ["enabled = false"]}).start()
-    lost.rows("CREATE DATABASE d")
-    write(lost, "m v=1 1")
-    lost_id = data_id(lost)
-    other = cluster.add(join=[meta.meta_address], settings={"meta": ["enabled = false"]}).start()
-    lost.kill()
-    shutil.rmtree(lost.root / "meta")
-    assert "sudo dsdb import DIRECTORY" in other.query(f"DROP DATA SERVER {lost_id}")["results"][0]["error"]
-    other.rows(f"DROP DATA SERVER {lost_id} FORCE")
-    run_import(other, lost.root)
-    assert points(other) == {("m", 1, "v"): 1}
-
-
-def test_tombstone_on_one_replica_applies_to_all_replicas(cluster: Cluster, target: Daemon) -> None:
-    first, second, third = cluster.grow(3)
-    first.rows("CREATE DATABASE d WITH REPLICATION 3 NAME autogen")
-    write(first, "m v=1 1\nm v=2 2\nm v=3 3", consistency="all")
-    third.kill()
-    wait_until(lambda: "error" not in first.query("DELETE FROM m WHERE time = 2", db="d")["results"][0], "a delete")
-    write(first, "m v=30 3", consistency="quorum")
-    first.kill()
-    second.kill()
-
-    run_import(target, third.root, first.root)
-    assert points(target) == {("m", 1, "v"): 1, ("m", 3, "v"): 30}
-    assert "import all replicas with one command" in run_import(target, third.root)
-
-
-def test_shell_runs_the_import(cluster: Cluster, target: Daemon) -> None:
-    node = cluster.add().start()
-    node.rows("CREATE DATABASE d")
-    write(node, "m v=1 1")
-    node.kill()
-    shutil.rmtree(node.root / "meta")
-    node.start(wait=False)
-    assert node.wait_exit() == 12
-    assert f"sudo dsdb import {node.root}/data" in node.log
-
-    command = [Path(sys.executable).with_name("dsdb"), "import", node.root / "data", "-host", target.address]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-
-    assert done.returncode == 0, done.stderr
-    assert points(target) == {("m", 1, "v"): 1}

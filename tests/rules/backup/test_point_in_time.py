@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.live import daemons
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import wait_until
 
@@ -16,13 +17,11 @@ if TYPE_CHECKING:
 
     from tests.live.daemons import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 def now() -> str:
-    time.sleep(0.005)  # versions have microsecond resolution; later writes must be newer
-    text = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-    time.sleep(0.005)
+    daemons.timekeeper.sleep(0.005)  # versions have microsecond resolution; later writes must be newer
+    text = datetime.fromtimestamp(time.time(), UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+    daemons.timekeeper.sleep(0.005)
     return text
 
 
@@ -58,6 +57,7 @@ def test_point_in_time_restore(cluster: Cluster, tmp_path: Path) -> None:
     assert "files" in must_run("restore", "-verify", "-at", moment, path)
 
 
+@pytest.mark.slow
 def test_deletes_are_known_while_most_owners_remember_them(cluster: Cluster, tmp_path: Path) -> None:
     node, *others = cluster.grow(3)
     node.rows("CREATE DATABASE d WITH REPLICATION 3")

@@ -6,7 +6,6 @@ import contextlib
 import itertools
 import re
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 import pytest
@@ -19,8 +18,8 @@ from dsdb_tools.backup.flags import parse_backup
 from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from tests.live.backup.programs import must_run, run
-from tests.live.backup.test_point_in_time import now
-from tests.live.daemons import Cluster, wait_until
+from tests.live.daemons import wait_until
+from tests.rules.backup.test_point_in_time import now
 from tests.rules.downsampling import history
 
 pytestmark = pytest.mark.slow
@@ -44,10 +43,8 @@ _names = (f"d{number}" for number in itertools.count())
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("rewrites"))
-    yield cluster.add(settings=history.SETTINGS).start()
-    cluster.close()
+def node(shared_cluster):
+    return shared_cluster.add(settings=history.SETTINGS).start()
 
 
 class Source:
@@ -145,16 +142,19 @@ class Source:
                 self.execute(statement)
 
         options = parse_backup([*self.scope, str(self.path)], {})
-        client = BackupClient(options.server, report)
-        try:
-            Backup(options, client, report).run()
-        finally:
-            client.close()
+
+        def back_up():
+            with contextlib.closing(BackupClient(options.server, report)) as client:
+                Backup(options, client, report).run()
+
+        self.node.cluster.background(back_up).result()
 
 
 @pytest.fixture
 def source(node, tmp_path):
-    return Source(node, tmp_path / "backups")
+    yield Source(node, tmp_path / "backups")
+    for (name,) in node.rows("SHOW DATABASES"):  # the node's periodic work grows with the number of shards
+        node.rows(f"DROP DATABASE {name} NOW")
 
 
 @pytest.mark.parametrize(
@@ -395,13 +395,13 @@ def test_read_consistency_is_restored(node, source):
     assert node.rows("SHOW RETENTION POLICIES ON consistent")[0][-1] == "quorum"
 
 
-def test_backup_waits_for_a_running_schema_change(node, source):
-    source.write(1, range(60))
-    with ThreadPoolExecutor() as pool:
-        rename = pool.submit(source.execute, RENAMES[0])
-        wait_until(lambda: rename.done() or node.get("/cluster/backup").json["running_changes"], "it runs", pause_s=0)
-        source.back_up()
-        rename.result()
+def test_backup_waits_for_a_running_schema_change(node, source, monkeypatch):
+    source.write(1, range(6))
+    monkeypatch.setattr(node, "on_sync", lambda _: time.sleep(0.02))
+    rename = node.cluster.background(source.execute, RENAMES[0])
+    wait_until(lambda: node.get("/cluster/backup").json["running_changes"], "the rename runs")
+    source.back_up()
+    rename.result()
     assert source.restored() == source.points()
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import random
 import re
 import shlex
 import shutil
-from collections.abc import Iterator
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -17,13 +19,13 @@ import pytest
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Points
-from dsdb_cli.main import run
 from dsdb_cli.shell.command_parser import quote_identifier as quoted
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from tests.cli.conftest import Run
 from tests.helpers.examples import examples
 from tests.helpers.line_text import escape, field_text
-from tests.live.daemons import Daemon
+from tests.inprocess.programs import run_cli
+from tests.live.daemons import Cluster, Daemon
 from tests.live.released import released_environ
 
 pytestmark = pytest.mark.slow
@@ -44,27 +46,23 @@ TYPES = tuple(VALUES)
 
 
 @pytest.fixture(scope="module")
-def daemons(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Daemon]]:
-    found = Daemon(tmp_path_factory.mktemp("old")).start(), Daemon(tmp_path_factory.mktemp("new")).start()
-    yield found
-    for node in found:
-        node.kill()
+def nodes(shared_cluster: Cluster) -> tuple[Daemon, Daemon]:
+    return shared_cluster.add().start(), shared_cluster.add().start()
 
 
 @pytest.fixture
-def old(daemons: tuple[Daemon, Daemon]) -> Daemon:
-    return emptied(daemons[0])
+def old(nodes: tuple[Daemon, Daemon]) -> Daemon:
+    return emptied(nodes[0])
 
 
 @pytest.fixture
-def new(daemons: tuple[Daemon, Daemon], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Daemon:
-    monkeypatch.setenv("HOME", str(tmp_path))
-    return emptied(daemons[1])
+def new(nodes: tuple[Daemon, Daemon]) -> Daemon:
+    return emptied(nodes[1])
 
 
 def emptied(node: Daemon) -> Daemon:
     for (name,) in node.rows("SHOW DATABASES"):
-        execute(node, f"DROP DATABASE {quoted(name)}")
+        execute(node, f"DROP DATABASE {quoted(name)} NOW")
     return node
 
 
@@ -77,12 +75,19 @@ def write(node: Daemon, lines: str, database: str, policy: str = "") -> None:
     assert response.status == 204, response.body
 
 
+def run(*words: object) -> int:
+    done = run_cli(*words)
+    assert "Retrying" not in done.stderr
+    print(done.stderr)
+    return done.returncode
+
+
 def export(node: Daemon, target: Path, output_format: str, *flags: str) -> int:
-    return run(["export", "-port", str(node.http_port), "-format", output_format, *flags, str(target)])
+    return run("export", "-port", node.http_port, "-format", output_format, *flags, target)
 
 
 def load(node: Daemon, source: Path, *flags: str) -> int:
-    return run(["import", "-port", str(node.http_port), *flags, str(source)])
+    return run("import", "-port", node.http_port, *flags, source)
 
 
 def contents(node: Daemon) -> dict[tuple[str, ...], object]:
@@ -168,10 +173,11 @@ def policies(node: Daemon, database: str = "plant") -> list[list[Any]]:
     return sorted(node.rows(f"SHOW RETENTION POLICIES ON {database}"))
 
 
-def test_parquet_export_of_the_previous_release(plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run) -> None:
+def test_parquet_export_of_the_previous_release(plant: Daemon, new: Daemon, tmp_path: Path) -> None:
     environ = released_environ("0.2.0")
     target = tmp_path / "out"
-    assert dsdb("export", "-port", plant.http_port, "-format", "parquet", target, environ=environ).returncode == 0
+    command = [sys.executable, "-m", "dsdb_cli.main", "export", "-port", str(plant.http_port), "-format", "parquet"]
+    subprocess.run([*command, target], env=os.environ | environ, timeout=120, check=True)
     assert not list(target.rglob("*.json"))
     assert load(new, target) == 0
     assert contents(new) == contents(plant)
@@ -233,7 +239,7 @@ def test_changed_csv_files(plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run
     assert f"{raw} has 1 point, but the manifest lists 2" in output
     command = re.search(rf"{re.escape(str(archive))}: skipped .* separately: dsdb (.*)", output)
     assert command
-    assert run([*shlex.split(command[1]), "-port", str(new.http_port)]) == 0
+    assert run(*shlex.split(command[1]), "-port", new.http_port) == 0
     assert new.rows("SELECT flow, id::tag FROM plant.archive.pump", epoch="ns") == [[DAY_NS, 3.5, "7"]]
 
 

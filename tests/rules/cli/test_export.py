@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import gzip
 import itertools
-import json
-import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,12 +17,10 @@ from pyarrow import csv
 from dsdb_cli.main import run
 from tests.helpers.examples import examples
 from tests.helpers.line_text import escape, field_text
-from tests.live.daemons import Daemon, request
-from tests.reference.servers.influxd import Influxd, needs_influxd
+from tests.live import daemons
+from tests.live.daemons import Cluster, Daemon, request
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from tests.cli.conftest import Run
 
 pytestmark = pytest.mark.slow
@@ -58,11 +54,8 @@ def line(point: Point) -> str:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Daemon, Daemon]]:
-    found = Daemon(tmp_path_factory.mktemp("old")).start(), Daemon(tmp_path_factory.mktemp("new")).start()
-    yield found
-    for node in found:
-        node.kill()
+def nodes(shared_cluster: Cluster) -> tuple[Daemon, Daemon]:
+    return shared_cluster.add().start(), shared_cluster.add().start()
 
 
 numbers = itertools.count()
@@ -74,7 +67,7 @@ def node(nodes: tuple[Daemon, Daemon]) -> Daemon:
 
 
 def export(node: Daemon, target: Path, *words: str) -> int:
-    return run(["export", "-port", str(node.http_port), *words, str(target)])
+    return daemons.timekeeper.run(lambda: run(["export", "-port", str(node.http_port), *words, str(target)]))
 
 
 @settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
@@ -99,6 +92,8 @@ def test_reimported_export_returns_same_results(
         *(f"SELECT changed::{one} FROM {name}.p./.*/ GROUP BY *" for one in ("integer", "string", "boolean")),
     ):
         assert new.query(query, epoch="ns") == old.query(query, epoch="ns")
+    for node in nodes:
+        node.rows(f"DROP DATABASE {name} NOW")
 
 
 def test_parquet_directory_is_readable_as_one_table(node: Daemon, tmp_path: Path) -> None:
@@ -167,6 +162,8 @@ def test_export_of_time_range_and_retention_policy(
 def test_failed_export_preserves_target_and_leaves_no_partial_files(
     node: Daemon, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    node.rows("CREATE DATABASE kept")
+    assert node.write("m v=1 1", db="kept").status == 204
     target = tmp_path / "old.lp"
     target.write_text("mine")
     assert export(node, target) == 1
@@ -183,8 +180,10 @@ def test_failed_export_preserves_target_and_leaves_no_partial_files(
     assert gzip.decompress((tmp_path / "new.gz").read_bytes()).startswith(b"# DDL\n")
 
 
-def test_user_exports_only_readable_databases(tmp_path: Path, dsdb: Run, capsys: pytest.CaptureFixture[str]) -> None:
-    node = Daemon(tmp_path / "node", settings={"http": ["auth-enabled = true"]}).start()
+def test_user_exports_only_readable_databases(
+    cluster: Cluster, tmp_path: Path, dsdb: Run, capsys: pytest.CaptureFixture[str]
+) -> None:
+    node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     admin, reader = {"u": "a", "p": "secret word 1"}, ["-username", "r", "-password", "secret word 2"]
     try:
         post(node, "CREATE USER a WITH PASSWORD 'secret word 1' WITH ALL PRIVILEGES")
@@ -209,17 +208,3 @@ def test_user_exports_only_readable_databases(tmp_path: Path, dsdb: Run, capsys:
 def post(node: Daemon, statement: str, **parameters: str) -> None:
     answer = request("POST", node.url("/query", q=statement, **parameters), b"")
     assert b"error" not in answer.body
-
-
-@pytest.mark.debian
-@needs_influxd
-def test_influxdb_can_import_export(node: Daemon, influxd: Influxd, tmp_path: Path) -> None:
-    node.query("CREATE DATABASE leaving WITH DURATION INF SHARD DURATION 1d NAME p")
-    for day, value in enumerate(("1.5", "2i", '"a b"', "true")):
-        assert node.write(f"m,host=a\\ b v={value} {day * DAY_NS}", db="leaving").status == 204
-    assert export(node, tmp_path / "out.gz", "-database", "leaving") == 0
-    host, _, port = influxd.address.rpartition(":")
-    words = ["-host", host, "-port", port, "-import", "-compressed", "-path", str(tmp_path / "out.gz")]
-    assert subprocess.run(["influx", *words], capture_output=True, check=False, timeout=60).returncode == 0
-    for question in ("SHOW RETENTION POLICIES", "SHOW FIELD KEYS", "SELECT v::string, v::boolean FROM m GROUP BY *"):
-        assert json.loads(influxd.query(question, db="leaving").body) == node.query(question, db="leaving")

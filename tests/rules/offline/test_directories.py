@@ -11,8 +11,8 @@ import pytest
 from dsdb_tools.diagnosis import program as diagnosis
 from dsdb_tools.offline import shard_reader
 from dsdbd.storage import StoreSettings
+from tests.inprocess.cluster import InProcessCluster
 from tests.live.backup.programs import run
-from tests.live.daemons import Cluster
 from tests.live.offline.imports import file_contents, run_import, wait_for_newest_format, write
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ SHARD = "data/d/autogen/1"
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A killed node. Shard 1 has three measurements, a tombstone and two WAL rows. Shard 2 is only in the WAL."""
-    cluster = Cluster(tmp_path_factory.mktemp("original"))
+    cluster = InProcessCluster(tmp_path_factory.mktemp("original"))
     try:
         node = cluster.add().start()
         node.rows("CREATE DATABASE d")

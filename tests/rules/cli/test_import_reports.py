@@ -1,4 +1,4 @@
-"""The report of `dsdb import` accounts for every row, with the stored count taken from a real daemon."""
+"""The report of `dsdb import` accounts for every row, with the stored count taken from a real node."""
 
 import http.server
 import random
@@ -12,9 +12,16 @@ pytestmark = pytest.mark.slow
 START = 1_767_225_600
 
 
+@pytest.fixture(scope="module")
+def node(shared_cluster):
+    node = shared_cluster.add(settings={"http": ["log-enabled = false"]}).start()
+    yield node
+    assert "Traceback" not in node.log
+
+
 @pytest.fixture
-def run(cluster, dsdb, tmp_path):
-    def run(name, text, database, *flags, host=cluster.address):
+def run(node, dsdb, tmp_path):
+    def run(name, text, database, *flags, host=node.address):
         path = tmp_path / name
         if not path.exists() or path.read_text() != text:
             path.write_text(text)
@@ -73,7 +80,7 @@ def test_points_that_the_cluster_rejects_are_not_reported_as_missing(run):
 
 
 @pytest.fixture
-def lossy_proxy(cluster):
+def lossy_proxy(node):
     """A proxy that acknowledges every write but drops its first line."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -82,7 +89,7 @@ def lossy_proxy(cluster):
             body = body.partition(b"\n")[2] if self.path.startswith("/write") else body
             headers = {name: self.headers[name] for name in ("Accept", "Content-Type") if name in self.headers}
             request = urllib.request.Request(
-                f"http://{cluster.address}{self.path}", body or None, headers, method=self.command
+                f"http://{node.address}{self.path}", body or None, headers, method=self.command
             )
             with urllib.request.urlopen(request) as response:
                 self.send_response(response.status)
@@ -113,20 +120,20 @@ def test_an_acknowledged_point_that_is_missing_fails_the_import(run, lossy_proxy
     ("number", "change"),
     list(enumerate(["", "DROP MEASUREMENT n", f"DELETE WHERE time = {START + 1}s", "DROP DATABASE {}"])),
 )
-def test_an_import_resumes_only_if_the_earlier_part_is_still_stored(cluster, run, number, change):
+def test_an_import_resumes_only_if_the_earlier_part_is_still_stored(node, run, number, change):
     """The import stops at a retention policy that does not exist. The point without a time must be stored once."""
     database = f"resume{number}"
     text = f"# DML\nm v=1 {START}\nm v=2 {START + 1}\nn v=3\n# CONTEXT-RETENTION-POLICY:later\nm v=4 {START}\n"
     status, lines = run("p.txt", text, database, "-precision", "s")
     assert (status, lines[-2]) == (1, "p.txt: the import is incomplete. 3 rows read: 3 points written, 0 rejected.")
     if change:
-        cluster.query(change.format(database), db=database)
-    cluster.query(f"CREATE DATABASE {database}")
-    cluster.query(f"CREATE RETENTION POLICY later ON {database} DURATION INF REPLICATION 1")
+        node.query(change.format(database), db=database)
+    node.query(f"CREATE DATABASE {database}")
+    node.query(f"CREATE RETENTION POLICY later ON {database} DURATION INF REPLICATION 1")
     status, lines = run("p.txt", text, database, "-precision", "s")
     assert ("starts from the beginning" if change else "resuming after 3 rows") in lines[1]
     assert (status, lines[2:]) == (0, ["p.txt: 4 rows read: 4 points stored, 0 rejected, 0 duplicates."])
-    assert [cluster.rows(f"SELECT sum(v) FROM {name}", db=database)[0][1] for name in ("m", "n", "later.m")] == [
+    assert [node.rows(f"SELECT sum(v) FROM {name}", db=database)[0][1] for name in ("m", "n", "later.m")] == [
         3,
         3,
         4,
@@ -141,10 +148,10 @@ def test_line_protocol_in_another_unit_has_a_warning(run, zeros, unit):
     assert "warning" not in "".join(run("p.txt", f"m v=1 {START}{zeros}\n", "units", "-dry-run", "-precision", unit)[1])
 
 
-def test_a_dry_run_finds_invalid_lines_and_writes_nothing(cluster, run):
+def test_a_dry_run_finds_invalid_lines_and_writes_nothing(node, run):
     status, lines = run("p.txt", f"m v=1 {START}\nm v=warm {START}\n", "untouched", "-dry-run", "-precision", "s")
     assert (status, lines[0]) == (1, f"p.txt:2: invalid boolean: m v=warm {START}")
-    assert ["untouched"] not in cluster.rows("SHOW DATABASES")
+    assert ["untouched"] not in node.rows("SHOW DATABASES")
 
 
 @pytest.mark.parametrize("flags", [(), ("-pps", "2")])

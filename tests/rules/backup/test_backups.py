@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
-import os
 import re
 import shutil
-import subprocess
-import threading
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -18,15 +16,15 @@ from dsdb_tools.backup.client import BackupClient
 from dsdb_tools.backup.create import Backup
 from dsdb_tools.backup.flags import parse_backup, parse_restore
 from dsdb_tools.backup.restore import Restore
+from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.programs import run_cli
+from tests.live import daemons
 from tests.live.backup.programs import must_run, run
-from tests.live.daemons import Cluster, Daemon, wait_until
-from tests.live.preloaded import DSDBD
+from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
-
-pytestmark = pytest.mark.slow
 
 HOUR_S = 3600
 START_S = 1_700_000_000 // HOUR_S * HOUR_S
@@ -75,7 +73,7 @@ def must_query(node: Daemon, statement: str, **parameters: str) -> None:
 class Source:
     """A cluster that was backed up twice to ``path``; ``first`` and ``second`` are its query results at each backup."""
 
-    cluster: Cluster
+    cluster: InProcessCluster
     path: Path
     outputs: list[str]
     first: dict[str, Any]
@@ -89,7 +87,7 @@ class Source:
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Source]:
     root = tmp_path_factory.mktemp("source")
-    cluster = Cluster(root)
+    cluster = InProcessCluster(root)
     try:
         cluster.grow(3)
         node = cluster.daemons[-1]
@@ -118,7 +116,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Source]:
 
 @pytest.fixture(scope="module")
 def single(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    cluster = Cluster(tmp_path_factory.mktemp("single"))
+    cluster = InProcessCluster(tmp_path_factory.mktemp("single"))
     try:
         yield cluster.add().start()
     finally:
@@ -152,13 +150,11 @@ def test_report_lists_copied_shards(source: Source) -> None:
     assert "not compared" not in source.outputs[0]
 
 
-def test_dsdb_executable_runs_backup_command(source: Source, tmp_path: Path) -> None:
-    words = [DSDBD.with_name("dsdb"), "backup", "-host", source.node.address, "-retention", "long", tmp_path / "x"]
-    clean = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUX"))}
-    done = subprocess.run([*map(str, words)], capture_output=True, timeout=120, env=clean, check=False)
+def test_dsdb_runs_backup_command(source: Source, tmp_path: Path) -> None:
+    done = run_cli("backup", "-host", source.node.address, "-retention", "long", tmp_path / "x")
     assert done.returncode == 1
-    assert done.stdout == b""
-    assert done.stderr.decode() == "backup: a database must be specified to back up a retention policy\n"
+    assert done.stdout == ""
+    assert done.stderr == "backup: a database must be specified to back up a retention policy\n"
 
 
 def test_backup_files_are_standard_parquet(source: Source) -> None:
@@ -170,6 +166,7 @@ def test_backup_files_are_standard_parquet(source: Source) -> None:
         assert {"time", "_version"} <= set(table.column_names)
 
 
+@pytest.mark.slow
 def test_duckdb_reads_backup_files(source: Source) -> None:
     duckdb = pytest.importorskip("duckdb")
     paths = f"{source.path}/telegraf.short.*/cpu/*.parquet"
@@ -211,6 +208,7 @@ def test_full_restore_to_single_node(source: Source, single: Daemon) -> None:
     assert answers(single) == source.second
 
 
+@pytest.mark.slow
 def test_list_and_verify_need_no_cluster(source: Source) -> None:
     listed = must_run("restore", "-list", source.path).splitlines()
     assert [line.split()[0] for line in listed[:2]] == ["meta.00", "meta.01"]
@@ -226,6 +224,7 @@ def test_list_and_verify_need_no_cluster(source: Source) -> None:
     assert "does not contain database" in run("restore", "-verify", "-database", "nosuch", source.path).output
 
 
+@pytest.mark.slow
 def test_earlier_backup_is_restored_under_new_name(source: Source, single: Daemon) -> None:
     report = must_run(
         "restore", "-host", single.address, "-database", "telegraf", "-newdb", "before", "-number", "0", source.path
@@ -234,6 +233,7 @@ def test_earlier_backup_is_restored_under_new_name(source: Source, single: Daemo
     assert answers(single, "before") == source.first
 
 
+@pytest.mark.slow
 def test_restore_of_one_retention_policy_or_shard(source: Source, single: Daemon) -> None:
     place = ("restore", "-host", single.address, "-database", "telegraf")
     must_run(*place, "-retention", "long", "-newdb", "part", source.path)
@@ -250,6 +250,7 @@ def test_restore_of_one_retention_policy_or_shard(source: Source, single: Daemon
     assert len(rows) < len(source.node.rows(statement, db="telegraf"))
 
 
+@pytest.mark.slow
 def test_restore_preserves_newer_points_and_deletes(source: Source, single: Daemon) -> None:
     place = ("restore", "-host", single.address, "-database", "telegraf", "-newdb", "kept", source.path)
     must_run(*place)
@@ -269,6 +270,7 @@ def test_restore_preserves_newer_points_and_deletes(source: Source, single: Daem
     assert answers(single, "kept") == source.second
 
 
+@pytest.mark.slow
 def test_points_beyond_retention_policy_are_counted(source: Source, single: Daemon) -> None:
     must_query(single, "CREATE DATABASE brief")
     must_query(single, "CREATE RETENTION POLICY long ON brief DURATION 1h REPLICATION 1")
@@ -285,7 +287,7 @@ def test_points_beyond_retention_policy_are_counted(source: Source, single: Daem
 
 def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, single: Daemon, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
-    subprocess.run(["cp", "-r", str(source.path), str(copy)], check=True)
+    shutil.copytree(source.path, copy)
     file = next(file for shard in manifest(copy, 1)["shards"] for file in shard["files"])
     damaged = copy / file["path"]
     content = bytearray(damaged.read_bytes())
@@ -305,6 +307,7 @@ def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, si
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "mended", copy)
 
 
+@pytest.mark.slow
 def test_errors_are_reported_without_traceback(source: Source, single: Daemon, tmp_path: Path) -> None:
     for words, message in (
         (("backup", "-host", single.address, "-database", "nosuch", tmp_path / "x"), "database not found: nosuch"),
@@ -323,8 +326,9 @@ def test_errors_are_reported_without_traceback(source: Source, single: Daemon, t
         assert "Traceback" not in done.output
 
 
+@pytest.mark.slow
 def test_empty_backup_and_restore_to_two_nodes(source: Source, tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path)
+    cluster = InProcessCluster(tmp_path)
     try:
         nodes = cluster.grow(2)
         done = run("backup", "-host", nodes[0].address, tmp_path / "empty")
@@ -337,6 +341,7 @@ def test_empty_backup_and_restore_to_two_nodes(source: Source, tmp_path: Path) -
         cluster.close()
 
 
+@pytest.mark.slow
 def test_since_skips_older_files(source: Source, single: Daemon, tmp_path: Path) -> None:
     done = must_run("backup", "-host", source.node.address, "-since", "2100-01-01T00:00:00Z", tmp_path / "since")
     assert "backing up rp=short since 2100-01-01 00:00:00 +0000 UTC" in done
@@ -352,26 +357,26 @@ def test_since_skips_older_files(source: Source, single: Daemon, tmp_path: Path)
     assert answers(single, "since") == answers(source.node)
 
 
+@pytest.mark.slow
 def test_backup_during_writes(source: Source, single: Daemon, tmp_path: Path) -> None:
-    stop = threading.Event()
+    is_stopped = False
     written: list[int] = []
 
     def write() -> None:
-        while not stop.wait(0.01):
+        while not is_stopped:
             number = len(written)
             time_ns = START_S * 10**9 + number
             if source.node.write(f"live v={number}i {time_ns}", db="telegraf", consistency="all").status == 204:
                 written.append(number)
 
-    writer = threading.Thread(target=write)
-    writer.start()
+    writer = source.cluster.background(write)
     try:
         wait_until(lambda: len(written) > 20, "points are written")
         before = len(written)
         must_run("backup", "-host", source.node.address, "-database", "telegraf", tmp_path / "live")
     finally:
-        stop.set()
-        writer.join()
+        is_stopped = True
+        writer.result()
     assert len(written) > before
     must_run("restore", "-host", single.address, "-database", "telegraf", "-newdb", "live", tmp_path / "live")
     found = {row[1] for row in single.rows("SELECT v FROM live", db="live")}
@@ -380,7 +385,7 @@ def test_backup_during_writes(source: Source, single: Daemon, tmp_path: Path) ->
 
 
 def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path)
+    cluster = InProcessCluster(tmp_path)
     try:
         node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
         must_query(node, "CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
@@ -416,14 +421,17 @@ def interrupted(program_class: type[Backup] | type[Restore], words: list[str], a
             done.append(line)
             do()
 
-    link = BackupClient(options.server, say)
+    def run_program() -> None:
+        with contextlib.closing(BackupClient(options.server, say)) as link:
+            program_class(options, link, say).run()
+
     try:
-        program_class(options, link, say).run()
+        daemons.timekeeper.run(run_program)
     finally:
-        link.close()
         assert done, f"no line begins with {at}"
 
 
+@pytest.mark.slow
 def test_interrupted_restore_can_be_rerun(source: Source, single: Daemon) -> None:
     place = ["-host", single.address, "-database", "telegraf", "-newdb", "halves"]
     words = [*place, "-number", "1", str(source.path)]
@@ -437,6 +445,7 @@ def test_interrupted_restore_can_be_rerun(source: Source, single: Daemon) -> Non
     assert answers(single, "halves") == source.second
 
 
+@pytest.mark.slow
 def test_interrupted_backup_leaves_no_files(source: Source, tmp_path: Path) -> None:
     def break_off() -> None:
         raise InterruptedError("as if it was killed")

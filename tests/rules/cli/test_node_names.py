@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.inprocess.programs import run_cli
 from tests.live.daemons import Cluster
-from tests.live.preloaded import run_cli
 
 
 @pytest.mark.slow
