@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from time import monotonic as real_monotonic
 from typing import TYPE_CHECKING, Any
 
-from greenlet import getcurrent, greenlet
+from greenlet import enable_optional_cleanup, getcurrent, greenlet
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -240,6 +240,9 @@ class Scheduler:
             held.clear()
 
     def _run(self) -> None:
+        # When a thread ends, greenlet frees its main greenlet if gc.get_referrers() finds no owner. That search misses
+        # frozen objects, which would be left with a dangling pointer.
+        enable_optional_cleanup(False)
         self.hub = getcurrent()
         self.thread_locals = [vars(one) for one in self._locals]
         busy_rounds = 0
