@@ -129,7 +129,7 @@ class VersionClock:
         is_far = ceiling and abs(node.clock.now_ns() - ceiling) > FAR_NS
         self._jumped_s = node.clock.monotonic_s() if is_far else float("-inf")
         self._log_if_ahead(ceiling, 0)
-        peers.on_version(self.observe)
+        peers.on_version(self._on_probe)
         node.health.register_warnings("clock", self.problems)
 
     @property
@@ -180,6 +180,11 @@ class VersionClock:
             self._log_if_ahead(version, self._clock.last)
             self._clock.observe(version)
             self._floor.note(self._node.clock.monotonic_s(), version)
+
+    def _on_probe(self, version: int) -> None:
+        # Only later probes can confirm a jump, so a jump that is first noticed by a write would reject that write.
+        self._look_for_jump(self._node.clock.now_ns())
+        self.observe(version)
 
     async def keep(self, version: int) -> None:
         """Raise the clock's upper bound on disk to about ``version``, a write version from another coordinator.

@@ -97,3 +97,12 @@ def test_clock_jump_on_single_node_loses_no_data(cluster: InProcessCluster) -> N
     node.clock_offset_s = -now_s
     node.start()
     assert "cannot delete relative to now()" in node.query("DELETE FROM m WHERE time > now() - 1h", db="d")["error"]
+
+
+def test_first_write_succeeds_after_all_hosts_were_suspended_for_days(cluster):
+    nodes = cluster.grow(2)
+    nodes[0].rows("CREATE DATABASE d")
+    for node in nodes:
+        cluster.shift_wall_clocks(2 * 86_400)
+        cluster.advance(3)
+        assert node.write("m v=1", db="d").status == 204
