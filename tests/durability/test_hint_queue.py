@@ -52,3 +52,12 @@ def test_a_hint_is_not_acknowledged_if_its_sync_fails(disk, code, error):
             queue.append(records("x"))
         assert queue.empty
         disk.check(partial(queue.append, records("a")), undelivered, "", "a")
+
+
+def test_a_rejected_hint_leaves_nothing_between_the_acknowledged_hints(disk):
+    with closing(HandoffQueue(disk.root / "hh/2", max_size_bytes=1 << 20)) as queue:
+        queue.append(records("a"))
+        with disk.failing(errno.EIO), pytest.raises(OSError):
+            queue.append(records("xyz"))
+        queue.append(records("b"))
+    assert undelivered(disk.root) == "ab"

@@ -1,8 +1,8 @@
 """WAL files on disk: appending record groups, replaying them at startup and deleting old files.
 
 A file is never synced again after a failed fsync, because the kernel may have dropped the unwritten pages and would
-report success. If the disk is full, the file is truncated to the last valid offset and never written again. Any other
-WAL failure is fatal to the store.
+report success. The file is truncated to the last valid offset and never written again. Any WAL failure other than a
+full disk is fatal to the store.
 """
 
 from __future__ import annotations
@@ -112,9 +112,9 @@ class LogWriter:
             # A crash before this sync may persist any part of the group, which has not been acknowledged yet.
             os.fdatasync(fd)
         except OSError as error:
+            self._abandon(fd)
             if not is_disk_full(error):
                 raise
-            self._abandon(fd)
             raise DiskFull(
                 f"write-ahead log in {self.directory} is full; the points were not stored, and writes resume when "
                 "space is freed"
