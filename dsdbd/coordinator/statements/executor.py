@@ -200,9 +200,9 @@ def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
     """Return the databases visible to a user. Non-administrators see only those on which they have a privilege."""
     table = show_tables.show_databases(state)
     known = None if user is None else state.users.get(user)
-    if known is None or known.admin:
+    if user is None or (known and known.admin):
         return table
-    return table._replace(rows=[row for row in table.rows if known.privileges.get(str(row[0]))])
+    return table._replace(rows=[row for row in table.rows if known and known.privileges.get(str(row[0]))])
 
 
 def statement_keywords(statement: ast.Statement) -> str:

@@ -139,3 +139,10 @@ def test_a_client_cannot_preempt_the_administrator_from_the_variables(cluster):
     first.start(wait=False)
     cluster.advance(1)
     assert b"from its variables" in ask(first, None, FIRST_ADMIN).body
+
+
+def test_a_user_who_is_dropped_during_a_request_sees_no_databases(node):
+    administer(node, f"CREATE USER leaving WITH PASSWORD '{PASSWORD}' WITH ALL PRIVILEGES")
+    before, _, after = ask(node, "leaving", "SHOW DATABASES; DROP USER leaving; SHOW DATABASES").json["results"]
+    assert ["d"] in before["series"][0]["values"]
+    assert not after["series"][0].get("values")
