@@ -61,6 +61,8 @@ def find(tool: str) -> str | None:
 
 def missing_tools(*tools: str) -> str:
     """Return a message that says which packages to install, or "" if all the tools are installed."""
+    unknown = set(tools) - _SOURCES.keys()
+    assert not unknown, f"no package is known for {unknown}: add it to DEBIAN_PACKAGES in {__file__}, and to .ci/run"
     messages = {tool: f"{tool} is missing: install {_SOURCES[tool]}" for tool in tools}
     return "; ".join(message for tool, message in messages.items() if find(tool) is None)
 

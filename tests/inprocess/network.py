@@ -27,6 +27,10 @@ class Request(NamedTuple):
         return source in (None, self.source) and target in (None, self.target) and route in self.route
 
 
+def _require_nodes(*nodes: Node | None) -> None:
+    assert all(node is None or hasattr(node, "cluster") for node in nodes), f"expected nodes or None, got {nodes}"
+
+
 class Effect(enum.Enum):
     BLOCK = enum.auto()
     DROP = enum.auto()
@@ -70,6 +74,7 @@ class Network:
 
     def block(self, source: Node | None, target: Node | None, route: str = "", *, responses: bool = False) -> Fault:
         """Deliver nothing, like a link that loses all packets. As with TCP, the bytes arrive after healing."""
+        _require_nodes(source, target)
         if route or responses:
             return self._add(Effect.BLOCK, source, target, route, responses)
         return self._inject(Fault(self, Effect.BLOCK, lambda request, _: request.matches(source, target, "")))
@@ -88,10 +93,12 @@ class Network:
         """Block all links between nodes of different groups. A node that is in no group keeps its links."""
         assert len(groups) > 1, "a partition needs at least two groups; to cut off one node, use isolate()"
         cut = {pair for sides in itertools.permutations(map(list, groups), 2) for pair in itertools.product(*sides)}
+        _require_nodes(*itertools.chain(*cut))
         return self._inject(Fault(self, Effect.BLOCK, lambda request, _: request[:2] in cut))
 
     def isolate(self, node: Node) -> Fault:
         """Block all links of one node."""
+        _require_nodes(node)
         return self._inject(Fault(self, Effect.BLOCK, lambda request, _: node in request[:2]))
 
     def heal(self) -> None:
@@ -101,6 +108,8 @@ class Network:
     def count(self, route: str = "", *, source: Node | None = None, target: Node | None = None) -> int:
         """Return the number of requests whose path contains ``route``."""
         assert not self.has_encrypted_links, "requests on encrypted links cannot be counted"
+        assert route != RAFT, "only HTTP requests are counted, and Raft does not use HTTP"
+        _require_nodes(source, target)
         return sum(request.matches(source, target, route) for request in self.requests)
 
     def affecting(self, request: Request, is_response: bool) -> list[Fault]:
@@ -118,6 +127,7 @@ class Network:
         delay_s: float = 0.0,
     ) -> Fault:
         assert not (route and self.has_encrypted_links), "the routes on encrypted links are not visible"
+        _require_nodes(source, target)
 
         def applies(request: Request, is_response: bool) -> bool:
             return is_response == responses and request.matches(source, target, route)

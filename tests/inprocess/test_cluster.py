@@ -119,6 +119,13 @@ def test_real_clients_and_sql_workers_take_part(cluster):
     assert b"42" in node.get("/sql", db="d", q="SELECT sum(v) + 41 FROM m").body
 
 
+def test_selections_that_can_never_match_are_rejected(cluster):
+    with pytest.raises(AssertionError, match="only HTTP requests"):
+        cluster.network.count("raft")
+    with pytest.raises(AssertionError, match="expected nodes"):
+        cluster.network.count(source=cluster.daemons[0].address)
+
+
 def test_failure_in_the_background_is_not_lost(tmp_path):
     with pytest.raises(ExceptionGroup) as caught, InProcessCluster(tmp_path) as cluster:
         cluster.background(lambda: 1 / 0)

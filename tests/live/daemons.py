@@ -363,7 +363,8 @@ class Cluster:
             daemon.start(wait=False)
         for daemon in rest:
             daemon.wait_ready()
-        self.wait_servers(count)
+        if "auth-enabled = true" not in first.settings.get("http", ()):  # SHOW SERVERS would need an administrator
+            self.wait_servers(count)
         return self.daemons[-count:]
 
     def wait_servers(self, count: int, timeout_s: float = 20.0) -> None:

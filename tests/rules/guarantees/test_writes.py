@@ -39,9 +39,9 @@ def owners_first(cluster, count, replicas):
 
 
 @guarantee("is on stable storage on a majority of the shard's owners", "the write is on stable storage on every owner")
-@pytest.mark.parametrize(("replicas", "majority"), [(2, 2), (3, 2)])
+@pytest.mark.parametrize(("replicas", "majority"), [(2, 2), (3, 2), (4, 3)])
 def test_a_write_is_acknowledged_as_soon_as_enough_owners_have_synced_it(cluster, replicas, majority):
-    nodes = owners_first(cluster, 3, replicas)
+    nodes = owners_first(cluster, max(3, replicas), replicas)
     for place, node in enumerate(nodes, 1):
         cluster.slow_down(node, 0.05 * place, "*.wal")
     levels = {"one": 1, "quorum": majority, "all": replicas, "": replicas}
@@ -49,7 +49,7 @@ def test_a_write_is_acknowledged_as_soon_as_enough_owners_have_synced_it(cluster
         value = f"level '{level}' through {coordinator}"
         assert write(coordinator, value, level) == 204
         assert cluster.holders(value, "wal") == set(nodes[: levels[level]]), value
-        cluster.advance(0.15)
+        cluster.advance(0.05 * len(nodes))
 
 
 @guarantee("is on stable storage on a majority of the shard's owners")
