@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import inspect
 import signal
+import tempfile
 import time
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.inprocess.network import Network
@@ -18,8 +20,7 @@ from tests.inprocess.simulation import Simulation
 from tests.live.daemons import START_TIMEOUT_S, Cluster, Daemon, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-    from pathlib import Path
+    from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 
     from dsdbd.coordinator.services import Services
 
@@ -182,3 +183,14 @@ class InProcessCluster(Cluster):
             super().close()
             if errors := [one.unseen_error for one in self._background if one.unseen_error]:
                 raise BaseExceptionGroup("a background function failed", errors)
+
+
+def run_simulated(main: Coroutine[Any, Any, Any]) -> Any:
+    """Like ``asyncio.run``, but on the simulated clock, for a test of one component that waits for timers."""
+
+    def run() -> Any:
+        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+            return runner.run(main)
+
+    with tempfile.TemporaryDirectory() as root, InProcessCluster(Path(root)) as cluster:
+        return cluster.background(run).result()

@@ -20,6 +20,7 @@ from dsdbd.meta.state import DataNode, MetaNode, MetaState, Shard, lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
 from dsdbd.replication.repair.messages import RECENT_WRITES_PATH, Range, RecentWritesRequest, RecentWritesResponse
 from tests.helpers.lone_node import lone_node, services_of, state_of
+from tests.inprocess.cluster import run_simulated
 
 OTHERS = tuple(DataNode(number, str(number) * 32, f"b:{number}", f"c:{number}") for number in (2, 3, 4))
 META = MetaNode(9, "9" * 32, "d:1", "d:2")
@@ -82,7 +83,7 @@ def test_crash_is_reported_once_with_or_without_restart(tmp_path: Path) -> None:
             check(MetaState("c" * 32, 1, meta_nodes=(META,)), Process(META.uuid), 9),
         )
 
-    asyncio.run(check_both())
+    run_simulated(check_both())
 
 
 @dataclass

@@ -13,6 +13,7 @@ from dsdbd.meta.state.meta_state import DataNode, MetaNode, MetaState
 from dsdbd.replication.repair.tombstone_grace import NEVER_NS, hint_lifetime_s
 from dsdbd.storage.background.tombstone_gc import ArrivalHorizon
 from tests.helpers.lone_node import lone_node, services_of, state_of
+from tests.inprocess.cluster import run_simulated
 
 DATA = DataNode(2, "2" * 32, "b:1", "127.0.0.2:1")
 META = MetaNode(3, "3" * 32, "c:1", "127.0.0.3:1")
@@ -61,7 +62,7 @@ def late_with(tmp_path: Path, others: Others, state: MetaState) -> tuple[int, in
             await asyncio.gather(watching, return_exceptions=True)
             await node.peers.close()
 
-    return asyncio.run(all_of_it())
+    return run_simulated(all_of_it())
 
 
 def test_longest_hint_lifetime_applies_even_while_its_node_is_down(tmp_path: Path) -> None:
