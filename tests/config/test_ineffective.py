@@ -67,6 +67,7 @@ def reads(scope: ast.AST, outer: Mapping[str, str]) -> Iterator[tuple[str, str]]
         yield from reads(child, names)
 
 
+@pytest.mark.slow
 def test_the_daemon_reads_every_setting() -> None:
     """To retire a setting, move it to ``schema/removed.py``."""
     read = set(ALIASES)

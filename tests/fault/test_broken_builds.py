@@ -13,6 +13,7 @@ from tests.fault.machine.sandbox import ROOT
 _APPLY_ALL = "from tests.fault.broken import BREAKAGES, break_daemon; break_daemon(BREAKAGES)"
 
 
+@pytest.mark.slow
 def test_every_breakage_replaces_a_part_of_the_daemon() -> None:
     # Use a subprocess, because the patches would break later tests.
     done = subprocess.run([sys.executable, "-c", _APPLY_ALL], cwd=ROOT, capture_output=True, text=True, check=False)

@@ -48,6 +48,7 @@ def _could_make(template: str, text: str) -> bool:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
+@pytest.mark.slow
 def test_sample_messages_exist_in_product(message: str) -> None:
     assert is_of_the_product(message)
 

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from msgspec.structs import replace
 
 from dsdbd.coordinator.services import Services
@@ -72,6 +73,7 @@ def test_peer_recovery_clears_warning_of_transfer_in_comparison_phase(tmp_path: 
     asyncio.run(act())
 
 
+@pytest.mark.slow
 def test_freed_disk_space_triggers_retry(tmp_path: Path) -> None:
     async def act() -> None:
         store, services = await begin(tmp_path)

@@ -110,6 +110,7 @@ def test_plaintext_fallback_is_allowed_only_below_feature_level_2() -> None:
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+@pytest.mark.slow
 def test_a_broken_handshake_closes_its_own_socket_only(run: Callable[[Coroutine[Any, Any, None]], None]) -> None:
     """The socket's descriptor is released immediately, and the next opened file reuses it."""
 

@@ -58,6 +58,7 @@ def seconds(lines: list[str]) -> list[str]:
          .encode(), "room", POINTS),
     ],
 )  # fmt: skip
+@pytest.mark.slow
 def test_every_variant_yields_same_points(tmp_path: Path, content: bytes, tag: str, expected: list[str]) -> None:
     path = tmp_path / "house.csv"
     path.write_bytes(content)

@@ -39,6 +39,7 @@ LAYOUTS = {
 
 
 @pytest.mark.parametrize("text", LAYOUTS.values(), ids=LAYOUTS)
+@pytest.mark.slow
 def test_every_layout_has_the_same_points(tmp_path, text):
     assert read_text(tmp_path, text)[:2] == (POINTS, [])
 

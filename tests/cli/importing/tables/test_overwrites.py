@@ -56,6 +56,7 @@ def test_conflicts_outside_the_selected_time_range_are_ignored(tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(20))
+@pytest.mark.slow
 def test_conflicts_anywhere_in_a_file_agree_with_a_dictionary(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 2_000)
     monkeypatch.setattr("dsdb_cli.importing.reconciling.key_file.RUN_ROWS", 50)

@@ -38,6 +38,7 @@ def column(cells, name="time"):
         *((form, 86_400) for form in ("%Y%m%d", "%b %d %Y", "%d %B %Y", "%Y-%j", "%d.%m.%y")),
     ],
 )  # fmt: skip
+@pytest.mark.slow
 def test_formats_agree_with_strftime(tmp_path, form, step_s):
     generator = random.Random(form)
     seconds = generator.sample(range(1_200_000_000 // step_s, 1_750_000_000 // step_s), 60)
@@ -155,6 +156,7 @@ def test_rows_that_continue_across_midnight_show_the_order_of_day_and_month(tmp_
         ("Europe/Berlin", "2025-03-29T23:00Z"),
     ],
 )
+@pytest.mark.slow
 def test_local_times_around_a_clock_change(tmp_path, monkeypatch, zone, start, order, minutes, newest_first):
     monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 128)
     moments = [datetime.fromisoformat(start) + timedelta(minutes=step) for step in range(0, 240, minutes)]
