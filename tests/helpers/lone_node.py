@@ -35,7 +35,7 @@ def state_of(*shards: Shard, index: int = 1, data_nodes: tuple[DataNode, ...] = 
     return MetaState(
         CLUSTER,
         index,
-        data_nodes=(DataNode(1, UUID, "a:1", "a:2"), *data_nodes),
+        data_nodes=(DataNode(1, UUID, "127.0.0.1:1", "127.0.0.1:2"), *data_nodes),
         databases={"d": Database("d", "p", {"p": policy})},
     )
 
@@ -54,14 +54,14 @@ def lone_node(directory: Path, state: MetaState, **handoff: Any) -> LocalNode:
         config=config,
         clock=clock,
         uuid=UUID,
-        addresses=Addresses("a:2", "", "a:1"),
+        addresses=Addresses("127.0.0.1:2", "", "127.0.0.1:1"),
         join=(),
         peers=PeerClient(LinkSecurity(b"s" * 32), lambda: (CLUSTER, UUID)),
         metadata=metadata,
         disks=Disks({}, 0),
         progress=JoinProgress(),
         fatal=asyncio.get_running_loop().create_future(),
-        identity=Identity(UUID, CLUSTER, "a:2", Phase.MEMBER, data_id=1),
+        identity=Identity(UUID, CLUSTER, "127.0.0.1:2", Phase.MEMBER, data_id=1),
     )
 
 

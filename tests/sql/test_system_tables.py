@@ -71,7 +71,7 @@ def test_users_see_only_their_queries(tmp_path: Path) -> None:
 
 def test_users_see_the_shards_of_databases_that_they_may_read(tmp_path: Path) -> None:
     state = state_of(Shard(4, (1, 9)))
-    for may_read, owners in ((True, [["a:1"]]), (False, [])):
+    for may_read, owners in ((True, [["127.0.0.1:1"]]), (False, [])):
         session = SqlSession(may_read=lambda _, may=may_read: may, user="ann", is_admin=False)
         (shards,) = tables_of(tmp_path, state, session, "shards")
         assert [one["http_addrs"] for one in shards] == owners
@@ -102,6 +102,6 @@ def test_shards_with_infinite_retention_do_not_expire() -> None:
 def test_backup_table_reports_last_run(ended_ns: int, problem: str, state: str) -> None:
     run = BackupRun(UUID, "/backup", SECOND_NS, SECOND_NS, ended_ns, problem)
     (row,) = backup_rows(replace(state_of(), backup=run))
-    assert (row["state"], row["tcp_addr"], row["problem"]) == (state, "a:2", problem or None)
+    assert (row["state"], row["tcp_addr"], row["problem"]) == (state, "127.0.0.1:2", problem or None)
     assert row["last_good"] is None
     assert list(backup_rows(state_of())) == []
