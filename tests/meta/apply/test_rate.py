@@ -1,6 +1,6 @@
-"""Commands per second with a large state; slow, because it builds 10,000 shard groups."""
+"""The work per command with a large state; slow, because it builds 10,000 shard groups."""
 
-import time
+import sys
 
 import pytest
 
@@ -14,18 +14,26 @@ from tests.meta.dialogue import Machine
 
 HOUR = 3_600 * 10**9
 GROUPS = 10_000
-FLOOR_PER_S = 3_000
-FLOOR_IN_ONE_POLICY_PER_S = 1_000  # creating a group copies the references to all groups of its retention policy
 
 
-def rate(state, commands):
-    """Return the state after ``commands``, and the commands applied per second of this thread's CPU time."""
+def lines_per_command(state, commands):
+    """Apply the commands, and return the mean number of Python lines that each executes."""
     blobs = [encode_envelope(Envelope(f"q{n}", n, command)) for n, command in enumerate(commands)]
-    start = time.thread_time()
-    for index, blob in enumerate(blobs):
-        state, answer = apply(state, index + 1, blob)
-        assert answer
-    return state, len(blobs) / (time.thread_time() - start)
+    lines, previous = 0, sys.gettrace()
+
+    def count(_frame, event, _argument):
+        nonlocal lines
+        lines += event == "line"
+        return count
+
+    sys.settrace(count)
+    try:
+        for index, blob in enumerate(blobs):
+            state, answer = apply(state, index + 1, blob)
+            assert answer
+    finally:
+        sys.settrace(previous)
+    return lines / len(blobs)
 
 
 def filled(policies):
@@ -50,8 +58,8 @@ def filled(policies):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("policies", "floor"), [(4, FLOOR_PER_S), (1, FLOOR_IN_ONE_POLICY_PER_S)])
-def test_ten_thousand_shard_groups_do_not_slow_commands_down(policies, floor):
+@pytest.mark.parametrize("policies", [4, 1])
+def test_commands_do_not_visit_every_shard_group(policies):
     state, each = filled(policies)
     blob = encode_state(state)
     assert decode_state(blob) == state
@@ -64,9 +72,5 @@ def test_ten_thousand_shard_groups_do_not_slow_commands_down(policies, floor):
         "users": [c.CreateUser(f"u{n}", "h") for n in range(1000)],
         "databases": [c.CreateDatabase(f"d{n}") for n in range(1000)],
     }
-    rates = dict.fromkeys(kinds, 0.0)
-    for name, commands in [*kinds.items()] * 3:
-        if rates[name] < floor:
-            rates[name] = max(rates[name], rate(state, commands)[1])
-    print({name: round(value) for name, value in rates.items()}, len(blob))
-    assert min(rates.values()) >= floor, rates
+    lines = {name: lines_per_command(state, commands) for name, commands in kinds.items()}
+    assert 0 < max(lines.values()) < each, lines
