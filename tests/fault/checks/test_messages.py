@@ -53,6 +53,7 @@ def test_sample_messages_exist_in_product(message: str) -> None:
     assert is_of_the_product(message)
 
 
+@pytest.mark.slow
 def test_reworded_message_is_detected() -> None:
     assert not is_of_the_product("network: 10.77.0.3:8088: the link is too slow for packets")
 
