@@ -94,9 +94,9 @@ def test_large_block_round_trips() -> None:
 
 
 def test_lines_are_written_as_clients_write_them() -> None:
-    (points,) = parsed(b'm\\ 1,b=2,a=1 i=-3i,f=1.5,t=T,s="a \\"b\\" \\\\ c",k\\ =F 7\nm\\ 1,a=1,b=2 f=1e300 8').points
+    (points,) = parsed(b'm\\ 1,b=2,a=1 f=1.5,i=-3i,k\\ =F,s="a \\"b\\" \\\\ c",t=T 7\nm\\ 1,a=1,b=2 f=1e300 8').points
     assert text_of(points, 2).decode().splitlines() == [
-        'm\\ 1,a=1,b=2 i=-3i,f=1.5,t=true,s="a \\"b\\" \\\\ c",k\\ =false 7',
+        'm\\ 1,a=1,b=2 f=1.5,i=-3i,k\\ =false,s="a \\"b\\" \\\\ c",t=true 7',
         "m\\ 1,a=1,b=2 f=1e+300 8",
     ]
 
