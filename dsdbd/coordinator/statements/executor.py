@@ -23,6 +23,7 @@ from dsdbd.coordinator.statements.show_schema import show_schema
 from dsdbd.coordinator.statements.show_stats import show_diagnostics, show_stats
 from dsdbd.coordinator.statements.time_bounds import check_date
 from dsdbd.coordinator.statements.undrop import UNDROPS, show_dropped, undrop
+from dsdbd.coordinator.statements.users import is_administrator
 from dsdbd.coordinator.statements.visibility import may_see_continuous_query
 from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.errors import RequestError
@@ -199,9 +200,9 @@ def _without_passwords(subscriptions: show_tables.Table) -> show_tables.Table:
 def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
     """Return the databases visible to a user. Non-administrators see only those on which they have a privilege."""
     table = show_tables.show_databases(state)
-    known = None if user is None else state.users.get(user)
-    if user is None or (known and known.admin):
+    if user is None or is_administrator(state, user):
         return table
+    known = state.users.get(user)
     return table._replace(rows=[row for row in table.rows if known and known.privileges.get(str(row[0]))])
 
 
