@@ -18,7 +18,7 @@ from dsdbd.meta.state.meta_state import DataNode, IncomingCopy, Shard
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.storage import ShardKey
 from tests.helpers.lone_node import lone_node, services_of, state_of
-from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.cluster import run_simulated
 from tests.storage.storage_model import make_batch, open_store
 
 BATCH = make_batch(1, [("h", 1, {"f": 1.0})])
@@ -93,14 +93,8 @@ class Coordinator:
         return {peer: " ".join(requests) for peer, requests in self.requests.items()}
 
 
-@pytest.fixture(scope="module")
-def simulation(tmp_path_factory):
-    with InProcessCluster(tmp_path_factory.mktemp("simulation")) as cluster:
-        yield cluster
-
-
 @pytest.fixture
-def run(simulation, tmp_path):
+def run(tmp_path):
     async def main(check, scripts, options):
         errors = []
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
@@ -114,11 +108,7 @@ def run(simulation, tmp_path):
                 store.close()
         assert not errors
 
-    def simulate(*arguments):
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-            runner.run(main(*arguments))
-
-    return lambda check, scripts, **options: simulation.background(simulate, check, scripts, options).result()
+    return lambda check, scripts, **options: run_simulated(main(check, scripts, options))
 
 
 @pytest.mark.parametrize(
