@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from hypothesis import Phase, given, settings, strategies
+from hypothesis import Phase, settings
 
 from tests.mutation.forked import Run, run_tests
 from tests.mutation.mutants import Mutant
@@ -62,7 +62,6 @@ class Trial:
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         for module in self._switches.modules:
             importlib.import_module(module)
-        given(strategies.text())(lambda _: None)()  # Hypothesis scans all modules on its first use
         self._items = {item.nodeid: item for item in session.items}
         files: dict[Path, list[str]] = defaultdict(list)
         for item in session.items:

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Generator
 
 import pytest
+from hypothesis.internal.conjecture import providers
 
 from tests.live.timing import STALLS_VARIABLE
 
@@ -22,8 +23,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    # The quick profile needs no seed, because it always generates the same examples.
-    if config.option.hypothesis_seed is None and config.option.hypothesis_profile != "quick":
+    if config.option.hypothesis_profile == "quick":
+        # This profile needs no seed. However, Hypothesis also draws constants from the source of all imported modules,
+        # so a test would get other examples when it is repeated alone. It has no setting for this.
+        providers.is_local_module_file = lambda _: False
+    elif config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(random.randrange(10**9))
     if config.option.stalls:
         os.environ[STALLS_VARIABLE] = config.option.stalls

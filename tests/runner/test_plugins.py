@@ -91,6 +91,21 @@ def test_a(name):
     assert re.findall(r"drawn \[.*", second) == re.findall(r"drawn \[.*", first)[:1] != []
 
 
+def test_quick_examples_do_not_depend_on_other_modules(tmp_path: Path) -> None:
+    write_suite(
+        tmp_path,
+        "_hypothesis_pytestplugin",
+        "tests.runner.seeds",
+        conftest="import hypothesis\nhypothesis.settings.register_profile('quick', derandomize=True, deadline=None)",
+        library=f"NUMBERS = {list(range(7000, 7500))}",
+        test_other="import library",
+        test_random="import hypothesis as h\n@h.given(h.strategies.integers())\ndef test_a(n): print('drawn', n)",
+    )
+    outputs = (run(tmp_path, "--hypothesis-profile=quick", tests) for tests in (".", "test_random.py"))
+    together, alone = (re.findall("drawn .*", output) for output in outputs)
+    assert together == alone != []
+
+
 def test_stalls_block_the_event_loop(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     try:
