@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import atexit
-import functools
+import fcntl
 import io
+import os
 import shutil
 import subprocess
 import tarfile
@@ -20,6 +21,7 @@ RELEASES = {"0.1.0": "b1a06ce", "0.2.0": "4f452216", "0.3.0": "f155b458"}
 """The commit of each release. The first two releases report their version as 0.1.0."""
 FIRST_RELEASE = RELEASES["0.1.0"]
 _ROOT = Path(__file__).parents[2]
+_DIRECTORY_VARIABLE = "TEST_RELEASES"
 
 
 def released_environ(version: str = "0.1.0") -> dict[str, str]:
@@ -28,9 +30,8 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     The optional compiled modules are not built, so the release runs their Python equivalents. If the commit is not
     available, as in a shallow clone, the test is skipped.
     """
-    command = [require("git"), "archive", RELEASES[version], "dsdb*", *([] if version == "0.1.0" else ["client"])]
     try:
-        directory = _extract(*command)
+        directory = _extract(RELEASES[version], ["dsdb*"] if version == "0.1.0" else ["dsdb*", "client"])
     except (OSError, subprocess.CalledProcessError) as error:
         detail = str(error) if isinstance(error, OSError) else error.stderr.decode(errors="replace").strip()
         reason = f"cannot extract version {version} (commit {RELEASES[version]}); fetch the full history: {detail}"
@@ -42,14 +43,24 @@ def released_environ(version: str = "0.1.0") -> dict[str, str]:
     return environ
 
 
-@functools.cache
-def _extract(*command: str) -> str:
-    """Extract a release once per test process, so that its modules are compiled and preloaded only once."""
-    archive = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True).stdout
-    directory = tempfile.mkdtemp(prefix="dsdb-release-")
-    atexit.register(shutil.rmtree, directory, ignore_errors=True)
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
-        files.extractall(directory)
-    RELEASE_DIRECTORIES.add(directory)
-    return directory
+def releases_directory() -> Path:
+    """Return the temporary directory of the extracted releases, which processes that start later inherit."""
+    if _DIRECTORY_VARIABLE not in os.environ:
+        os.environ[_DIRECTORY_VARIABLE] = tempfile.mkdtemp(prefix="dsdb-releases-")
+        atexit.register(shutil.rmtree, os.environ[_DIRECTORY_VARIABLE], ignore_errors=True)
+    return Path(os.environ[_DIRECTORY_VARIABLE])
+
+
+def _extract(commit: str, paths: list[str]) -> str:
+    """Extract a release once for all test workers, so that its modules are compiled only once."""
+    directory = releases_directory() / commit
+    with directory.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not directory.exists():
+            command = [require("git"), "archive", commit, *paths]
+            archive = subprocess.run(command, cwd=_ROOT, capture_output=True, check=True).stdout
+            with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+                files.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
+                files.extractall(directory)
+    RELEASE_DIRECTORIES.add(str(directory))
+    return str(directory)

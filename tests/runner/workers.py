@@ -6,6 +6,8 @@ import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
 
+from tests.live.released import releases_directory
+
 _TOGETHER = (
     "tests/clients/",
     "tests/fault/",
@@ -33,6 +35,12 @@ _LONGEST = (
     "tests/storage/",
 )
 """The directories with the longest-running modules, in the order in which they start. Short modules fill the end."""
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_setupnodes() -> None:
+    """Create the directory of the releases before the workers start, so that they share it."""
+    releases_directory()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
