@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 
 from dsdb_cli.importing.lines import each_line
@@ -13,16 +13,9 @@ from dsdb_cli.importing.source import Points
 class RateLimiter:
     """A rate limiter that releases ``points_per_second`` points at an even pace. A rate of 0 means no limit."""
 
-    def __init__(
-        self,
-        points_per_second: int,
-        clock_s: Callable[[], float] = time.monotonic,
-        sleep: Callable[[float], object] = time.sleep,
-    ) -> None:
+    def __init__(self, points_per_second: int) -> None:
         self._rate = points_per_second
-        self._clock_s = clock_s
-        self._sleep = sleep
-        self._due_s = clock_s()
+        self._due_s = time.monotonic()
 
     def pieces(self, points: Points) -> Iterator[Points]:
         """Yield a batch in parts of at most one second's worth of points, sleeping until each part is due."""
@@ -30,9 +23,9 @@ class RateLimiter:
             yield points
             return
         for part in _parts(points, self._rate) if points.count > self._rate else (points,):
-            now_s = self._clock_s()
+            now_s = time.monotonic()
             if self._due_s > now_s:
-                self._sleep(self._due_s - now_s)
+                time.sleep(self._due_s - now_s)
             # Do not catch up after a delay, because the purpose of the limit is to protect the servers.
             self._due_s = max(self._due_s, now_s) + part.count / self._rate
             yield part

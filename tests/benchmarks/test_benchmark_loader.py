@@ -108,6 +108,16 @@ def test_other_errors_abort_load() -> None:
         load_one_by_one(running.target, [b"POST / HTTP/1.1\r\nContent-Length: 0\r\n\r\n"] * 3, 2)
 
 
+def test_fixed_rate_load_holds_back_bodies_that_are_not_due() -> None:
+    with server(OK) as slow, server(OK) as fast:
+        load = Load(slow.target, endless(some_bodies(2, 4), 10**9), 1, rate=0.001)
+        wait_until(lambda: slow.bodies, "the first body")
+        Load(fast.target, iter(some_bodies(50, 4)), 1).wait()
+        sent = len(slow.bodies)
+        load.stop()
+    assert sent == 1
+
+
 def test_fixed_rate_load_repeats_bodies_with_later_timestamps() -> None:
     bodies = some_bodies(2, 4)
     with server(OK) as running:
@@ -115,7 +125,6 @@ def test_fixed_rate_load_repeats_bodies_with_later_timestamps() -> None:
         wait_until(lambda: len(running.bodies) >= 5, "five bodies")
         loaded = load.stop()
     assert loaded.requests == len(running.bodies) >= 5
-    assert loaded.rows / loaded.elapsed_s < 2_000
     times_ns = [int(line.split()[-1]) for body in running.bodies for line in body.splitlines()]
     assert times_ns[:8] == [10**18 + 10**9 + number for number in range(8)]
     assert times_ns[8] == 10**18 + 2 * 10**9

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 import urllib.parse
 from random import Random
 
@@ -138,7 +137,9 @@ def test_no_password_survives_redaction(password: str) -> None:
         assert REDACTED in hidden
 
 
-def test_redaction_takes_linear_time() -> None:
+@pytest.mark.slow
+def test_long_repetitive_text_is_redacted() -> None:
+    """The text is so long that a pattern with quadratic cost would hang."""
     for piece in (
         "password ",
         "password/*",
@@ -158,9 +159,7 @@ def test_redaction_takes_linear_time() -> None:
         "%25",
         "secret '",
     ):
-        started = time.thread_time()
-        redact(piece * (20_000 // len(piece)))
-        assert time.thread_time() - started < 10, piece
+        assert "hunter2" not in redact("http://u:hunter2@h " + piece * (2_000_000 // len(piece))), piece
 
 
 def test_no_accepted_spelling_survives_redaction() -> None:

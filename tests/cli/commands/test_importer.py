@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import re
-import time
 from pathlib import Path
 from typing import Any
 
@@ -88,18 +87,6 @@ def test_only_invalid_lines_of_batch_are_rejected(influxd: Any, dsdb: Any, datab
         f"{DATED}2 points were not inserted\n",
         done.stderr,
     )
-
-
-@pytest.mark.slow
-@pytest.mark.debian
-def test_import_respects_rate_limit(influxd: Any, dsdb: Any, database: str, tmp_path: Path) -> None:
-    path = tmp_path / "export"
-    path.write_text("# DML\n" + "".join(f"m v=1 {number}\n" for number in range(10_001)))
-    started_s = time.monotonic()
-    done = dsdb("-port", influxd.port, "-import", "-path", path, "-database", database, "-pps", 5_000)
-    assert done.returncode == 0
-    # The third batch has one line, and waits for the two seconds that the first two batches are allotted.
-    assert time.monotonic() - started_s >= 2.0
 
 
 @pytest.mark.slow

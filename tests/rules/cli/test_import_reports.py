@@ -8,6 +8,8 @@ import urllib.request
 
 import pytest
 
+from tests.inprocess.programs import run_cli
+
 pytestmark = pytest.mark.slow
 START = 1_767_225_600
 
@@ -159,6 +161,18 @@ def test_a_row_that_the_cluster_rejects_is_reported_with_its_line(run, flags):
     run("c.csv", "time,v\n2026-01-01,1\n", "lines")
     _, lines = run("c.csv", 'time,v,s\n2026-01-01,,"a\nb"\n2026-01-02,,c\n\n2026-01-02 12:00,1.5,d\n', "lines", *flags)
     assert [line.split(": ")[0] for line in lines if "field type conflict" in line] == ["c.csv:6"]
+
+
+@pytest.mark.parametrize("command", [("import",), ("-import", "-path")])
+def test_import_respects_rate_limit(node, tmp_path, command):
+    path = tmp_path / "export"
+    path.write_text("# DML\n" + "".join(f"m v=1 {START + number}000000000\n" for number in range(10_001)))
+    node.rows("CREATE DATABASE paced")
+    started_s = node.cluster.now_s
+    done = run_cli(*command, path, "-host", node.address, "-database", "paced", "-pps", 5_000)
+    assert done.returncode == 0, done
+    # The third batch has one line, and waits for the two simulated seconds that the first two batches are allotted.
+    assert 2 <= node.cluster.now_s - started_s < 3
 
 
 def test_rejected_write_suggests_remedy(run):
