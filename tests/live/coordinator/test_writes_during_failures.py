@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.helpers.databases import create
+from tests.helpers.examples import by_profile
 from tests.helpers.tools import needs
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.rules.coordinator.test_writes_during_failures import count
@@ -97,8 +98,9 @@ def test_kill_under_load_loses_no_acknowledged_point(cluster: Cluster, replicati
 def test_client_disconnect_cancels_query(cluster: Cluster) -> None:
     nodes = cluster.grow(2)
     create(nodes, "d", "REPLICATION 1")
-    lines = "\n".join(f"cpu,host=h{n % 50} value={n % 977} {n * 1000}" for n in range(150_000))
-    assert nodes[0].write(lines, db="d", timeout_s=120).status == 204
+    for start in range(0, by_profile(quick=150_000, full=900_000), 150_000):
+        lines = "\n".join(f"cpu,host=h{n % 50} value={n % 977} {n * 1000}" for n in range(start, start + 150_000))
+        assert nodes[0].write(lines, db="d", timeout_s=120).status == 204
     text = "; ".join(["SELECT stddev(value), median(value) FROM cpu GROUP BY time(1ms), host fill(none)"] * 400)
     connection = http.client.HTTPConnection(nodes[0].address, timeout=60)
     connection.request("POST", "/query", urllib.parse.urlencode({"db": "d", "q": text}))

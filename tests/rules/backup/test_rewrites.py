@@ -17,6 +17,7 @@ from dsdb_tools.backup.create import Backup
 from dsdb_tools.backup.flags import parse_backup
 from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest
 from dsdbd.storage.blocks.tombstone import encode_tombstones
+from tests.helpers.examples import by_profile
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import wait_until
 from tests.rules.backup.test_point_in_time import now
@@ -396,7 +397,7 @@ def test_read_consistency_is_restored(node, source):
 
 
 def test_backup_waits_for_a_running_schema_change(node, source, monkeypatch):
-    source.write(1, range(6))
+    source.write(1, range(by_profile(quick=6, full=60)))
     monkeypatch.setattr(node, "on_sync", lambda _: time.sleep(0.02))
     rename = node.cluster.background(source.execute, RENAMES[0])
     wait_until(lambda: node.get("/cluster/backup").json["running_changes"], "the rename runs")

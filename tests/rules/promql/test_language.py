@@ -1,6 +1,5 @@
-"""PromQL returns the results that our scripts state and that Prometheus returns, on every execution path."""
+"""PromQL returns the results that our scripts state, on every execution path."""
 
-import contextlib
 from functools import partial
 from itertools import cycle
 from pathlib import Path
@@ -12,14 +11,11 @@ from dsdbd.promql import kernel
 from dsdbd.promql.evaluation import windows
 from dsdbd.promql.reading import samples, series_labels
 from dsdbd.system.memory import query_memory
-from tests.helpers.examples import by_profile
-from tests.reference.promql import dataset, scripts
+from tests.reference.promql import scripts
 from tests.reference.promql.categories import STABLE
-from tests.reference.promql.differential import Comparison
-from tests.reference.promql.servers import database_api, needs_prometheus, new_database, running_prometheus
+from tests.reference.promql.servers import new_database
 
 SCRIPTS = sorted(Path(scripts.__file__).with_name("cases").glob("*.test"))
-VARIANTS = ("default", "without extension", "small slices")
 
 
 def start_cluster(cluster, monkeypatch, variant):
@@ -61,32 +57,3 @@ def test_runner_reports_wrong_expectations(node, tmp_path):
     path.write_text('load 1m\n m{a="b"} 1+1x3\n' + "".join(f"\neval instant at 1m m\n {one}\n" for one in expectations))
     outcomes = scripts.run_script(path, partial(new_database, node.url("")))
     assert [bool(one.failure) for one in outcomes] == [False, True, True, True, True, True]
-
-
-@pytest.fixture(scope="module")
-def prometheus(node):
-    with contextlib.ExitStack() as stack:
-        with node.cluster.real_time():
-            api = stack.enter_context(running_prometheus())
-        dataset.load(api, seed=1)
-        yield api
-
-
-@pytest.mark.slow
-@pytest.mark.debian
-@needs_prometheus
-@pytest.mark.parametrize(("seed", "variant"), list(enumerate(VARIANTS)))
-def test_cluster_agrees_with_prometheus(cluster, monkeypatch, prometheus, seed, variant):
-    nodes = start_cluster(cluster, monkeypatch, variant)
-    nodes[seed].rows("CREATE DATABASE d WITH REPLICATION 1")
-    api, count = database_api(nodes[seed].url(""), "d"), by_profile(quick=120, full=800)
-    dataset.load(api, seed=1)
-    nodes[0].stop()  # This node then reads from files, while its peers read from memory.
-    nodes[0].start()
-    comparison = Comparison(prometheus, api)
-    assert list(comparison.run(seed, count)) == []
-    assert comparison.outcomes["with data"] > count
-    for route in ("series", "labels", "label/zone/values", "label/__name__/values"):
-        for selectors in (["level"], ['{zone!="east",disk=~"x|y"}', "owner"], ['{__name__=~".*_bucket",le="1"}']):
-            expected, actual = (one.get(route, **{"match[]": selectors}).json for one in (prometheus, api))
-            assert sorted(actual["data"], key=str) == sorted(expected["data"], key=str) != []

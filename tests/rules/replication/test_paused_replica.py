@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
-
-if TYPE_CHECKING:
-    pass
 
 DEADLINE_S = 60.0
 SETTINGS = {
@@ -37,7 +32,7 @@ def test_no_read_from_a_paused_owner_misses_points(cluster: InProcessCluster) ->
             )
             assert others[0].write(f"m v={turn} {turn}", db="d", consistency="quorum").status == 204
         # Query immediately: every result, including the first, must contain the point.
-        for _ in range(5):
+        for _ in range(20):
             for node in nodes:
                 assert len(node.rows("SELECT v FROM m", db="d")) == turn + 1, (turn, node is victim)
         wait_until(lambda: are_equal(nodes, "d"), "its replicas are compared", DEADLINE_S, 0.1)
