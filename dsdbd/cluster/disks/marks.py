@@ -89,6 +89,7 @@ class DiskMarks:
         self.is_moving = False
         """Whether the node has a new address, and has not reached a leader from there yet."""
         self._seen_marks: set[Kind] = set()
+        self._holds_influxdb_files = False
 
     @property
     def has_storage(self) -> bool:
@@ -111,7 +112,8 @@ class DiskMarks:
         held = {kind: str(self._paths[kind]) for kind, one in seen.items() if one.has_points}
         if held:
             marks = {kind: seen[kind].mark for kind in held}
-            of_influxdb = (self._meta_dir / "meta.db").exists()
+            of_influxdb = not any(marks.values()) and (self._meta_dir / "meta.db").exists()
+            self._holds_influxdb_files = of_influxdb
             raise IdentityError(foreign_data_message(held, marks, str(self._meta_dir), of_influxdb=of_influxdb))
 
     def foreign_directories(self, identity: Identity) -> list[str]:
@@ -126,7 +128,7 @@ class DiskMarks:
 
     def with_import_advice(self, message: str) -> str:
         """Return a startup error message, with the import command appended if the directories hold points."""
-        if Kind.DATA not in self._paths or "dsdb import" in message:
+        if Kind.DATA not in self._paths or self._holds_influxdb_files:  # that error has its own command
             return message
         data, wal = self._paths[Kind.DATA], self._paths[Kind.WAL]
         if Kind.DATA not in self._taken and is_locked(data):

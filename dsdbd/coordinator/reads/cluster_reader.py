@@ -188,8 +188,7 @@ class ClusterReader:
                 yield batch
             check()
         except Unavailable as error:
-            advice = "" if "; retry" in error.message else "; retry the query"
-            raise ScanInterrupted(error.message + advice) from error
+            raise ScanInterrupted(error.message) from error
 
     def _all_local(
         self,

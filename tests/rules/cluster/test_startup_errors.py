@@ -40,6 +40,16 @@ def with_secret(path: Path) -> dict[str, list[str]]:
     return {"meta": [f'cluster-secret-file = "{path}"']}
 
 
+@pytest.mark.parametrize("of_influxdb", [False, True])
+def test_foreign_points_are_rejected_with_one_import_command(cluster: InProcessCluster, of_influxdb: bool) -> None:
+    node = cluster.add()
+    for name in ("data/d/autogen/1/000000001-000000001.tsm", "meta/meta.db")[: 1 + of_influxdb]:
+        (node.root / name).parent.mkdir(parents=True)
+        (node.root / name).write_bytes(b"points")
+    refused(node, 12, "InfluxDB files" if of_influxdb else "points of another node")
+    assert node.log.splitlines()[-1].count("dsdb import") == 1
+
+
 def test_wiped_node_at_registered_address_is_rejected(cluster: InProcessCluster) -> None:
     first, second = cluster.grow(2)
     # A third node preserves the majority while the second is down.

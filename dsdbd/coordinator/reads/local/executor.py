@@ -206,7 +206,7 @@ class _CompletenessCheck:
         node, own = self._node, self._node.data_id
         if isinstance(error, OSError):
             log.warning("data files cannot be read", reason=str(error))
-            raise ShardUnavailable(f"data node {own} cannot read its files: {error}") from error
+            raise ShardUnavailable(f"data node {own} cannot read its files: {error}; retry the query") from error
         if error is not None:
             return
         if self._shards.sole_owner_in is node.metadata.state:
