@@ -195,7 +195,10 @@ def members_payload(members: Sequence[str]) -> bytes:
 
 
 def encode_journal(state: JournalContent) -> list[bytes]:
-    """Encode a whole journal file as a list of chunks, with every record marked as not yet synced."""
+    """Encode a whole journal file as a list of chunks, which must be written atomically.
+
+    Such a file cannot be torn, so each record marks all earlier records as synced.
+    """
     chunks = [file_header(state.salt)]
     offset = FILE_HEADER_BYTES
     records = [
@@ -205,6 +208,6 @@ def encode_journal(state: JournalContent) -> list[bytes]:
     ]
     records += [(RecordType.ENTRY, entry_payload(entry)) for entry in state.entries]
     for kind, payload in records:
-        chunks.append(encode_record(kind, payload, offset=offset, synced=0, salt=state.salt))
+        chunks.append(encode_record(kind, payload, offset=offset, synced=offset, salt=state.salt))
         offset += len(chunks[-1])
     return chunks

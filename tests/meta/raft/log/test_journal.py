@@ -256,3 +256,35 @@ def test_file_header_matches_format(tmp_path):
     assert record is not None
     assert record.kind is RecordType.MEMBERS
     shutil.copy(path, tmp_path / "copy")
+
+
+def test_corruption_directly_after_a_compaction_is_not_a_torn_tail(tmp_path):
+    path = tmp_path / "journal"
+    ends = filled(path, 4)
+    journal = open_journal(path)
+    journal.setCurrentTerm(7, "b:1")
+    journal.deleteEntriesTo(1)
+    journal.close()
+    data = path.read_bytes()
+    for position in range(len(data) - (ends[-1] - ends[-2])):
+        with pytest.raises(CorruptData):
+            records.replay(data[:position] + bytes([data[position] ^ 1]) + data[position + 1 :])
+
+
+@pytest.mark.parametrize("junk", [b"x", b"xx", b"xxx"])
+def test_smallest_record_proves_corruption_at_any_offset(junk):
+    data = b"".join(records.encode_journal(records.JournalContent(members=MEMBERS))) + junk
+    witness = records.encode_record(RecordType.CLEAR, b"", offset=len(data), synced=len(data), salt=0)
+    with pytest.raises(CorruptData, match=f"a valid record follows at byte {len(data)}"):
+        records.replay(data + witness)
+
+
+@pytest.mark.parametrize(("kind", "excess", "is_valid"), [(1, 0, True), (1, 1, False), (7, 0, False)])
+def test_record_needs_a_known_type_and_a_bounded_size(kind, excess, is_valid):
+    data = records.encode_record(kind, bytes(records.MAX_PAYLOAD_BYTES + excess), offset=0, synced=0, salt=0)
+    assert (records.parse_record(data, 0, 0) is not None) == is_valid
+
+
+def test_journal_with_only_a_header_lacks_its_voters():
+    with pytest.raises(CorruptData, match="list of voters is missing"):
+        records.replay(records.file_header(1))
