@@ -154,3 +154,13 @@ def test_offline_changes_are_atomic_and_the_backup_is_durable(disk, journal):
     disk.check(lambda: offline.back_up_log(disk.root, disk.root / "old"), lambda at: state(at / "old"), None, renamed)
     disk.check(lambda: offline.force_sole_voter(disk.root, "c:1", 9, b"state"), state, renamed, ("c:1", b"state", 9))
     assert state(disk.root / "old") == renamed
+
+
+@pytest.mark.parametrize("first", ["close", "abandon", "_destroy"])
+def test_a_journal_can_be_closed_again(disk, journal, first):
+    getattr(journal, first)()
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        journal.add(b"\x01", 4, 0)
+    journal.close()
+    journal.abandon()
+    assert indexes(disk.root) == [1, 2, 3]

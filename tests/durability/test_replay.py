@@ -7,12 +7,15 @@ from contextlib import closing
 
 import pytest
 
+from dsdbd.model.columns import Batch, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import Record, RecordKind, ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.recovery import replay_log
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.storage.wal.log import LogWriter
-from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, make_batch, open_store, put, scan
+from tests.durability.test_store_upkeep import simulated
+from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, make_batch, make_points, open_store, put, scan
 
 DELETE = Record(RecordKind.DELETE, KEY, encode_tombstones([Tombstone("m", None, MIN_NS, MAX_NS, 2)]))
 DROP = Record(RecordKind.DROP, KEY, b"")
@@ -132,3 +135,50 @@ def test_an_error_while_reading_ahead_fails_the_replay(tmp_path):
             report=pytest.fail,
             progress=bool,
         )
+
+
+@pytest.mark.parametrize(("step_s", "waits", "reports"), [(0.03, 2, 0), (0.5, 4, 1)])
+def test_checks_and_reports_keep_their_intervals(tmp_path, monkeypatch, step_s, waits, reports):
+    write_log(tmp_path, [Record(RecordKind.WRITE, KEY, b"not a batch")] * 4)
+    skipped, waited, messages = [], [], []
+    monkeypatch.setattr(time, "monotonic", lambda: 100 + step_s * len(skipped))
+    replay_into_new_store(
+        tmp_path, report=skipped.append, progress=messages.append, wait_for_memory=lambda: waited.append(1)
+    )
+    assert (len(waited), len(messages) - 1) == (waits, reports)
+
+
+def test_a_replayed_delete_frees_the_type_of_a_field_and_is_stored_once(tmp_path):
+    integers = make_points([("a", 3, {"i": 1})])
+    retyped = Points("m", integers.series, integers.series_index, integers.time_ns, {"f": integers.fields["i"]})
+    record = Record(RecordKind.WRITE, KEY, encode_batch(Batch(3, (retyped,))))
+    write_log(tmp_path, [write(1), record, DELETE, record])
+    inodes = set()
+    for is_first in (True, False):
+        with closing(open_store(tmp_path)) as store:
+            assert [row[1:] for row in scan(store.shard(1))] == [(3, {"f": 1})]
+            assert not is_first or "skipped a record" in store.problems()[0]
+            inodes.add((store.shard(1).directory / TOMBSTONES_FILE).stat().st_ino)
+    assert len(inodes) == 1
+
+
+@pytest.mark.parametrize(("memory_bytes", "queued"), [(0, 1), (24 << 20, 3), (1 << 30, 16)])
+@simulated
+def test_memory_limits_how_far_a_replay_reads_ahead(tmp_path, memory_bytes, queued):
+    write_log(tmp_path, [Record(RecordKind.WRITE, ShardKey("db", "p", number), b"bad") for number in range(20)])
+
+    def stall(_problem):
+        time.sleep(1)
+        raise InterruptedError
+
+    with closing(open_store(tmp_path / "new")) as store:
+        options = {"wait_for_memory": bool, "report": stall, "progress": bool, "memory_bytes": memory_bytes}
+        with pytest.raises(InterruptedError):
+            replay_log(tmp_path / "wal", lambda key: store.make_replica(key, 0, 99).shard, **options)
+        assert len(store.shards()) == queued + 2, "each of the two threads holds one more record"
+
+
+def test_a_dropped_shard_does_not_return_empty(tmp_path):
+    write_log(tmp_path, [write(1), DROP])
+    with closing(open_store(tmp_path)) as store:
+        assert not store.shards()

@@ -233,3 +233,49 @@ def test_a_removed_checkpoint_does_not_return(disk):
     write_atomic(path, path.read_bytes())  # The kernel may write the file back at any time.
     load = partial(checkpoint.load_checkpoint, log_id="id")
     disk.check(lambda: checkpoint.remove_checkpoint(disk.root), load, (3, 40), None)
+
+
+def test_a_report_lists_the_first_five_corrupt_offsets(disk):
+    (disk.root / FIRST).write_bytes(encode_header(1) + (b"x" + RECORD) * 6)
+    reports = []
+    assert replayed(disk.root, reports.append) == "a" * 6
+    offsets = ", ".join(str(HEADER_BYTES + number * (RECORD_BYTES + 1)) for number in range(5))
+    assert f"at byte {offsets}: its 6 valid records" in reports[0]
+
+
+def test_an_erased_file_is_corrupt_from_its_start_and_is_kept_without_a_copy(disk):
+    (disk.root / FIRST).write_bytes(bytes(50))
+    inode, reports = (disk.root / FIRST).stat().st_ino, []
+    assert replayed(disk.root, reports.append) == ""
+    assert "at byte 0: its 0 valid records" in reports[0] and reports[0].path.stat().st_ino == inode
+
+
+def with_bad_second_page(monkeypatch) -> None:
+    pread = os.pread
+
+    def read(fd, size, at):
+        return raising(errno.EIO)() if at <= 4096 < at + size else pread(fd, size, at)
+
+    monkeypatch.setattr(os, "pread", read)
+
+
+def test_an_unreadable_end_is_not_a_torn_write(disk, log, monkeypatch):
+    log.append([*records("a"), Record(RecordKind.WRITE, KEY, bytes(5_000))])
+    with_bad_second_page(monkeypatch)
+    reports = []
+    assert replayed(disk.root, reports.append) == "a"
+    assert "corrupt at byte 4096:" in reports[0]
+
+
+def test_two_threads_may_remove_the_same_file(tmp_path, monkeypatch):
+    (tmp_path / FIRST).touch()
+    unlink = os.unlink
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "unlink", lambda path: (unlink(path), unlink(path)))
+        remove_before(tmp_path, 2)
+    assert numbers(tmp_path) == []
+
+
+def test_other_users_have_no_access(disk, log):
+    log.roll()
+    assert not (disk.root / FIRST).stat().st_mode & 0o137

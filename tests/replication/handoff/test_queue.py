@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import time
+import weakref
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,7 @@ from dsdbd.replication.handoff.queue import HandoffQueue, QueueFull
 from dsdbd.storage import Record, RecordKind, ShardKey
 from dsdbd.storage.wal.format import encode_record
 from dsdbd.system.disk.free_space import Disks
+from tests.durability.test_wal import with_bad_second_page
 from tests.helpers.examples import examples
 
 KEYS = (ShardKey("db", "autogen", 1), ShardKey("db", "other", 2))
@@ -302,3 +305,68 @@ def test_full_disk_rejects_points_but_not_deletes(tmp_path: Path, monkeypatch: p
     queue.append([delete])
     assert queue.lost_shards == set(KEYS) and drain(queue) == [7]
     queue.close()
+
+
+@pytest.mark.parametrize(("later_s", "files"), [(-1, 2), (0, 1), (3_599, 1), (3_600, 2)])
+def test_file_is_used_for_an_hour_unless_the_clock_goes_back(tmp_path, monkeypatch, later_s, files) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        for age_s in (0, later_s):
+            monkeypatch.setattr(time, "time", lambda age_s=age_s: 10_000.0 + age_s)
+            queue.append([record(0)])
+            assert queue.oldest_s() == max(age_s, 0)
+        assert len(list(tmp_path.glob("*.wal"))) == files
+
+
+def test_files_expire_only_above_the_age_and_size_limits(tmp_path, monkeypatch) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        queue.append([record(0)])
+        monkeypatch.setattr("dsdbd.replication.handoff.queue.MAX_HANDOFF_CORRUPT_BYTES", queue.size_bytes)
+        queue.quarantine_oldest_file()
+        queue.quarantine(record(1))
+        queue.append([record(2)])
+        for path in tmp_path.rglob("*.wal"):
+            os.utime(path, (900, 900))
+        monkeypatch.setattr(time, "time", lambda: 1_000.0)
+        for max_age_s, left in ((100, 3), (99, 0)):
+            queue.expire(max_age_s)
+            assert len(list(tmp_path.rglob("*.wal"))) == left
+
+
+def test_file_is_read_again_only_after_it_has_grown(tmp_path, monkeypatch) -> None:
+    pread, offsets = os.pread, []
+    monkeypatch.setattr(os, "pread", lambda fd, size, at: offsets.append(at) or pread(fd, size, at))
+    with closing(open_queue(tmp_path)) as queue:
+        for size, hints in ((0, 1), (600, 2), (0, 2)):  # the last hint starts another file
+            queue.append([record(0, size)])
+            assert len(queue.next(1_000)) == len(queue.next(1_000)) == hints == offsets.count(0)
+
+
+@pytest.mark.parametrize("is_newest", [False, True])
+def test_damaged_last_hint_is_a_torn_write_only_in_the_newest_file(tmp_path, is_newest) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        queue.append([record(0), record(2, 600)])
+        queue.append([record(4), record(6, 600)])
+        path = sorted(tmp_path.glob("*.wal"))[is_newest]
+        path.write_bytes(path.read_bytes()[:-1] + b"x")
+        assert drain(queue) == ([0, 2, 4] if is_newest else [0, 4, 6])
+        assert queue.lost_shards == (set() if is_newest else {KEYS[0]})
+
+
+def test_hints_before_a_bad_sector_are_delivered_and_their_shards_repaired(tmp_path, monkeypatch) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        queue.append([record(0), record(2, 5_000)])
+        with_bad_second_page(monkeypatch)
+        assert drain(queue) == [0] and queue.lost_shards == {KEYS[0]}
+
+
+def test_closed_queue_holds_no_file_open(tmp_path) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        queue.append([record(0)])
+    assert not [link for link in Path("/proc/self/fd").iterdir() if link.resolve().is_relative_to(tmp_path)]
+
+
+def test_delivered_hints_are_not_kept_in_memory(tmp_path) -> None:
+    with closing(open_queue(tmp_path)) as queue:
+        queue.append([record(0)])
+        payload = weakref.ref(queue.next(1)[0][1].payload)
+        assert drain(queue) == [0] and payload() is None

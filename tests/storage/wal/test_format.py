@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import struct
+import zlib
 from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from dsdbd.errors import CorruptData
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
@@ -17,6 +20,7 @@ from dsdbd.storage.wal.format import (
     encode_header,
     encode_record,
     find_drops,
+    read_record,
     read_records,
     shards_of_corrupt_records,
 )
@@ -195,3 +199,58 @@ def test_overwritten_files_are_not_mistaken_for_torn_writes(tmp_path: Path) -> N
         path.write_bytes(content)
         assert [record for _, record in replay(tmp_path, lambda _: None)] == kept
     assert {one.read_bytes() for one in (tmp_path / "corrupt").iterdir()} == contents.keys()
+
+
+def framed(body: bytes) -> bytes:
+    length = struct.pack("<I", len(body))
+    return length + struct.pack("<I", zlib.crc32(length + body)) + body
+
+
+@pytest.mark.parametrize(
+    ("marker", "kind", "names"),
+    [(b"\xd5rex", 1, b"dp"), (b"\xd5rec", 9, b"dp"), (b"\xd5rec", 1, b"d"), (b"\xd5rec", 1, b"d\xff")],
+)
+def test_a_malformed_record_is_corrupt_despite_its_checksum(marker: bytes, kind: int, names: bytes) -> None:
+    layout = struct.Struct("<4sBQHH")
+    valid = framed(layout.pack(b"\xd5rec", 1, 7, 1, 1) + b"dp")
+    assert read_record(valid) == Record(RecordKind.WRITE, ShardKey("d", "p", 7), b"")
+    with pytest.raises(CorruptData):
+        read_record(framed(layout.pack(marker, kind, 7, 1, 1) + names))
+
+
+def test_smallest_and_largest_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdbd.limits.MAX_INTERNAL_BODY_BYTES", 18)
+    items = [Record(RecordKind.WRITE, ShardKey("", "", 1), bytes(size)) for size in range(3)]
+    assert read(encoded(items)[0])[0] == items[:2]
+
+
+def test_adjacent_valid_records_form_one_range() -> None:
+    data, offsets = encoded(sample(9))
+    damaged = bytearray(data)
+    for following in (3, 6, 7):
+        damaged[offsets[following] - 1] ^= 1
+    _, damage = read(bytes(damaged))
+    assert damage.good == [(offsets[0], offsets[2]), (offsets[3], offsets[5]), (offsets[7], len(data))]
+    assert damage.corrupt_at == (offsets[2], offsets[5])
+    keys = [item.key for item in sample(9)]
+    assert shards_of_corrupt_records(memoryview(damaged), keys) == {keys[2], keys[5], keys[6]}
+    assert shards_of_corrupt_records(memoryview(data), keys) == keys
+
+
+def test_records_are_found_in_a_part_of_a_buffer() -> None:
+    data, offsets = encoded(sample())
+    found = read_records(memoryview(b"paddingX" + data[1:])[7:], CorruptionReport(), last_file=True)
+    assert list(found) == list(zip(offsets, sample(), strict=True))
+
+
+def test_a_frame_without_a_body_is_corrupt_unless_the_body_was_cut_off() -> None:
+    for length, corrupt_at in ((0, (HEADER_BYTES,)), (1, ())):
+        assert read(encode_header(1) + struct.pack("<II", length, 7), last_file=False)[1].corrupt_at == corrupt_at
+
+
+def test_a_write_whose_kind_is_damaged_does_not_drop_its_shard() -> None:
+    data, offsets = encoded(sample())
+    damaged = bytearray(data)
+    damaged[offsets[1] + 12] = RecordKind.DROP
+    assert find_drops(memoryview(damaged)) == []
+    assert find_drops(memoryview(b"X" + data[1:])) is None
