@@ -122,3 +122,11 @@ def test_errors_for_clients(error, kind, start):
 
 def test_a_timeout_before_any_response_reports_no_confirmation():
     assert "0 of 1 required owners of shard 7 confirmed within 2s" in consistency.timeout_message(7, 2.0)
+
+
+def test_a_write_waits_for_its_last_owner_and_reports_every_reason():
+    count = AckCount(2, 1)
+    count.note_unknown(OutcomeUnknown("no response"))
+    assert count.verdict() is Verdict.PENDING
+    count.refuse(DiskFull("full"))
+    assert "(no response; full)" in count.failure(7).message

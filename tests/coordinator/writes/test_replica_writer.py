@@ -9,6 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.coordinator.writes.consistency import parse_consistency
@@ -292,3 +293,23 @@ def test_shutdown_waits_for_the_remaining_owners_until_the_write_timeout(run, de
         assert time.monotonic() - started_s == pytest.approx(waited_s, abs=0.1)
 
     run(check, {3: f"ok@{delay_s}"})
+
+
+def test_a_slow_owner_is_awaited_for_half_of_a_short_timeout(run):
+    async def check(node):
+        config = node.node.config
+        node.node.config = replace(config, cluster=replace(config.cluster, write_timeout_s=3))
+        assert await node.write("", Shard(7, (2, 3))) == "ok@1.5"
+
+    run(check, {3: "ok@5"})
+
+
+def test_the_log_states_how_far_a_version_was_raised(run):
+    async def check(node):
+        batch = replace(BATCH, version=AHEAD - 60 * 10**9)
+        part = ShardWrite(ShardKey("d", "p", 7), Shard(7, (2,)), batch, encode_batch(batch))
+        with capture_logs() as events:
+            await node.writer.store([part], None, is_new=True)
+        assert [round(one["ahead_s"]) for one in events if "re-versioned" in one["event"]] == [60]
+
+    run(check, {2: "behind"})
