@@ -167,7 +167,7 @@ def best_by_rank(
     if len(owners) == 1:
         return owners
     best: list[int] = []
-    lowest = (True, True, 0)
+    lowest: tuple[int, ...] = ()
     for owner in owners:
         # Unavailable owners rank last, whether or not they are up to date.
         unavailable = is_unavailable(owner)

@@ -75,7 +75,7 @@ class HandoffQueue:
         self._sizes = {number: path.stat().st_size for number, path in files}
         # For a file written before the restart, only the time of its last record is known.
         self._since_s = {number: path.stat().st_mtime for number, path in files}
-        self._records: tuple[int, list[tuple[int, Record]], int] | None = None
+        self._records: tuple[int, list[tuple[int, Record]]] | None = None
         self._trim_quarantine()
 
     @property
@@ -206,9 +206,8 @@ class HandoffQueue:
             self._log.close()
 
     def _read(self, number: int) -> Iterable[tuple[int, Record]]:
-        """Return the valid hints in a queue file. They are cached until a different file is read."""
-        size = self._sizes.get(number, 0)
-        if self._records is None or self._records[0] != number or self._records[2] != size:
+        """Return the valid hints in a queue file. They are cached until it grows or a different file is read."""
+        if self._records is None or self._records[0] != number:
             path = self.directory / f"{number:08d}.wal"
             data, unreadable_at = read_around_bad_sectors(path)
             damage = CorruptionReport()
@@ -219,7 +218,7 @@ class HandoffQueue:
             if damage.corrupt_at:
                 self._quarantine_corrupt(path, data)
                 self.lost_shards.update(record.key for _, record in records)
-            self._records = (number, records, size)
+            self._records = (number, records)
         return self._records[1]
 
     def _quarantine_corrupt(self, path: Path, data: bytes) -> None:

@@ -103,15 +103,14 @@ def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: b
     """
     at = 0
     corrupt: list[int] = []
-    header_good = len(data) >= HEADER_BYTES and data[:8] == _MAGIC + bytes([_FORMAT])
-    if header_good:
+    if len(data) >= HEADER_BYTES and data[:8] == _MAGIC + bytes([_FORMAT]):
         at = HEADER_BYTES
     elif len(data) <= HEADER_BYTES or not any(data):
         # A crash occurred between the file's creation and its first fsync.
         corruption.torn_at = 0
         return
     while at < len(data):
-        record, end = _read_one(data, at) if at or header_good else (None, None)
+        record, end = _read_one(data, at) if at else (None, None)
         if record is not None and end is not None:
             corruption.add_good(at, end)
             yield at, record

@@ -217,13 +217,11 @@ def last_drops(directory: Path) -> dict[int, Position]:
     Raises OSError if a file cannot be read.
     """
     found: dict[int, Position] = {}
-    files = log_files(directory)
-    for number, (sequence, path) in enumerate(files):
+    for sequence, path in log_files(directory):
         content = read_around_bad_sectors(path)
         drops = None if content.unreadable_at else find_drops(memoryview(content.data))
         if drops is None:
-            last_file = number == len(files) - 1
-            records = read_records(memoryview(content.data), CorruptionReport(), last_file=last_file)
+            records = read_records(memoryview(content.data), CorruptionReport(), last_file=False)
             drops = [(at, record.key.shard_id) for at, record in records if record.kind is RecordKind.DROP]
         found.update((shard_id, (sequence, at)) for at, shard_id in drops)
     return found

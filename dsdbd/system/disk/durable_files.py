@@ -43,7 +43,7 @@ def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
         temporary.rename(path)
     except BaseException as error:
         with contextlib.suppress(OSError):
-            temporary.unlink(missing_ok=True)
+            temporary.unlink()
         if isinstance(error, OSError) and error.errno and error.filename is None:
             error.filename = str(path)  # errors from write and fsync do not include the file name
         raise

@@ -193,7 +193,6 @@ class Journal:
         self._salt, self._entries = state.salt, left
         self._commit_written = self._commit_index
         self.size_bytes = self.synced_bytes = os.fstat(self._descriptor).st_size
-        self._unsynced = False
         self.compactions += 1
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802  the library's name
