@@ -6,9 +6,11 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
+from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage.blocks.tombstone import Tombstone
 from tests.storage.storage_model import KEY, make_points, open_store, put
+from tests.storage.test_lost_field_types import open_recovered
 
 
 def versioned(rows, versions):
@@ -50,4 +52,17 @@ def test_exactly_one_of_two_values_with_the_same_version_wins(tmp_path):
     put(store, 5, [("a", 1, {"f": 1.0}), ("a", 2, {"f": 2.0})])
     swapped = versioned([("a", 1, {"f": 2.0}), ("a", 2, {"f": 1.0})], [5, 5])
     assert len(store.make_replica(KEY, 0, 10).missing(swapped)) == 1
+    store.close()
+
+
+def test_a_value_is_compared_only_with_local_values_of_its_type(tmp_path):
+    """After ``dsdbd recover``, replicas may store different types under the same name."""
+    store = open_recovered(tmp_path)
+    put(store, 9, [("a", 1, {"f": 1.0}), ("a", 2, {"f": 1.0})])
+    remote = versioned([("a", 1, {"i": 1}), ("a", 2, {"i": 1})], [5, 5])
+    remote = replace(remote, fields={"f": remote.fields["i"]})
+    replica = store.make_replica(KEY, 0, 10)
+    assert len(replica.missing(remote)) == 2
+    store.submit(KEY, Batch(5, (remote.select(np.array([0])),))).result()
+    assert replica.missing(remote).time_ns.tolist() == [2]
     store.close()

@@ -13,6 +13,7 @@ from dsdbd.replication.repair.schedule import MAX_VERSION
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
 from dsdbd.storage import ShardKey
 from tests.helpers.lone_node import lone_node, services_of, state_of
+from tests.replication.repair.owners import simulated
 from tests.storage.storage_model import open_store, put
 
 KEY = ShardKey("d", "p", 7)
@@ -92,3 +93,14 @@ def test_tombstones_are_kept_while_previous_owner_may_return(tmp_path: Path) -> 
             await asyncio.to_thread(store.close)
 
     asyncio.run(look())
+
+
+@simulated
+async def test_the_report_is_renewed_once_a_second(owners) -> None:
+    owners.assign({7: (1,)})
+    owners.write([1], 7, 1)
+    stale, index = owners[1].repair.stale_replicas, owners.state.index
+    for time_s, expected in ((0, index), (0.9, index), (1.1, UNKNOWN)):
+        await owners.until(time_s)
+        assert stale.clear_index() == expected
+        owners.assign({7: (2,)})
