@@ -272,3 +272,29 @@ def test_large_summaries_are_written_in_parts_until_the_attempt_is_cancelled(clu
         summarizing.result()
         node.on_sync = lambda _: None
         assert step(node, "verify", attempt).digests
+
+
+def test_a_postponed_group_does_not_delay_a_later_group(cluster):
+    (node,) = start(cluster)
+    assert node.write(f"m v=1 {-DAY_S}", db="d", precision="s").status == 204
+    node.call(lambda services: services.storage.losses.add(incomplete=[2]))
+    set_rule(node)
+    cluster.advance(1.5)
+    assert values(node) == [1, VALUES[-1]] and "shard group 2 of d.p is postponed" in notices(node)
+
+
+def test_a_rule_that_changes_during_a_run_is_checked_again_for_the_next_group(cluster):
+    leader, other = start(cluster, 2)
+    assert leader.write(f"m v=1 {-DAY_S}", db="d", precision="s", consistency="all").status == 204
+    cluster.advance(1)
+    with cluster.network.block(leader, other, PATH) as blocked:
+        set_rule(leader)
+        wait_until(lambda: blocked.hits, "the first group is inspected")
+        set_rule(leader, -2 * DAY_S)
+    wait_postponed(leader, "its rule has just changed")
+    with cluster.network.block(leader, other, PATH):
+        cluster.advance(1.5)
+        assert "its rule has just changed" in notices(leader), "the reason is shown until an attempt starts"
+        cluster.network.block(None, None, EXPORT_PATH)
+    wait_until(lambda: any(attempts(state(leader))), "the attempt starts")
+    assert "postponed" not in notices(leader)
