@@ -14,6 +14,7 @@ from dsdbd.meta.commands import (
     CreateShardGroups,
     DeleteShardGroup,
     PolicySpec,
+    PruneShardGroups,
     RaiseFeatureLevel,
     UpdateRetentionPolicy,
 )
@@ -147,3 +148,18 @@ def test_deleted_groups_are_forgotten_after_two_weeks() -> None:
     state = changed(state, command)
     assert [group.id for group in state.databases["d"].policies["p1"].deleted_groups] == [second.id]
     assert shard_groups.prune_command(state, late_ns) is None
+
+
+def test_expiry_undrop_and_pruning_begin_after_their_exact_thresholds() -> None:
+    state = changed(a_state([(2 * HOUR_NS, HOUR_NS)], [NOW_NS - 3 * HOUR_NS]), RaiseFeatureLevel(1))
+
+    def kept(state: MetaState, now_ns: int) -> list[int]:
+        return [command.keep_ns for _, command in shard_groups.expired_groups(state, now_ns, DAY_NS, late_ns=5)]
+
+    assert [kept(state, NOW_NS + step) for step in (0, 1, 5, 6)] == [[], [0], [0], [DAY_NS]]
+    for step, keep_ns in ((-1, 0), (0, DAY_NS)):
+        command = UpdateRetentionPolicy("d", "p1", duration_ns=2 * HOUR_NS - 1)
+        assert kept(changed(state, command, now_ns=NOW_NS - 1 + step), NOW_NS) == [keep_ns]
+    for step, records in ((0, 1), (1, 0)):
+        pruned = changed(state, DeleteShardGroup("d", "p1", 1), PruneShardGroups(NOW_NS + step))
+        assert len(pruned.databases["d"].policies["p1"].deleted_groups) == records

@@ -158,3 +158,10 @@ def test_expired_groups_of_short_policies_may_use_a_tenth_of_the_disk(disk, clus
     cluster.advance(4)
     assert dropped(node) == ["a", "c"]
     assert "over a tenth of the disk" in node.log and "nearly full" not in node.log
+
+
+def test_checks_keep_their_interval_while_the_time_is_unknown(cluster):
+    (node,) = start(cluster, 7)
+    cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start().kill()
+    cluster.advance(11)
+    assert counters(node, "retention", "checks", "errors") == [1, 1]
