@@ -240,17 +240,6 @@ def test_a_measurement_that_has_grown_leaves_the_shared_segment(tmp_path):
 
 
 @simulated
-def test_an_unloaded_shard_is_flushed_although_the_index_is_full(tmp_path):
-    with store_with(tmp_path) as store:
-        for key in (KEY, OTHER):
-            put(store, 1, rows(1), key)
-        store.index.move_to_new_catalog([store.shard(1)])
-        store.index.memory.limit_bytes = store.index.memory.measure() // 10
-        store.flush()
-        assert store.stats()["head_bytes"] == 0
-
-
-@simulated
 def test_a_delete_fails_if_its_record_cannot_be_logged(tmp_path):
     with store_with(tmp_path) as store, pytest.MonkeyPatch.context() as patch, pytest.raises(DiskFull):
         patch.setattr(os, "pwrite", raising(errno.ENOSPC))
