@@ -76,7 +76,7 @@ def test_a_step_needs_current_metadata_a_running_node_and_a_compared_replica(tmp
 
 def test_summaries_are_verified_in_fully_compacted_files(tmp_path):
     async def check():
-        async with Owner(tmp_path) as owner:
+        async with Owner(tmp_path, shared_values=0) as owner:  # a flush would merge shared files itself
             await owner.step("summarize")
             owner.store.flush()
             await owner.step("summarize")
