@@ -14,7 +14,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.storage.wal.log import LogWriter
-from tests.durability.test_store_upkeep import simulated
+from tests.inprocess.cluster import simulated
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, make_batch, make_points, open_store, put, scan
 
 DELETE = Record(RecordKind.DELETE, KEY, encode_tombstones([Tombstone("m", None, MIN_NS, MAX_NS, 2)]))

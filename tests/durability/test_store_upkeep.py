@@ -2,7 +2,6 @@
 
 import ctypes
 import errno
-import functools
 import os
 import time
 from contextlib import closing, contextmanager
@@ -17,19 +16,10 @@ from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from tests.durability.test_flush import OTHER, rows, wal_files
 from tests.durability.test_wal import raising
-from tests.inprocess.cluster import InProcessCluster
+from tests.inprocess.cluster import simulated
 from tests.storage.storage_model import KEY, make_batch, open_store, put, scan, series_of
 
 EVERYTHING = [Tombstone("m", None, 0, 99, 5)]
-
-
-def simulated(test):
-    @functools.wraps(test)
-    def run(tmp_path, **others):
-        with InProcessCluster(tmp_path) as cluster:
-            cluster.background(lambda: test(tmp_path, **others)).result()
-
-    return run
 
 
 def store_with(home, **options):

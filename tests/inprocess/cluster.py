@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import signal
 import tempfile
@@ -185,12 +186,19 @@ class InProcessCluster(Cluster):
                 raise BaseExceptionGroup("a background function failed", errors)
 
 
+def simulated(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Make a function and its threads run on the simulated clock, for a test of one component."""
+
+    @functools.wraps(function)
+    def run(*args: Any, **kwargs: Any) -> Any:
+        with tempfile.TemporaryDirectory() as root, InProcessCluster(Path(root)) as cluster:
+            return cluster.background(function, *args, **kwargs).result()
+
+    return run
+
+
+@simulated
 def run_simulated(main: Coroutine[Any, Any, Any]) -> Any:
     """Like ``asyncio.run``, but on the simulated clock, for a test of one component that waits for timers."""
-
-    def run() -> Any:
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
-            return runner.run(main)
-
-    with tempfile.TemporaryDirectory() as root, InProcessCluster(Path(root)) as cluster:
-        return cluster.background(run).result()
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        return runner.run(main)
