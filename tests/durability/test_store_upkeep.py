@@ -157,8 +157,7 @@ def test_a_tombstone_expires_in_the_background(tmp_path):
 
 
 @simulated
-def test_a_delete_records_the_number_of_its_values(tmp_path, monkeypatch):
-    monkeypatch.setattr(time, "thread_time", lambda: 100.0)
+def test_a_delete_records_the_number_of_its_values(tmp_path):
     with store_with(tmp_path) as store:
         put(store, 1, rows(3))
         store.delete_all([(KEY, EVERYTHING)])

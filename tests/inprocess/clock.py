@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from typing import TYPE_CHECKING
 
@@ -51,4 +52,7 @@ def install(patch: pytest.MonkeyPatch, wall: WallClock) -> None:
     patch.setattr(syncobj, "monotonicTime", monotonic)
     replace_in_fibers(patch, time, "perf_counter", monotonic)
     replace_in_fibers(patch, time, "clock_gettime", lambda _: monotonic())
+    # Some schedules are a multiple of the CPU time that a task took, and must not depend on the speed of the host.
+    cpu_s = itertools.count(100.0, _READING_S)
+    replace_in_fibers(patch, time, "thread_time", lambda: next(cpu_s))
     replace_in_fibers(patch, time, "sleep", lambda seconds: current().sleep(seconds))

@@ -7,6 +7,7 @@ import time
 from types import SimpleNamespace
 
 import msgspec
+import pytest
 from msgspec.structs import replace
 
 from dsdbd.cluster.membership.messages import ProbeResponse
@@ -77,8 +78,10 @@ class Owners(dict):
         await asyncio.sleep(10 - time.monotonic() % 10)
         self._began_s = time.monotonic()
         try:
-            async with asyncio.timeout(200):
-                await test
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(time, "thread_time", self.thread_time)
+                async with asyncio.timeout(200):
+                    await test
         finally:
             await self.stop()
             for services in self.values():
