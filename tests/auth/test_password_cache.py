@@ -12,6 +12,7 @@ from dsdbd.auth.password_cache import PasswordCache
 from dsdbd.coordinator.statements.passwords import hash_password
 from dsdbd.errors import Overloaded
 from dsdbd.limits import MAX_PASSWORDS_WAITING
+from tests.inprocess.cluster import run_simulated
 
 
 def test_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -94,4 +95,4 @@ def test_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         assert [logins.known(user, "p") for user in users] == [None, True, True]
         assert [logins.known(UserPassword("u2", f"guess {n}"), "p") for n in range(5)] == [None] * 3 + [False] * 2
 
-    asyncio.run(ask())
+    run_simulated(ask())

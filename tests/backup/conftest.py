@@ -34,6 +34,7 @@ def node(tmp_path: Path) -> Node:
 def address(node: Node) -> Iterator[str]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True  # otherwise, each body waits 40 ms for the acknowledgement of its headers
 
         def _answer(self) -> None:
             self.rfile.read(int(self.headers.get("Content-Length", "0")))

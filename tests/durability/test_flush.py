@@ -8,6 +8,7 @@ import pytest
 
 from dsdbd.errors import Overloaded
 from dsdbd.storage import ShardKey
+from tests.inprocess.cluster import simulated
 from tests.storage.storage_model import KEY, eventually, make_batch, open_store, put, scan
 
 OTHER = ShardKey(KEY.database, KEY.policy, 2)
@@ -65,6 +66,7 @@ def test_only_admitted_writes_may_exceed_the_memory_limit(tmp_path):
         put(store, 13, rows(1))
 
 
+@simulated
 def test_a_wal_file_that_cannot_be_removed_is_reported_until_it_is_gone(tmp_path, monkeypatch):
     unlink = os.unlink
 

@@ -17,6 +17,7 @@ from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.system.disk import durable_files
+from tests.inprocess.cluster import simulated
 from tests.storage.storage_model import (
     KEY,
     MAX_NS,
@@ -55,6 +56,7 @@ def test_failed_sync_permanently_stops_writes_but_not_reads(tmp_path: Path, monk
 
 
 @pytest.mark.parametrize("call", ["fdatasync", "pwrite", "fsync"])
+@simulated
 def test_full_disk_rolls_back_the_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     store = open_store(tmp_path, wal_segment_bytes=1)
     put(store, 1, [("a", 1, {"i": 1})])
@@ -95,6 +97,7 @@ def test_full_disk_preserves_earlier_wal_records(tmp_path: Path, monkeypatch: py
     store.close()
 
 
+@simulated
 def test_unresponsive_disk_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path)
     released, real = threading.Event(), os.fdatasync
@@ -114,6 +117,7 @@ def test_unresponsive_disk_is_reported(tmp_path: Path, monkeypatch: pytest.Monke
     store.close()
 
 
+@simulated
 def test_full_disk_retains_unflushed_rows_in_head_and_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = open_store(tmp_path, flush_age_s=0.5)
     with monkeypatch.context() as patch:
@@ -127,8 +131,8 @@ def test_full_disk_retains_unflushed_rows_in_head_and_wal(tmp_path: Path, monkey
     store.close()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("error", [MemoryError(), pa.ArrowInvalid("offset overflow")])
+@simulated
 def test_failed_flush_is_reported_and_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
@@ -146,6 +150,7 @@ def test_failed_flush_is_reported_and_retried(
     store.close()
 
 
+@simulated
 def test_maintenance_errors_do_not_stop_flushes(tmp_path: Path) -> None:
     def broken() -> int:
         raise RuntimeError("no clock")

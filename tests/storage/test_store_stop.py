@@ -8,6 +8,7 @@ import pytest
 
 from dsdbd.storage import Store
 from dsdbd.storage.background.flusher import FlushDeadline
+from tests.inprocess.cluster import simulated
 from tests.storage.crash_child import KEYS
 from tests.storage.storage_model import eventually, open_store, put, scan
 
@@ -68,6 +69,7 @@ def test_flush_stops_early_if_it_would_exceed_the_deadline(each_s: float, writte
     assert 10_000 - left == written
 
 
+@simulated
 def test_idle_store_has_no_wal_to_replay(tmp_path: Path) -> None:
     store = open_store(tmp_path, flush_age_s=0.5)
     put(store, 1, [("a", 1, {"f": 1.0})])
