@@ -10,6 +10,7 @@ import pytest
 
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.downsampling.requests import PATH, run_step
+from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
 from dsdbd.errors import DSDBError
 from dsdbd.meta import commands
 from dsdbd.meta.state.downsampling import attempts
@@ -245,6 +246,18 @@ def test_the_job_waits_while_any_shard_of_the_group_is_copied(cluster):
     set_rule(leader)
     wait_postponed(leader, "is being copied")
     assert values(leader) == VALUES
+
+
+def test_the_job_waits_for_a_schema_change(cluster):
+    leader, other = start(cluster, 2)
+    with cluster.network.block(leader, other, FENCE_PATH) as blocked:
+        change = cluster.background(leader.rows, "ALTER MEASUREMENT m RENAME FIELD v TO w", db="d")
+        wait_until(lambda: blocked.hits, "the change has started")
+        set_rule(leader)
+        wait_postponed(leader, "ALTER MEASUREMENT statement is in progress")
+    change.result()
+    wait_downsampled(leader)
+    assert leader.rows("SELECT sum(w) FROM m", db="d", epoch="s") == [[0, sum(VALUES)]]
 
 
 def test_histograms_are_kept_even_if_their_marker_is_in_another_shard(cluster):
