@@ -9,7 +9,7 @@
 #   PREBUILT_EXTENSIONS  compiled extensions to copy from the source tree instead of building them; for tests only
 #
 # The build is reproducible: the same sources, libraries and SOURCE_DATE_EPOCH produce an identical package.
-# Needs dpkg-deb, and pip for PYTHON or in .venv; runs as any user.
+# Needs dpkg-deb, and pip for PYTHON or for the python3 in PATH; runs as any user.
 set -euo pipefail
 umask 022
 export LC_ALL=C TZ=UTC
@@ -35,10 +35,10 @@ fail() {
 find_pip() {
     if "$PYTHON" -m pip --version >/dev/null 2>&1; then
         pip=("$PYTHON" -m pip)
-    elif [ -x "$repository/.venv/bin/pip" ]; then
-        pip=("$repository/.venv/bin/pip" --python "$PYTHON")
+    elif python3 -m pip --version >/dev/null 2>&1; then
+        pip=(python3 -m pip --python "$PYTHON")
     else
-        fail "no pip for $PYTHON; install python3-pip or run \`make setup\` first"
+        fail "no pip for $PYTHON; install python3-pip"
     fi
 }
 
