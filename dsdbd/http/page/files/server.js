@@ -95,7 +95,11 @@ export async function resultsOf(text, options) {
 
 /** Returns one result per statement. Throws ServerError for the first statement that failed. */
 export async function query(text, options) {
-  const results = await resultsOf(text, options);
+  return checkResults(await resultsOf(text, options));
+}
+
+/** Returns the results, or throws ServerError for the first statement that failed. */
+export function checkResults(results) {
   const failed = results.find((result) => result.error);
   if (failed) throw new ServerError(200, failed.error);
   return results;

@@ -12,7 +12,6 @@ import {administratorForm, invitation} from "./first_steps.js";
 const REFRESH_S = 4;
 /** Details that took one second to fetch are not refetched for 200 seconds, so an open page adds almost no load. */
 const PAUSE_FACTOR = 200;
-const NO_ADMINISTRATOR = "create admin user first";
 /** The number of databases at which the search box is shown. */
 const MANY = 12;
 const PROBLEMS = 3;
@@ -47,7 +46,15 @@ export function show(root, params, signal) {
   }
 
   async function ask() {
-    const found = await askNames(signal);
+    let found;
+    try {
+      found = await askNames(signal);
+    } catch (error) {
+      // Every user may list databases, so this is forbidden only until the first administrator exists.
+      if (error.code !== "forbidden") throw error;
+      showFirst("administrator", () => administratorForm(refresh));
+      return;
+    }
     if (signal.aborted) return;
     const isSame = String(found) === String(names);
     if (isSame && performance.now() < due) return;
@@ -74,12 +81,9 @@ export function show(root, params, signal) {
       put(trouble);
     } catch (error) {
       if (signal.aborted || error.name === "AbortError") return;
-      if (error.message.includes(NO_ADMINISTRATOR)) showFirst("administrator", () => administratorForm(refresh));
-      else {
-        renew(trouble, notice("warning", error.message));
-        put(node);
-        due = 0;
-      }
+      renew(trouble, notice("warning", error.message));
+      put(node);
+      due = 0;
     }
   }
   const refresh = repeat(signal, REFRESH_S, work);
@@ -89,9 +93,7 @@ function nodeSentences({health, status, uptime_s: uptime}) {
   const isWell = health.status === "pass";
   const nodes = status?.nodes ?? [];
   const up = nodes.filter(({state}) => state === "up").length;
-  // List unreachable nodes first, because they cause most other problems. Older nodes report "does not answer".
-  const isDown = (problem) => problem.includes("is unreachable") || problem.includes("does not answer");
-  const problems = [...status?.problems ?? []].sort((one, other) => isDown(other) - isDown(one));
+  const problems = status?.problems ?? [];
   const parts = [
     isWell && health.message, `DSDB ${health.dsdb_version}`, uptime !== null && `started ${duration(uptime)} ago`,
     nodes.length > 1 && `${up} of ${nodes.length} nodes up`,

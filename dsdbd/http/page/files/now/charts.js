@@ -3,7 +3,7 @@
 import {makeChart} from "../charts/chart.js";
 import {timeExtent} from "../charts/curves.js";
 import {h, notice, put} from "../dom.js";
-import {query} from "../server.js";
+import {checkResults, resultsOf, rowsOf} from "../server.js";
 import {CHARTS, curvesByChart, RANGES, statements} from "./history.js";
 
 const HEIGHT = 150;
@@ -34,8 +34,11 @@ export function makeHistory(range, onRange, signal) {
     if (Date.now() < due) return;
     const asked = range;
     try {
-      const results = await query(statements(asked), {epoch: "ms", signal});
+      const [databases, ...results] = await resultsOf(`SHOW DATABASES; ${statements(asked)}`, {epoch: "ms", signal});
       if (signal.aborted) return;
+      // The database does not exist until a node has stored statistics.
+      const exists = rowsOf(databases).some(({name}) => name === "_internal");
+      checkResults(exists ? results : [databases]);
       // The user selected another range during the request.
       if (asked !== range) return refresh();
       const curves = curvesByChart(results);
@@ -48,10 +51,7 @@ export function makeHistory(range, onRange, signal) {
       put(trouble, isEmpty && noFigures());
     } catch (error) {
       if (signal.aborted || error.name === "AbortError") return;
-      if (error.message.includes("database not found")) {
-        grid.hidden = true;
-        put(trouble, noFigures());
-      } else if (error.status === 403) {
+      if (error.status === 403) {
         due = Infinity;
         grid.hidden = true;
         put(trouble, notice("info", "Your user may not read the node statistics. An administrator can grant access: ",
