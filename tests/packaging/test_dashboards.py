@@ -103,8 +103,12 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
             for counter, service in (("writeReq", "httpd"), ("queryReq", "httpd"), ("pointsTx", "udp"))
             for _, grown in first.rows(f'SELECT spread({counter}) FROM "_internal"..{service} GROUP BY nodeID')
         ]
-        busiest = first.rows('SELECT max(pointsPerSecond) FROM "_internal"..topWriters')
-        return len(growth) == 6 and min(growth) > 0 and busiest
+        rates = [
+            rate
+            for ranking in ("topWriters", "topMeasurements")
+            for _, rate in first.rows(f'SELECT max(pointsPerSecond) FROM "_internal"..{ranking} GROUP BY nodeID')
+        ]
+        return len(growth) == 6 and len(rates) == 4 and min(growth + rates) > 0
 
     wait_until(lambda: ["_internal"] in first.rows("SHOW DATABASES"), "a node has stored its statistics", 60, 0.3)
     wait_until(has_statistics, "the stored statistics of both nodes show the traffic", 60, 0.3)
