@@ -73,11 +73,24 @@ class MetadataRelay:
             bool(self._detector.silent_peers()) and not self._node.metadata.has_leader()
         )
 
-    async def unconfirmed_nodes(self) -> int:
-        """Return the number of data nodes that may have newer metadata. After an outage, fetch it from the others."""
+    async def confirm(self) -> int:
+        """Bring the metadata up to date, and return the number of data nodes that may still have newer metadata.
+
+        This does not rely on the failure detector, which may notice a partition only after a write has succeeded.
+        """
+        metadata = self._node.metadata
+        if all(one.uuid == self._node.uuid for one in metadata.state.nodes):
+            return 0
+        if metadata.has_leader() and await self._reaches_leader():
+            return 0
+        return await self.unconfirmed_nodes(fetch=True)
+
+    async def unconfirmed_nodes(self, *, fetch: bool) -> int:
+        """Return the number of data nodes that may have newer metadata. ``fetch`` requests it from the others."""
         peers = [one for one in self._node.metadata.state.data_nodes if one.uuid != self._node.uuid]
         reachable = [one.tcp_addr for one in peers if one.uuid not in self._detector.silent_peers()]
-        if self.catch_up.has_failed:
+        reachable = [address for address in reachable if address not in self._detector.diverged_peers]
+        if fetch:
             return len(peers) - sum(await asyncio.gather(*map(self._fetch, reachable)))
         return len(peers) - len(reachable)
 

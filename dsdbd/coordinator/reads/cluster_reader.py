@@ -72,12 +72,25 @@ class ClusterReader:
         options = parse_read_options(params, can_warn=can_warn, is_query=is_query)
         if options.consistency == "linearizable":
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+            options.has_synced_metadata = True
         elif self._health.metadata.is_needed:
             options.outdated_metadata = await self._health.metadata.refresh()
         elif self._health.metadata.is_leaderless:
             options.missed_metadata = self._health.metadata.catch_up.has_failed
-            options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes()
+            options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes(fetch=options.missed_metadata)
         return options
+
+    async def confirm_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:
+        """Update the metadata if a quorum read could miss a new shard group. Call it before listing the shards."""
+        if self._must_confirm(request, times, options):
+            options.unconfirmed_nodes = await self._health.metadata.confirm()
+            options.has_synced_metadata = True
+
+    def _must_confirm(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> bool:
+        if options.has_synced_metadata or options.outdated_metadata or options.allows_stale:
+            return False
+        policy = lookups.find_policy(self._node.metadata.state, request.database, request.policy or None)
+        return policy is not None and options.needs_quorum(policy) and not is_covered(policy, *times)
 
     def _check_known_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:
         """Add a warning if a read may omit shards that this node does not know. Raises StaleRead if it must not."""
@@ -103,6 +116,7 @@ class ClusterReader:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> list[OwnerResponse]:
         """Send a request to one owner of each shard, and return one response per owner."""
+        await self.confirm_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, plan, times), cancelled)
         responses = await self._gather(request, plan, times, cancelled, places)
@@ -146,6 +160,7 @@ class ClusterReader:
         self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> dict[str, MeasurementSchema] | None:
         """Return the result of ``schemas`` if it needs no other node, and None otherwise."""
+        await self.confirm_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, None, times), cancelled)
         if (shards := self._all_local(request, times, cancelled)) is None:
@@ -170,6 +185,8 @@ class ClusterReader:
 
         The iterator blocks, so consume it in a thread. It raises ScanInterrupted instead of failing over.
         """
+        if self._must_confirm(request, (plan.min_ns, plan.max_ns), cancelled.options):
+            return None
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
         return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 

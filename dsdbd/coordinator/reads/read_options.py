@@ -94,6 +94,8 @@ class ReadOptions(msgspec.Struct):
     """The reason why this node may not know the newest shards; empty if its metadata is current."""
     unconfirmed_nodes: int = 0
     """The number of data nodes that may have shards which this node does not know, because it has no leader."""
+    has_synced_metadata: bool = False
+    """Whether this request has already tried to obtain every committed metadata change."""
     missed_metadata: bool = False
     """Whether this node has found no leader since its last startup or outage."""
     warning: str = ""

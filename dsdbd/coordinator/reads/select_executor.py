@@ -263,6 +263,7 @@ class SelectExecutor:
         if first_ns > last_ns or times[0] > times[1]:
             return None
         both = min(first_ns, times[0]), max(last_ns, times[1])
+        await self.cluster.confirm_shards(request, both, cancelled.options)
         places = shards_between(self._node.metadata.state, request.database, request.policy, *both)
         combined = prefetch.combined_request(request, times, step)
         points = cancelled.points.used

@@ -55,7 +55,9 @@ class ShowExecutor:
             ReadRequest("show", database, name, [], to_text(scoped).encode(), now_ns=now_ns)
             for database, policy, scoped in scopes
             for name in (lookups.database(state, database).policies if policy is None else (policy,))
-            if lookups.policy(state, database, name).shard_groups or may_miss_shards
+            if (found := lookups.policy(state, database, name)).shard_groups
+            or may_miss_shards
+            or cancelled.options.needs_quorum(found)
         ]
         reads = [self._cluster.gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
         results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)
