@@ -96,16 +96,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
         lines += _node_table([(*row, zone) for row, zone in zip(table, column, strict=True)], colours)
     else:
         lines += _node_table(table, colours)
-    problems = [str(problem) for problem in document.get("problems") or ()]
-    # Add a node's message only if the list of problems does not already contain it.
-    problems += [
-        f"{value_text(node.get('tcp_addr'))}: {node['message']}"
-        for node in nodes
-        if node.get("message")
-        and _state(node) != "paused"
-        and not all(any(part in listed for listed in problems) for part in str(node["message"]).split("; "))
-    ]
-    if problems:
+    if problems := document.get("problems"):
         lines += ["", "problems", *(f"  {problem}" for problem in problems)]
     notices = document.get("notices")
     if notices:

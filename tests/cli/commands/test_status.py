@@ -63,7 +63,6 @@ SCREEN = [
     "",
     "problems",
     "  influx2 does not answer since 12 s",
-    "  influx2:8088: refused",
 ]
 
 
@@ -80,10 +79,10 @@ def test_a_paused_node_is_not_a_problem() -> None:
 
 def test_a_dead_node_is_not_shown_as_paused() -> None:
     dead = node("influx2", 3, state="down", paused_s=0, message="refused")
-    (received,) = decode_documents(json.dumps({**DOCUMENT, "problems": [], "nodes": [dead]}))
+    (received,) = decode_documents(json.dumps({**DOCUMENT, "nodes": [dead]}))
     lines = status_lines(received, colours=False)
     assert "down" in lines[-4].split()
-    assert lines[-2:] == ["problems", "  influx2:8088: refused"]
+    assert lines[-2:] == SCREEN[-2:]
 
 
 def test_fault_tolerance_is_shown() -> None:
