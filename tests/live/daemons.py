@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import json
 import os
 import random
 import signal
 import socket
+import threading
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -46,26 +50,44 @@ class Answer:
         return json.loads(self.body)
 
 
-_PORTS = range(10_000, 32_000)
-_SLICES = 8
-_given_ports: set[int] = set()
+_BLOCKS = range(10_000, 32_000, 50)
+_MAX_LEASES = 20
+port_leases: list[socket.socket] = []
+
+
+def _leased_ports() -> Iterator[int]:
+    """Yield the ports of blocks that no other process uses. Binding the first port of a block leases the block."""
+    while True:
+        for first in random.SystemRandom().sample(_BLOCKS, len(_BLOCKS)):
+            lease = socket.socket(type=socket.SOCK_DGRAM)
+            try:
+                lease.bind(("127.0.0.1", first))
+            except OSError:
+                lease.close()
+                continue
+            atexit.register(lease.close)
+            port_leases.append(lease)
+            if len(port_leases) > _MAX_LEASES:
+                port_leases.pop(0).close()
+            yield from range(first + 1, first + _BLOCKS.step)
+        if port_leases:  # With many workers, every block may be leased.
+            port_leases.pop(0).close()
+
+
+_ports_by_process: defaultdict[int, Iterator[int]] = defaultdict(_leased_ports)
+_ports_lock = threading.Lock()
 
 
 def free_port(host: str = "127.0.0.1") -> int:
-    """Return a free port that has not been returned before, outside the ephemeral port range.
+    """Return a free port outside the ephemeral range, in which any client could take it while a daemon is restarting.
 
-    Any client could take an ephemeral port while a daemon is restarting. Each test worker has a separate slice of the
-    ports, because a daemon does not bind its port until some time after this call.
+    A daemon binds its port some time after this call, so other workers and other test runs receive different ports.
     """
-    worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")
-    mine = _PORTS[int(worker) % _SLICES :: _SLICES]
     while True:
-        port = random.SystemRandom().choice(mine)
-        if port in _given_ports and len(_given_ports) < len(mine) // 2:
-            continue
+        with _ports_lock:
+            port = next(_ports_by_process[os.getpid()])
         with socket.socket() as sock, contextlib.suppress(OSError):
             sock.bind((host, port))
-            _given_ports.add(port)
             return port
 
 

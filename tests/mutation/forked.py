@@ -69,8 +69,7 @@ class _Child:
         os.setsid()
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
-        # The worker's name selects its share of the ports.
-        os.environ.update(PYTEST_DEBUG_TEMPROOT=directory, PYTEST_XDIST_WORKER=f"gw{os.getppid()}")
+        os.environ.update(PYTEST_DEBUG_TEMPROOT=directory)
         items[0].config.pluginmanager.register(self)
         for item, following in pairwise([*items, None]):
             self._switches.reached = set()
