@@ -514,3 +514,17 @@ def test_copies_are_checked_once_every_node_supports_it(cluster: InProcessCluste
     assert not is_checked()
     last.start()
     wait_until(is_checked, "the upgrade is complete", 6, pause_s=0.5)
+
+
+@pytest.mark.parametrize(
+    ("change", "read"),
+    [
+        ("RENAME FIELD value TO x", lambda source: source.influxql("SELECT count(x) FROM m")),
+        ("DROP FIELD value", lambda source: source.sql("SELECT w FROM m")),
+        ("RENAME TO n", lambda source: source.influxql("SELECT * INTO z FROM m, n GROUP BY *", allow_stale="true")),
+    ],
+    ids=["the new field", "rows that may disappear", "a copy that allows stale data"],
+)
+def test_reads_that_must_not_ignore_a_running_change(source: Source, change: str, read: Callable) -> None:
+    with paused(source.rewriter, "delete-originals", partial(source.rewrite, f"ALTER MEASUREMENT m {change}")):
+        assert "is in progress" in str(read(source))

@@ -141,6 +141,16 @@ def test_open_sessions_lose_revoked_privileges(node, user, change, code):
         assert outcome(idle).get("C") == (None if user == "demoted" else code)
 
 
+def test_a_password_change_ends_a_result_that_is_being_sent(node):
+    create_user(node, "streaming")
+    with connect(node, "streaming") as (wire, _):
+        # The result is larger than the socket buffers.
+        wire.send((b"Q", b"SELECT repeat('x', 1000) FROM range(300000)\0"))
+        wire.until(b"D")
+        administer(node, "SET PASSWORD FOR streaming = 'new'")
+        assert outcome(wire).get("C") == NOT_AUTHORIZED
+
+
 def test_running_queries_are_private(node):
     create_user(node, "author")
     with connect(node, "author") as (wire, _):
