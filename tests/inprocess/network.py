@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import enum
 import itertools
+import re
 from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
+
+import dsdbd
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -29,6 +34,17 @@ class Request(NamedTuple):
 
 def _require_nodes(*nodes: Node | None) -> None:
     assert all(node is None or hasattr(node, "cluster") for node in nodes), f"expected nodes or None, got {nodes}"
+
+
+@cache
+def _known_routes() -> str:
+    sources = b"".join(path.read_bytes() for path in Path(dsdbd.__file__).parent.rglob("*.py"))
+    return b" ".join(re.findall(rb'"(/[\w/-]*)', sources)).decode()
+
+
+def _require_route(route: str) -> None:
+    is_known = route in ("", RAFT) or route.rstrip("0123456789") in _known_routes()
+    assert is_known, f"no route contains {route}; see the routes between nodes in docs/reference/http.md"
 
 
 class Effect(enum.Enum):
@@ -109,6 +125,7 @@ class Network:
         """Return the number of requests whose path contains ``route``."""
         assert not self.has_encrypted_links, "requests on encrypted links cannot be counted"
         assert route != RAFT, "only HTTP requests are counted, and Raft does not use HTTP"
+        _require_route(route)
         _require_nodes(source, target)
         return sum(request.matches(source, target, route) for request in self.requests)
 
@@ -127,6 +144,7 @@ class Network:
         delay_s: float = 0.0,
     ) -> Fault:
         assert not (route and self.has_encrypted_links), "the routes on encrypted links are not visible"
+        _require_route(route)
         _require_nodes(source, target)
 
         def applies(request: Request, is_response: bool) -> bool:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.inprocess.cluster import InProcessCluster
 from tests.inprocess.network import RAFT
-from tests.live.daemons import wait_until
+from tests.live.daemons import port_leases, wait_until
 
 WRITES = "/internal/shards/"
 
@@ -122,6 +122,9 @@ def test_real_clients_and_sql_workers_take_part(cluster):
 def test_selections_that_can_never_match_are_rejected(cluster):
     with pytest.raises(AssertionError, match="only HTTP requests"):
         cluster.network.count("raft")
+    for select in (cluster.network.count, lambda route: cluster.network.drop(None, None, route)):
+        with pytest.raises(AssertionError, match="no route contains"):
+            select("/internal/write")
     with pytest.raises(AssertionError, match="expected nodes"):
         cluster.network.count(source=cluster.daemons[0].address)
 
@@ -147,7 +150,7 @@ def test_closing_leaves_nothing_behind(tmp_path):
             second.start(wait=False)
 
     def open_descriptors():
-        return len(list(Path("/proc/self/fd").iterdir()))
+        return len(list(Path("/proc/self/fd").iterdir())) - len(port_leases)
 
     functions = (time.time, threading.Lock, os.fsync)
     use("first")  # libraries open some descriptors once

@@ -22,14 +22,16 @@ def main() -> int:
     parser.add_argument("tests", nargs="*", help="test files or directories (default: all fast tests)")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--count", type=int, default=100, help="the number of random mutants")
-    parser.add_argument("--only", help="subjects, paths below dsdbd/, mutants or known bugs, separated by commas")
+    parser.add_argument(
+        "--only", action="append", help="subjects, paths below dsdbd/, mutants or known bugs, separated by commas"
+    )
     parser.add_argument("--budget", type=float, default=30, help="CPU seconds after which a mutant has survived")
     parser.add_argument("--jobs", type=int, default=2)
     options = parser.parse_args()
     if options.count < 0 or options.jobs < 1:
         parser.error("--count must be at least 0, and --jobs at least 1")
 
-    candidates, names = all_mutants(), options.only.split(",") if options.only else []
+    candidates, names = all_mutants(), ",".join(options.only).split(",") if options.only else []
     for name in names:
         if name not in KNOWN_BUGS and not any(_matches(one, name) for one in candidates):
             parser.error(f"no mutant matches {name}; see tests/mutation/targets.py")

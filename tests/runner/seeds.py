@@ -40,5 +40,9 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         flags = ("--hypothesis-profile", "--hypothesis-seed", "--stalls")
         options = [f"{flag}={value}" for flag in flags if (value := item.config.getoption(flag))]
         command = [sys.executable, "-m", "pytest", *options, item.config.cwd_relative_nodeid(item.nodeid)]
-        report.sections.append(("To repeat this test", shlex.join(command)))
+        section = ("To repeat this test", shlex.join(command))
+        if hasattr(report.longrepr, "addsection"):  # --show-capture would hide a section of the report.
+            report.longrepr.addsection(*section)
+        else:
+            report.sections.append(section)
     return report

@@ -84,6 +84,7 @@ def test_a(name):
 """
     write_suite(tmp_path, "_hypothesis_pytestplugin", "tests.runner.seeds", test_random=module)
     first = run(tmp_path, "--stalls=7")
+    assert "To repeat this test" in run(tmp_path, "--show-capture=no")
     (command,) = re.findall(r"To repeat this test -+\n(.*)", first)
     assert "--stalls=7" in command
     second = run(tmp_path, *shlex.split(command)[3:])
