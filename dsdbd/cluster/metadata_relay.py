@@ -66,13 +66,6 @@ class MetadataRelay:
             return ""
         return "a network link of this node is broken, and no other node has confirmed its list of shards"
 
-    @property
-    def is_leaderless(self) -> bool:
-        """Whether nodes that this node cannot reach may have created shards without it."""
-        return self.catch_up.has_failed or (
-            bool(self._detector.silent_peers()) and not self._node.metadata.has_leader()
-        )
-
     async def confirm(self) -> int:
         """Bring the metadata up to date, and return the number of data nodes that may still have newer metadata.
 
@@ -83,16 +76,14 @@ class MetadataRelay:
             return 0
         if metadata.has_leader() and await self._reaches_leader():
             return 0
-        return await self.unconfirmed_nodes(fetch=True)
+        return await self.unconfirmed_nodes()
 
-    async def unconfirmed_nodes(self, *, fetch: bool) -> int:
-        """Return the number of data nodes that may have newer metadata. ``fetch`` requests it from the others."""
+    async def unconfirmed_nodes(self) -> int:
+        """Fetch the metadata from the other data nodes, and return how many did not respond."""
         peers = [one for one in self._node.metadata.state.data_nodes if one.uuid != self._node.uuid]
         reachable = [one.tcp_addr for one in peers if one.uuid not in self._detector.silent_peers()]
         reachable = [address for address in reachable if address not in self._detector.diverged_peers]
-        if fetch:
-            return len(peers) - sum(await asyncio.gather(*map(self._fetch, reachable)))
-        return len(peers) - len(reachable)
+        return len(peers) - sum(await asyncio.gather(*map(self._fetch, reachable)))
 
     async def run(self) -> None:
         """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""

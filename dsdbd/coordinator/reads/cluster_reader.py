@@ -75,9 +75,9 @@ class ClusterReader:
             options.has_synced_metadata = True
         elif self._health.metadata.is_needed:
             options.outdated_metadata = await self._health.metadata.refresh()
-        elif self._health.metadata.is_leaderless:
-            options.missed_metadata = self._health.metadata.catch_up.has_failed
-            options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes(fetch=options.missed_metadata)
+        elif self._health.metadata.catch_up.has_failed:
+            options.missed_metadata = True
+            options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes()
         return options
 
     async def confirm_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:

@@ -81,15 +81,38 @@ def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas
 def test_leader_is_asked_once_and_only_if_a_shard_group_could_be_missing(cluster):
     meta, reader, _ = with_meta_node(cluster, 2)
     create(cluster, meta, 2)
+    meta.rows("CREATE RETENTION POLICY strict ON d DURATION INF REPLICATION 2 READ CONSISTENCY quorum")
     write(reader, 5)
     for statement, level, requests in (
         ("SELECT * FROM m", "one", 0),
         ("SELECT * FROM m WHERE time >= 0 AND time < 9", "quorum", 0),
         ("SELECT * FROM m; SHOW SERIES", "quorum", 1),
+        ("SELECT * FROM m", "", 0),
+        ("SELECT * FROM m, strict.m", "", 1),
+        ("SELECT * FROM m, strict.m", "linearizable", 1),
     ):
         cluster.network.requests.clear()
         assert reader.rows(statement, db="d", consistency=level)
         assert cluster.network.count(BARRIER, source=reader) == requests
+
+
+def test_only_the_retention_policy_that_needs_a_quorum_fails(cluster):
+    meta, reader, other = with_meta_node(cluster, 2)
+    create(cluster, meta, 2)
+    meta.rows("CREATE RETENTION POLICY strict ON d DURATION INF REPLICATION 2 READ CONSISTENCY quorum")
+    meta.kill()
+    other.kill()
+    assert [reader.get("/query", q=f"SELECT * FROM {name}", db="d").status for name in ("m", "strict.m")] == [200, 503]
+
+
+def test_single_node_confirms_its_shards_without_writing_to_disk(cluster):
+    (node,) = cluster.grow(1)
+    create(cluster, node, 1)
+    write(node)
+    synced = []
+    node.on_sync = synced.append
+    assert [READERS["influxql"](node, "d", QUORUM) for _ in range(20)] == [(7, "")] * 20
+    assert len(synced) < 20
 
 
 def test_continuous_query_reads_at_the_level_of_its_retention_policy(cluster):
