@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
 
 _TIMEOUT_S = 1.0
+_ELECTION_S = 3.0
+_RETRY_S = 0.05
 
 
 class MetadataRelay:
@@ -66,17 +68,29 @@ class MetadataRelay:
             return ""
         return "a network link of this node is broken, and no other node has confirmed its list of shards"
 
-    async def confirm(self) -> int:
+    async def confirm(self, tolerated: int) -> int:
         """Bring the metadata up to date, and return the number of data nodes that may still have newer metadata.
 
         This does not rely on the failure detector, which may notice a partition only after a write has succeeded.
+        If the number would exceed ``tolerated``, the call waits for an election.
         """
         metadata = self._node.metadata
         if all(one.uuid == self._node.uuid for one in metadata.state.nodes):
             return 0
         if metadata.has_leader() and await self._reaches_leader():
             return 0
-        return await self.unconfirmed_nodes()
+        unconfirmed = await self.unconfirmed_nodes()
+        return 0 if unconfirmed > tolerated and await self._reaches_next_leader() else unconfirmed
+
+    async def _reaches_next_leader(self) -> bool:
+        """Retry ``_reaches_leader`` for the length of an election, which takes at least two reachable meta nodes."""
+        loop, meta_nodes = asyncio.get_running_loop(), self._node.metadata.state.meta_nodes
+        deadline_s = loop.time() + _ELECTION_S
+        while loop.time() < deadline_s and sum(one.uuid not in self._detector.silent_peers() for one in meta_nodes) > 1:
+            if await self._reaches_leader():
+                return True
+            await asyncio.sleep(_RETRY_S)
+        return False
 
     async def unconfirmed_nodes(self) -> int:
         """Fetch the metadata from the other data nodes, and return how many did not respond."""

@@ -20,8 +20,11 @@ TARGETS = {
         "coordinator/writes/consistency.py",
         "coordinator/writes/replica_writer.py",
         "coordinator/writes/replicated_batch.py",
-        "cluster/metadata_relay.py confirm unconfirmed_nodes",
-        "coordinator/reads/cluster_reader.py begin confirm_shards _must_confirm _check_known_shards _all_local",
+        "cluster/metadata_relay.py confirm _reaches_next_leader unconfirmed_nodes",
+        (
+            "coordinator/reads/cluster_reader.py begin confirm_shards _largest_minority _must_confirm "
+            "_check_known_shards _all_local"
+        ),
         "coordinator/reads/read_options.py",
         "coordinator/reads/replica_health.py",
         "coordinator/reads/scatter_gather.py",

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
+    from dsdbd.meta.state import RetentionPolicy
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.replication.repair.read_repair import ReadRepair
@@ -83,8 +84,13 @@ class ClusterReader:
     async def confirm_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:
         """Update the metadata if a quorum read could miss a new shard group. Call it before listing the shards."""
         if self._must_confirm(request, times, options):
-            options.unconfirmed_nodes = await self._health.metadata.confirm()
+            policy = lookups.policy(self._node.metadata.state, request.database, request.policy or None)
+            options.unconfirmed_nodes = await self._health.metadata.confirm(self._largest_minority(policy))
             options.has_synced_metadata = True
+
+    def _largest_minority(self, policy: RetentionPolicy) -> int:
+        """Return how many data nodes can be unreachable while every possible shard keeps a majority of its owners."""
+        return (min(policy.replica_n, len(self._node.metadata.state.data_nodes)) - 1) // 2
 
     def _must_confirm(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> bool:
         if options.has_synced_metadata or options.outdated_metadata or options.allows_stale:
@@ -101,7 +107,7 @@ class ClusterReader:
             return
         reason, needs_quorum = options.outdated_metadata, options.needs_quorum(policy)
         if not reason:
-            has_majority = 2 * options.unconfirmed_nodes < min(policy.replica_n, len(state.data_nodes))
+            has_majority = options.unconfirmed_nodes <= self._largest_minority(policy)
             if has_majority or not (needs_quorum or options.missed_metadata) or is_covered(policy, *times):
                 return
             reason = "this node has no leader, and the unreachable nodes may have shards that it does not know"

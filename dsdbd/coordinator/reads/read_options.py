@@ -181,7 +181,8 @@ class ReadOptions(msgspec.Struct):
 
     def stale_error(self, reason: str) -> StaleRead:
         """Return the error for a result that must not be stale, given the reason why it may be."""
-        advice = "retry the query" if self.answer_begun else "set allow_stale=true to accept such a result"
+        change = "use consistency=one and allow_stale=true" if self.consistency == "quorum" else "set allow_stale=true"
+        advice = "retry the query" if self.answer_begun else f"{change} to accept such a result"
         return StaleRead(f"{_stale_text(reason)}; check the nodes with `dsdb status`, or {advice}")
 
     def _missing_text(self) -> str:

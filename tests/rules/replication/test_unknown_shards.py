@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 
 import pytest
@@ -58,7 +59,7 @@ def test_isolated_node_fails_from_the_moment_of_the_write(cluster, nodes, replic
     with cluster.network.isolate(isolated):
         write(writer)
         for _ in range(2):
-            with pytest.raises(ReadFailed, match=r"503 .*shards that it does not know"):
+            with pytest.raises(ReadFailed, match=r"503 .*does not know.*or use consistency=one"):
                 READERS["influxql"](isolated, "d", QUORUM)
             cluster.advance(DETECTION_S)
         assert READERS["influxql"](isolated, "d", {}) == (0, "")
@@ -76,6 +77,18 @@ def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas
     for _ in range(2):
         assert reader.get("/query", q="SELECT * FROM m", db="d", **QUORUM).status == status
         cluster.advance(DETECTION_S)
+
+
+@pytest.mark.parametrize("is_killed", [True, False])
+@pytest.mark.parametrize("reader", [1, 3], ids=["voter", "non-voter"])
+def test_read_that_needs_a_leader_waits_for_the_election(cluster, reader, is_killed):
+    nodes = cluster.grow(4)
+    create(cluster, nodes[0], 2)
+    assert cluster.leader() is nodes[0]
+    with contextlib.nullcontext(nodes[0].kill()) if is_killed else nodes[0].frozen():
+        for _ in range(6):
+            assert READERS["influxql"](nodes[reader], "d", QUORUM) == (0, "")
+            cluster.advance(0.5)
 
 
 def test_leader_is_asked_once_and_only_if_a_shard_group_could_be_missing(cluster):
