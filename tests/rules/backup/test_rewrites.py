@@ -397,8 +397,9 @@ def test_read_consistency_is_restored(node, source):
 
 
 def test_backup_waits_for_a_running_schema_change(node, source, monkeypatch):
-    source.write(1, range(by_profile(quick=6, full=60)))
-    monkeypatch.setattr(node, "on_sync", lambda _: time.sleep(0.02))
+    weeks = by_profile(quick=6, full=60)
+    source.write(1, range(weeks))
+    monkeypatch.setattr(node, "on_sync", lambda _: time.sleep(0.12 / weeks))
     rename = node.cluster.background(source.execute, RENAMES[0])
     wait_until(lambda: node.get("/cluster/backup").json["running_changes"], "the rename runs")
     source.back_up()
