@@ -35,6 +35,11 @@ def with_meta_node(cluster, data_nodes):
     return meta, *(cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(data_nodes))
 
 
+def with_non_voter(cluster):
+    voters = cluster.grow(3)
+    return *voters, cluster.add(join=[voters[0].meta_address], settings=DATA_ONLY).start()
+
+
 def show_series(node, database, options):
     return 7 * len(node.rows("SHOW SERIES", db=database, **options)), ""
 
@@ -82,13 +87,26 @@ def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas
 @pytest.mark.parametrize("is_killed", [True, False])
 @pytest.mark.parametrize("reader", [1, 3], ids=["voter", "non-voter"])
 def test_read_that_needs_a_leader_waits_for_the_election(cluster, reader, is_killed):
-    nodes = cluster.grow(4)
+    nodes = with_non_voter(cluster)
     create(cluster, nodes[0], 2)
     assert cluster.leader() is nodes[0]
     with contextlib.nullcontext(nodes[0].kill()) if is_killed else nodes[0].frozen():
         for _ in range(6):
             assert READERS["influxql"](nodes[reader], "d", QUORUM) == (0, "")
             cluster.advance(0.5)
+
+
+@pytest.mark.parametrize(("replicas", "status", "retries"), [(3, 200, False), (2, 503, True)])
+def test_read_waits_for_an_election_only_if_it_must_and_gives_up(cluster, replicas, status, retries):
+    leader, *_, reader = with_non_voter(cluster)
+    create(cluster, leader, replicas)
+    cluster.advance(DETECTION_S)  # A node that has just joined also sends barriers to catch up.
+    leader.kill()
+    cluster.network.drop(reader, None, BARRIER)
+    cluster.advance(DETECTION_S)
+    cluster.network.requests.clear()
+    assert reader.get("/query", q="SELECT * FROM m", db="d", **QUORUM).status == status
+    assert (cluster.network.count(BARRIER, source=reader) > 6) == retries
 
 
 def test_leader_is_asked_once_and_only_if_a_shard_group_could_be_missing(cluster):
