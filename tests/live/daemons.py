@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from tests.live.preloaded import ForkedProcess
 
+DATA_ONLY = {"meta": ["enabled = false"]}
 META_ONLY = {"data": ["enabled = false"]}
 """Settings of a meta node without the data role."""
 NO_PGSQL = 'pgsql-bind-address = ""'

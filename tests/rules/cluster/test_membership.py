@@ -14,11 +14,9 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.network import RAFT
 from tests.inprocess.programs import run_cli
-from tests.live.daemons import META_ONLY, free_port, wait_until
+from tests.live.daemons import DATA_ONLY, META_ONLY, free_port, wait_until
 from tests.rules.cluster.test_bootstrap import no_traceback, start_and_freeze
 from tests.rules.guarantees.statements import guarantee
-
-DATA_ONLY = {"meta": ["enabled = false"]}
 
 
 def meta_id(cluster: InProcessCluster, daemon: Node) -> int:

@@ -12,11 +12,9 @@ import pytest
 
 from tests.inprocess.programs import run_cli, run_dsdbd
 from tests.live.backup.programs import must_run, run
-from tests.live.daemons import free_port, wait_until
+from tests.live.daemons import DATA_ONLY, free_port, wait_until
 from tests.rules.cluster.test_renaming import wait_known
 from tests.rules.replication.test_read_failures import serves_queries
-
-DATA_ONLY = {"meta": ["enabled = false"]}
 
 
 def snapshot(cluster, node):

@@ -9,11 +9,10 @@ import pytest
 from dsdbd.cluster.membership.link_reports import LIFETIME_S
 from dsdbd.errors import STALE_RESULT
 from tests.inprocess.cluster import InProcessCluster
-from tests.live.daemons import META_ONLY, Daemon, wait_until
+from tests.live.daemons import DATA_ONLY, META_ONLY, Daemon, wait_until
 from tests.live.links import DETECTION_S
 from tests.rules.guarantees.statements import guarantee
 
-DATA_ONLY = {"meta": ["enabled = false"]}
 SERIES = 12
 WEEK_NS = 7 * 86_400 * 10**9
 _numbers = itertools.count()

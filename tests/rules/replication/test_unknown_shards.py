@@ -8,13 +8,12 @@ import time
 import pytest
 
 from tests.inprocess.network import RAFT
-from tests.live.daemons import META_ONLY, wait_until
+from tests.live.daemons import DATA_ONLY, META_ONLY, wait_until
 from tests.live.links import DETECTION_S
 from tests.rules.guarantees.statements import guarantee
 from tests.rules.replication.readers import READERS, ReadFailed
 
 QUORUM = {"consistency": "quorum"}
-DATA_ONLY = {"meta": ["enabled = false"]}
 BARRIER = "/cluster/barrier"
 
 
