@@ -108,6 +108,10 @@ MAX_NAME_BYTES = 255
 """Maximum length of a database or retention policy name, as in InfluxDB 1.x. Directory names have the same limit."""
 MAX_SHARD_GROUPS_PER_WRITE = 1_000
 """Maximum shard groups that one write request may create. A write that would need more is rejected."""
+MAX_SHARDS_PER_GROUP = 1_024
+"""Maximum number of shards in the SHARDS clause of a retention policy."""
+MAX_SPREAD_BYTES = 8 << 10
+"""Maximum total length of the busy partition tag values that one shard group spreads over all of its shards."""
 RESTORES_PER_NODE = 4
 """Limit on concurrent shard transfers for automatic re-replication, per data node that is up and not draining."""
 SMALL_RESTORE_BYTES = 16 << 20

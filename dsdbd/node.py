@@ -39,6 +39,7 @@ from dsdbd.coordinator.continuous.late_writes import LateWrites
 from dsdbd.coordinator.health_checks import HealthChecks
 from dsdbd.coordinator.metrics.activity import Activity
 from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
+from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
 from dsdbd.coordinator.reads.replica_health import ReplicaHealth
 from dsdbd.coordinator.reads.select_executor import SelectExecutor
 from dsdbd.coordinator.schema_changes.service import SchemaChanges
@@ -131,7 +132,10 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     replicas = ReplicaWriter(node, versions, detector, handoff, local_writer)
     reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, handoff, repair, takeovers), repair)
     field_types = FieldTypes(node, reader)
-    writer = PointsWriter(node, storage, versions, detector, handoff, local_writer, replicas, field_types, forward)
+    partitions = PartitionAdvisor(node, reader.cluster)
+    writer = PointsWriter(
+        node, storage, versions, detector, handoff, local_writer, replicas, field_types, partitions, forward
+    )
     deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types)
     cluster_files = ClusterFiles(node, detector)
     voters = Voters(node)
@@ -182,7 +186,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     if config.retention.enabled:
         jobs.append(Retention(node, detector))
     if config.shard_precreation.enabled:
-        jobs.append(Precreation(node, detector))
+        jobs.append(Precreation(node, detector, services.writer.partitions))
     if config.continuous_queries.enabled:
         jobs.append(ContinuousQueries(services))
     return jobs

@@ -12,7 +12,7 @@ from typing import Annotated
 import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
-from dsdbd.meta.state import BackupRun, Privilege, SchemaChange, Shard, SubscriptionMode
+from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
 from dsdbd.model.field_type import FieldType
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -52,7 +52,8 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
 
     Omitted options are None. Durations are in nanoseconds, and 0 means infinite. In all commands, ``consistency`` is a
     consistency level, or "" if no level is set. It is always None below feature level 1. ``read_consistency`` is the
-    corresponding level for reads, and is always None below feature level 4.
+    corresponding level for reads, and is always None below feature level 4. ``partition_by`` and ``shard_count`` are
+    described in ``RetentionPolicy``, and are always None below feature level 5.
     """
 
     name: str | None = None
@@ -61,6 +62,8 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
     shard_group_duration_ns: Int64 | None = None
     consistency: str | None = None
     read_consistency: str | None = None
+    partition_by: str | bool | None = None
+    shard_count: Int64 | None = None
 
 
 # --- cluster and nodes
@@ -187,6 +190,8 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
     downsample: tuple[Int64, Int64] | None = None
     """The interval and the age of a DOWNSAMPLE clause. An interval of 0 turns downsampling off."""
     read_consistency: str | None = None
+    partition_by: str | bool | None = None
+    shard_count: Int64 | None = None
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
@@ -199,6 +204,8 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
     consistency: str | None = None
     downsample: tuple[Int64, Int64] | None = None
     read_consistency: str | None = None
+    partition_by: str | bool | None = None
+    shard_count: Int64 | None = None
 
 
 class RaiseReplication(_Command, frozen=True):
@@ -226,13 +233,16 @@ class CreateShardGroups(_Command, frozen=True):
     """Create any shard groups needed to cover ``times_ns``. Returns CoveringShardGroups, without duplicates.
 
     ``avoid`` lists the data nodes that the proposer considers down; they get shards only if there are too few other
-    nodes.
+    nodes. From feature level 5, the new groups get ``partition`` unless the retention policy overrides it, and a new
+    group for a time before ``until_ns`` ends no later than that.
     """
 
     database: str
     policy: str
     times_ns: tuple[Int64, ...]
     avoid: tuple[int, ...] = ()
+    partition: Partition | None = None
+    until_ns: Int64 | None = None
 
 
 class DeleteShardGroup(_Command, frozen=True):
@@ -274,6 +284,7 @@ class CreateDownsampledGroup(_Command, frozen=True):
     start_ns: Int64
     end_ns: Int64
     interval_ns: Int64
+    partition: Partition | None = None
 
 
 class PruneShardGroups(_Command, frozen=True):

@@ -72,6 +72,22 @@ def literal_alternatives(pattern: str) -> tuple[str, ...] | None:
     )
 
 
+def required_values(predicate: TagPredicate, key: str) -> set[str] | None:
+    """Return a set that contains the value of a tag in every matching series, or None if any value may match.
+
+    The empty string stands for a series without the tag.
+    """
+    if isinstance(predicate, TagEquals):
+        return {predicate.value} if predicate.key == key and not predicate.negated else None
+    if isinstance(predicate, TagMatches):
+        texts = literal_alternatives(predicate.pattern) if predicate.key == key and not predicate.negated else None
+        return None if texts is None else set(texts)
+    limited = [values for part in predicate.parts if (values := required_values(part, key)) is not None]
+    if isinstance(predicate, AllOf):
+        return set.intersection(*limited) if limited else None
+    return set().union(*limited) if len(limited) == len(predicate.parts) else None
+
+
 def matches(predicate: TagPredicate, series: Series) -> bool:
     """Return True if a series matches the predicate. This is the reference implementation for index lookups."""
     match predicate:

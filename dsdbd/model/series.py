@@ -59,6 +59,13 @@ def parse_key(key: bytes) -> Series:
     return Series(measurement, tuple(tags))
 
 
+def tag_of_key(key: bytes, tag: str) -> str:
+    """Return ``parse_key(key).tag(tag)``, without parsing the other tags if nothing is escaped."""
+    if b"\\" in key or "," in tag or "=" in tag:
+        return parse_key(key).tag(tag)
+    return key.partition(f",{tag}=".encode())[2].partition(b",")[0].decode()
+
+
 def _escape(text: str) -> str:
     return text.replace(",", "\\,").replace(" ", "\\ ")  # much faster than str.translate
 
@@ -71,7 +78,7 @@ def _unescape_tag(text: str) -> str:
     return text.replace("\\,", ",").replace("\\ ", " ").replace("\\=", "=")
 
 
-def _series_hash(key: bytes) -> int:
+def stable_hash(key: bytes) -> int:
     """Return the stable 64-bit hash that assigns a series to a shard (BLAKE2b, little-endian).
 
     The hash determines where points are stored, so it must never change between releases. A test pins sample values.
@@ -79,5 +86,5 @@ def _series_hash(key: bytes) -> int:
     return int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "little")
 
 
-series_hash = Memo(_series_hash, lambda key, _: len(key)).__getitem__
+series_hash = Memo(stable_hash, lambda key, _: len(key)).__getitem__
 """A cached function that returns the stable 64-bit hash by which a series key is assigned to a shard."""

@@ -13,6 +13,7 @@ from dsdbd.services.leader_job import LeaderJob
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
 
 log = structlog.get_logger("shard-precreation")
 
@@ -23,14 +24,15 @@ class Precreation(LeaderJob):
     name = "shardPrecreation"
     _counters = ("groupsCreated",)
 
-    def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
+    def __init__(self, node: LocalNode, detector: FailureDetector, partitions: PartitionAdvisor) -> None:
         super().__init__(node, detector, node.config.shard_precreation.check_interval_s)
+        self._partitions = partitions
         self._advance_ns = int(node.config.shard_precreation.advance_period_s * 1e9)
 
     async def run_once(self) -> None:
         """Create every shard group that is due."""
         now_ns, away = self.agreed_now_ns(), closed_nodes(self._node, self._detector)
         for command in shard_groups.next_groups(self._node.metadata.state, now_ns, self._advance_ns, away):
-            if await self.propose(command):
+            if await self.propose(await self._partitions.complete(command)):
                 self.counters["groupsCreated"] += 1
                 log.info("shard group created ahead of time", database=command.database, policy=command.policy)

@@ -33,7 +33,7 @@ from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, FieldTypeConflict, RequestError, ShardUnavailable, Unavailable
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.meta.commands import CreateDownsampledGroup, CreateFields
+from dsdbd.meta.commands import CreateDownsampledGroup, CreateFields, CreateShardGroups
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
@@ -109,7 +109,7 @@ class Restore:
         ``START,END,INTERVAL``, in nanoseconds. Raises RequestError and any error that a write can raise.
         """
         batch = await self._decode(body)
-        if downsampled and not await self._ensure_downsampled_group(database, policy, downsampled):
+        if downsampled and not await self._ensure_downsampled_group(database, policy, downsampled, batch.points):
             return [DroppedPoints(OTHER_RESOLUTION, count_rows(batch.points))]
         dropped = await self._writes.restore(
             database=database,
@@ -122,7 +122,9 @@ class Restore:
             DroppedPoints(OTHER_RESOLUTION, one.count) if one.cause is DropCause.DOWNSAMPLED else one for one in dropped
         ]
 
-    async def _ensure_downsampled_group(self, database: str, policy: str, downsampled: str) -> bool:
+    async def _ensure_downsampled_group(
+        self, database: str, policy: str, downsampled: str, points: Sequence[Points]
+    ) -> bool:
         """Create the shard group for downsampled rows. Return False if a different group covers their time range."""
         metadata = self._node.metadata
         if not re.fullmatch(r"(?:-?[0-9]{1,19},){2}[0-9]{1,18}", downsampled):
@@ -131,7 +133,10 @@ class Restore:
             raise RequestError("downsampled data can be restored only if every node runs DSDB 0.3.0 or later")
         start_ns, end_ns, interval_ns = map(int, downsampled.split(","))
         if not lookups.groups_overlapping(lookups.policy(metadata.state, database, policy), start_ns, end_ns - 1):
-            await metadata.propose(CreateDownsampledGroup(database, policy, start_ns, end_ns, interval_ns))
+            advice = await self._writes.partitions.complete(CreateShardGroups(database, policy, (start_ns,)), points)
+            await metadata.propose(
+                CreateDownsampledGroup(database, policy, start_ns, end_ns, interval_ns, advice.partition)
+            )
         group = lookups.group_for_time(lookups.policy(metadata.state, database, policy), start_ns)
         return group is not None and (group.end_ns, group.downsampled_ns) == (end_ns, interval_ns)
 

@@ -16,6 +16,9 @@ from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, NoResult
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
+from dsdbd.coordinator.reads.pruning import predicates
+from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
+from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned, pruned_shards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
@@ -26,7 +29,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -52,8 +55,9 @@ class ScanInterrupted(ShardUnavailable):
 class ClusterReader:
     """Reads shards from their owners, and serves the reads of other coordinators. Use it on the event loop.
 
-    In all methods, ``times`` is an inclusive time range, and ``places`` defaults to the shards that overlap it. The
-    methods raise RequestError, NotFound, Unavailable and QueryCancelled.
+    In all methods, ``times`` is an inclusive time range, and ``places`` defaults to the shards that overlap it
+    and can hold the ``wanted`` series, or else the series of ``plan``.
+    The methods raise RequestError, NotFound, Unavailable and QueryCancelled.
     """
 
     def __init__(
@@ -120,12 +124,13 @@ class ClusterReader:
         times: tuple[int, int],
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None = None,
+        wanted: WantedSeries | None = None,
     ) -> list[OwnerResponse]:
         """Send a request to one owner of each shard, and return one response per owner."""
         await self.confirm_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, plan, times), cancelled)
-        responses = await self._gather(request, plan, times, cancelled, places)
+        responses = await self._gather(request, plan, times, cancelled, places, wanted)
         self._check_known_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, plan, times), cancelled)
@@ -138,16 +143,51 @@ class ClusterReader:
         times: tuple[int, int],
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None,
+        wanted: WantedSeries | None,
     ) -> list[OwnerResponse]:
         if places is None:
-            if (shards := self._all_local(request, times, cancelled)) is not None:
+            places = self._pruned(request, plan, times, cancelled.options, wanted)
+            if (shards := self._all_local(request, times, cancelled, places)) is not None:
                 points = cancelled.points.used
                 try:
                     return [await self._run(request, shards, plan, cancelled)]
                 except Unavailable:
                     cancelled.points.used = points
-            places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
+            places = places or shards_between(self._node.metadata.state, request.database, request.policy, *times)
         return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
+
+    def _pruned(
+        self,
+        request: ReadRequest,
+        plan: SelectPlan | None,
+        times: tuple[int, int],
+        options: ReadOptions,
+        wanted: WantedSeries | None = None,
+    ) -> tuple[ShardPlace, ...] | None:
+        """Return the shards that can hold the series of a read, or None if no shard can be skipped."""
+        if wanted is None and plan is not None:
+            wanted = partial(predicates.of_plan, plan, request.database, request.policy)
+        if wanted is None or not options.prunes:
+            return None
+        return pruned_shards(self._node.metadata.state, request.database, request.policy, times, wanted)
+
+    def places(
+        self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, wanted: WantedSeries | None
+    ) -> tuple[ShardPlace, ...]:
+        """Return the shards in a time range that can hold the wanted series."""
+        pruned = self._pruned(request, None, times, options, wanted)
+        return pruned or shards_between(self._node.metadata.state, request.database, request.policy, *times)
+
+    def pruned_lookup(
+        self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, use_of: Callable[[], SchemaUse | None]
+    ) -> PrunedLookup | None:
+        """Return the lookup that may replace a schema request to all shards, or None if there is none."""
+        policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
+        groups = lookups.groups_overlapping(policy, *times)
+        if not are_partitioned(groups) or not options.prunes or (use := use_of()) is None:
+            return None
+        lookup = PrunedLookup(use, request, policy, groups)
+        return lookup if lookup.may_suffice() else None
 
     async def schemas(
         self,
@@ -155,21 +195,23 @@ class ClusterReader:
         times: tuple[int, int],
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None = None,
+        wanted: WantedSeries | None = None,
     ) -> dict[str, MeasurementSchema]:
         """Return the merged responses to a schema request."""
-        if places is None and (found := await self.local_schemas(request, times, cancelled)) is not None:
+        if places is None and (found := await self.local_schemas(request, times, cancelled, wanted)) is not None:
             return found
-        responses = await self.gather(request, None, times, cancelled, places)
+        responses = await self.gather(request, None, times, cancelled, places, wanted)
         return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def local_schemas(
-        self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
+        self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation, wanted: WantedSeries | None = None
     ) -> dict[str, MeasurementSchema] | None:
         """Return the result of ``schemas`` if it needs no other node, and None otherwise."""
         await self.confirm_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, None, times), cancelled)
-        if (shards := self._all_local(request, times, cancelled)) is None:
+        places = self._pruned(request, None, times, cancelled.options, wanted)
+        if (shards := self._all_local(request, times, cancelled, places)) is None:
             return None
         read = partial(self._executor.schema, request, shards)
         try:
@@ -193,6 +235,8 @@ class ClusterReader:
         """
         if self._must_confirm(request, (plan.min_ns, plan.max_ns), cancelled.options):
             return None
+        if places is None:
+            places = self._pruned(request, plan, (plan.min_ns, plan.max_ns), cancelled.options)
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
         return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 
@@ -234,9 +278,18 @@ class ClusterReader:
         self._check_known_shards(request, times, cancelled.options)
         return shards
 
-    def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
-        """Return the shards in a time range, grouped by the owner that a query would use. Raises ShardUnavailable."""
-        return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
+    def owners(
+        self, database: str, policy: str, plans: Sequence[SelectPlan], cancelled: Cancellation
+    ) -> dict[int, list[ShardPlace]]:
+        """Return the shards that plans read, grouped by the owner that the query uses. Raises ShardUnavailable."""
+        request = ReadRequest("select", database, policy, [])
+        places: dict[int, ShardPlace] = {}
+        for plan in plans:
+            wanted = partial(predicates.of_plan, plan, database, policy)
+            places |= {
+                one.shard.id: one for one in self.places(request, query.read_range(plan), cancelled.options, wanted)
+            }
+        return self._scatter.choose_owners(places.values(), cancelled)
 
     # --- reading local shards
 
@@ -292,7 +345,7 @@ class ClusterReader:
 
 def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]) -> ReadScope | None:
     """Return the data that a query reads, or None if the request only lists names."""
-    if request.kind in ("show", "labels"):
+    if request.kind in ("show", "labels", "loads"):
         return None
     if request.kind == "schema" and (request.argument != WITH_MIXED_FIELDS or request.patterns == [""]):
         return None

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -12,20 +13,19 @@ import pyarrow as pa
 from dsdbd import query
 from dsdbd.coordinator.reads import subqueries as nested_reads
 from dsdbd.coordinator.reads.owner_response import OwnerResponse
+from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.limits import MAX_EXPLAINED_SHARDS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.query import NestedPlan, PartialResult, SeriesBlock, SeriesRows
-from dsdbd.query.plan.subquery_scope import is_subquery
+from dsdbd.query import NestedPlan, PartialResult, SelectPlan, SeriesBlock, SeriesRows
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
-    from dsdbd.influxql import ast
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query.schema import Schemas
 
@@ -88,7 +88,10 @@ async def explain(
     planned_s = clock.monotonic_s()
     plan_lines: list[str] = []
     for nested in plans:
-        shards = {source: _shard_lines(node, reads, nested, source) for source in _sources(nested)}
+        shards = {
+            source: _shard_lines(node, reads.cluster.owners(*source, read, cancelled))
+            for source, read in _plans_by_source(nested).items()
+        }
         plan_lines += query.explain_plan(nested, schemas, shards)
     lines = [to_text(statement)]
     if not analyze:
@@ -128,20 +131,28 @@ async def _run(
     return series, rows, parts
 
 
-def _sources(nested: NestedPlan) -> set[tuple[str, str]]:
-    found = {(s.database, s.policy) for s in nested.plan.sources if not is_subquery(s.database)}
-    return found.union(*map(_sources, nested.inner))
+def _plans_by_source(nested: NestedPlan) -> dict[tuple[str, str], list[SelectPlan]]:
+    """Return the plans of a statement and its subqueries that read each retention policy."""
+    found = {(one.database, one.policy): nested.plan.by_time() for one in nested.stored().sources}
+    for inner in nested.inner:
+        for source, plans in _plans_by_source(inner).items():
+            found.setdefault(source, []).extend(plans)
+    return found
 
 
-def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, source: tuple[str, str]) -> list[str]:
-    """Return an EXPLAIN line for each shard in the outermost statement's time range, naming the node to read from."""
+def _shard_lines(node: LocalNode, by_owner: Mapping[int, Sequence[ShardPlace]]) -> list[str]:
+    """Return an EXPLAIN line for each shard that is read, naming the node to read from and the partition tag."""
     lines = []
-    for owner, places in reads.cluster.owners(*source, *query.read_range(nested.plan)).items():
+    read = Counter(place.group.id for places in by_owner.values() for place in places)
+    for owner, places in by_owner.items():
         for place in places:
             group = place.group
             times = f"{format_rfc3339nano(group.start_ns)} to {format_rfc3339nano(group.end_ns)}"
             owners = ", ".join(map(str, place.shard.owners))
             lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
+            if group.partition is not None:
+                tag = to_text(ast.VarRef(group.partition.tag))
+                lines[-1] += f"; partition tag {tag}, {read[group.id]} of {quantity(len(group.shards), 'shard')}"
     more = len(lines) - MAX_EXPLAINED_SHARDS
     return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], quantity(more, "more shard")]
 

@@ -16,6 +16,7 @@ from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.cluster.rpc.outcomes import NoResult, read_result
 from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSelect
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
+from dsdbd.meta.state import lookups
 from dsdbd.model.memo import BoundedCache
 
 if TYPE_CHECKING:
@@ -23,10 +24,12 @@ if TYPE_CHECKING:
 
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+    from dsdbd.meta.state import MetaState
     from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.query.schema import Schemas
 
 _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
+_UNKNOWN = query.MeasurementSchema({}, frozenset())
 
 
 class Prefetched(NamedTuple):
@@ -60,6 +63,18 @@ class RecentSchemas:
         extents = sum(len(one.extents) for one in schemas.values())
         size_bytes = _ENTRY_BYTES + _NAME_BYTES * len(names) + sum(map(len, names)) + _EXTENT_BYTES * extents
         self._cache.put(key, schemas, size_bytes)
+
+
+def with_registered_fields(
+    recent: Mapping[str, MeasurementSchema], request: ReadRequest, state: MetaState
+) -> dict[str, MeasurementSchema]:
+    """Return the guess for a pruned lookup, whose shards may have other fields than those of the previous query."""
+    registered = lookups.policy(state, request.database, request.policy).schema
+    return {
+        name: msgspec.structs.replace(recent.get(name, _UNKNOWN), fields=fields)
+        for name in request.names
+        if (fields := registered.get(name))
+    }
 
 
 def have_same_columns(first: Schemas, second: Schemas) -> bool:

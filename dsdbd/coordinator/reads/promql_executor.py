@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.owner_response import lacks_result
+from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_PROMQL_SAMPLES, SMALL_QUERY_VALUES
 from dsdbd.promql.errors import TooLarge
@@ -98,7 +99,8 @@ class PromqlExecutor:
             ReadRequest("samples", *source, [], encode(selection), names, most_rows=most),
             cancelled.points.used,
         )
-        responses = await self._cluster.gather(request, None, times_ns, cancelled)
+        wanted = partial(predicates.of_selections, [selection])
+        responses = await self._cluster.gather(request, None, times_ns, cancelled, wanted=wanted)
         if len(responses) == 1 and isinstance(responses[0], FoundSamples):
             return responses[0]
         if not lacks_result(responses):
@@ -125,7 +127,8 @@ class PromqlExecutor:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
         await self._threads.wait_for_turn(cancelled)
         read = ReadRequest("labels", *source, [], encode(request))
-        responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled)
+        wanted = partial(predicates.of_selections, request.selections)
+        responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled, wanted=wanted)
         merge = partial(merge_lists, [one for one in responses if isinstance(one, bytes)])
         return await self._threads.step(merge, cancelled, may_be_small=False)
 

@@ -28,7 +28,7 @@ class ReadLevel(enum.Enum):
     """Read one replica after repairing it from a quorum of the owners."""
 
 
-READ_PARAMETERS = ("consistency", "allow_stale", "partial")
+READ_PARAMETERS = ("consistency", "allow_stale", "partial", "prune")
 """The request parameters that every read route accepts."""
 _LEVELS = {
     "": None,
@@ -110,6 +110,12 @@ class ReadOptions(msgspec.Struct):
     """A warning that the statement has read rows during a schema change; empty if it has not."""
     omits_stale: bool = False
     """Whether the first ``missing`` shard, whose reason the warning quotes, was omitted because it may be stale."""
+    prunes: bool = True
+    """Whether shards that cannot hold the selected series are skipped."""
+    is_estimate: bool = False
+    """Whether any replica may be read as it is, without a repair or a warning."""
+    replica_choice: int | None = None
+    """The number that decides between equally suitable replicas. All reads of a request use the same replicas."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
@@ -231,4 +237,5 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         allows_stale=allows_stale,
         consistency=consistency,
         watches_rewrites=True,
+        prunes=params.get("prune") != "false",
     )

@@ -180,20 +180,20 @@ def best_by_rank(
 
 
 def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:
-    """Choose one candidate owner for each (shard ID, candidates) pair, so that a query sends few requests.
+    """Choose one candidate owner for each (tie breaker, candidates) pair, so that a query sends few requests.
 
     The algorithm is greedy: it takes the shard with the fewest candidates and selects the candidate that covers the
-    most remaining shards. The shard ID breaks ties, which spreads reads of different shard groups across nodes.
+    most remaining shards. Callers vary the tie breakers, so that equally suitable replicas share the reads.
     """
     chosen = [0] * len(shards)
-    left = sorted([(len(candidates), at, shard_id, candidates) for at, (shard_id, candidates) in enumerate(shards)])
+    left = sorted([(len(candidates), at, tie, candidates) for at, (tie, candidates) in enumerate(shards)])
     while left:
-        _, _, shard_id, best = left[0]
+        _, _, tie, best = left[0]
         if len(best) > 1:
             offered = [owner for *_, candidates in left for owner in candidates]
             most = max(map(offered.count, best))
             best = [owner for owner in best if offered.count(owner) == most]
-        owner, others = best[shard_id % len(best)], []
+        owner, others = best[tie % len(best)], []
         for one in left:
             if owner in one[3]:
                 chosen[one[1]] = owner

@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import enum
+import random
 from collections import Counter
 from typing import TYPE_CHECKING, Protocol
 
@@ -58,9 +59,10 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
     ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
     statement for ``show``, a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``, and PromQL's
-    ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. A result with more than ``most_rows`` rows is
-    replaced by ``NoResult``; 0 allows any number. ``names`` and ``patterns`` limit a schema or a read repair to
-    some measurements. ``metadata_index`` is the version of the coordinator's metadata.
+    ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. ``loads`` has no argument.
+    A result with more than ``most_rows`` rows is replaced by ``NoResult``; 0 allows any number.
+    ``names`` and ``patterns`` limit a schema or a read repair to some measurements.
+    ``metadata_index`` is the version of the coordinator's metadata.
     """
 
     kind: str
@@ -190,6 +192,8 @@ class ScatterGather:
         self._read_repair = read_repair
         self._read_locally = read_locally
         self._skip_repairs_until_s = float("-inf")
+        # Taking turns would send every second panel of a dashboard to the same replica on each refresh.
+        self._random = random.Random(node.uuid)  # noqa: S311
 
     async def gather(self, part: ShardsRequest, cancelled: Cancellation) -> Responses:
         """Return the responses for all shards of a request, using one local read and one request per remote owner.
@@ -270,15 +274,15 @@ class ScatterGather:
 
     # --- choosing owners
 
-    def choose_owners(self, places: Iterable[ShardPlace]) -> dict[int, list[ShardPlace]]:
+    def choose_owners(self, places: Iterable[ShardPlace], cancelled: Cancellation) -> dict[int, list[ShardPlace]]:
         """Return the shards to read from each owner. Raises ShardUnavailable if a shard has no owners."""
-        return self._choose_untried(places, _Failures(), None)
+        return self._choose_untried(places, _Failures(), cancelled)
 
     def _choose_untried(
         self,
         places: Iterable[ShardPlace],
         failures: _Failures,
-        cancelled: Cancellation | None,
+        cancelled: Cancellation,
     ) -> dict[int, list[ShardPlace]]:
         """Return the shards to read from each owner, skipping failed owners and using as few owners as possible."""
         candidates: list[tuple[ShardPlace, Sequence[int]]] = []
@@ -294,15 +298,18 @@ class ScatterGather:
                 candidates.append((place, self._health.preferred_owners(place, up_to_date or owners)))
                 continue
             reason = failures.reasons.get(place.shard.id, "it has no owner")
-            if cancelled is not None:
-                reason = cancelled.options.quorum_text(place.policy, len(place.shard.owners)) + reason
-            if cancelled is None or not cancelled.options.may_omit(place.shard.id):
+            reason = cancelled.options.quorum_text(place.policy, len(place.shard.owners)) + reason
+            if not cancelled.options.may_omit(place.shard.id):
                 kind = failures.kinds.get(place.shard.id, ShardUnavailable)
                 raise kind(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
             if not cancelled.options.missing:
                 cancelled.options.omits_stale = failures.kinds.get(place.shard.id) is StaleRead
             cancelled.options.missing[place.shard.id] = reason
-        chosen = fewest_owners([(place.shard.id, owners) for place, owners in candidates])
+        if cancelled.options.replica_choice is None:
+            cancelled.options.replica_choice = self._random.getrandbits(16)
+        chosen = fewest_owners(
+            [(place.shard.id + cancelled.options.replica_choice, owners) for place, owners in candidates]
+        )
         by_owner: dict[int, list[ShardPlace]] = {}
         for (place, _), owner in zip(candidates, chosen, strict=True):
             by_owner.setdefault(owner, []).append(place)
@@ -324,7 +331,7 @@ class ScatterGather:
         ``is_behind`` indicates that the owner has already rejected the read because its replica may be stale.
         """
         options = cancelled.options
-        shared = [place for place in places if len(place.shard.owners) > 1]
+        shared = [] if options.is_estimate else [place for place in places if len(place.shard.owners) > 1]
         if options.needs_quorum(places[0].policy):
             await self._repair(owner, part, shared, options)
             return await self._read(owner, part, places, cancelled, WhenBehind.READ)
@@ -391,7 +398,7 @@ class ScatterGather:
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
-        return response if request.kind in ("schema", "show", "labels") else read_result(response)
+        return response if request.kind in ("schema", "show", "labels", "loads") else read_result(response)
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
         """Try to repair possibly stale local replicas before serving a read from another node."""

@@ -21,7 +21,8 @@ from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_do
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
-from dsdbd.coordinator.reads.queried_shards import schema_requests, shards_between, time_range
+from dsdbd.coordinator.reads.pruning.schemas import use_of_select
+from dsdbd.coordinator.reads.queried_shards import schema_requests, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
-    from dsdbd.coordinator.reads.queried_shards import Source
+    from dsdbd.coordinator.reads.pruning.shards import WantedSeries
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
@@ -226,30 +227,54 @@ class SelectExecutor:
     async def _schemas(self, parsed: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
         """Return the schemas, along with any partial results that were prefetched in the same requests."""
         requests, times = schema_requests(self._node.metadata.state, parsed.statement), time_range(parsed.times)
-        found: dict[Source, dict[str, MeasurementSchema]] = {}
+        if len(requests) > 1:
+            return {source: await self.cluster.schemas(one, times, cancelled) for source, one in requests.items()}, None
+        ((source, request),) = requests.items()
+        await self.cluster.confirm_shards(request, times, cancelled.options)
+        lookup = self.cluster.pruned_lookup(request, times, cancelled.options, partial(use_of_select, parsed.statement))
+        points = cancelled.points.used
+        found, prefetched = await self._look_up(parsed, request, times, cancelled, lookup.series if lookup else None)
+        if lookup is not None and not lookup.suffices(found):
+            cancelled.points.used = points
+            found, prefetched = await self.cluster.schemas(request, times, cancelled), None
+        return {source: found}, prefetched
+
+    async def _look_up(
+        self,
+        parsed: _Select,
+        request: ReadRequest,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        wanted: WantedSeries | None,
+    ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched | None]:
+        """Return the schemas of the shards that can hold the wanted series, and any prefetched results."""
+        if (found := await self.cluster.local_schemas(request, times, cancelled, wanted)) is not None:
+            return found, None
         prefetched = None
-        for source, request in requests.items():
-            if (local := await self.cluster.local_schemas(request, times, cancelled)) is not None:
-                found[source] = local
-                continue
-            may_guess = parsed.is_small and len(requests) == 1
-            if may_guess and (both := await self._prefetch(parsed, request, times, cancelled)) is not None:
-                found[source], prefetched = both
-            else:
-                places = shards_between(self._node.metadata.state, *source, *times)
-                found[source] = await self.cluster.schemas(request, times, cancelled, places)
-            if may_guess:
-                self._recent_schemas.put(request, found[source])
+        if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:
+            found, prefetched = both
+        else:
+            places = self.cluster.places(request, times, cancelled.options, wanted)
+            found = await self.cluster.schemas(request, times, cancelled, places)
+        if parsed.is_small:
+            self._recent_schemas.put(request, found)
         return found, prefetched
 
     async def _prefetch(
-        self, parsed: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
+        self,
+        parsed: _Select,
+        request: ReadRequest,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        wanted: WantedSeries | None,
     ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
         """Request the schemas together with the query result, using a plan built from cached schemas.
 
         This saves a round trip if the schemas have not changed. Returns None if no such request is possible.
         """
         recent = self._recent_schemas.get(request)
+        if wanted is not None:
+            recent = prefetch.with_registered_fields(recent or {}, request, self._node.metadata.state)
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None
         try:
@@ -264,7 +289,7 @@ class SelectExecutor:
             return None
         both = min(first_ns, times[0]), max(last_ns, times[1])
         await self.cluster.confirm_shards(request, both, cancelled.options)
-        places = shards_between(self._node.metadata.state, request.database, request.policy, *both)
+        places = self.cluster.places(request, both, cancelled.options, wanted)
         combined = prefetch.combined_request(request, times, step)
         points = cancelled.points.used
         split = prefetch.split_responses(await self.cluster.gather(combined, step.plan, both, cancelled, places))

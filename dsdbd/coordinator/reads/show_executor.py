@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd import query
+from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.rewrite_guard import scope_of
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.influxql import ast_show
@@ -59,7 +60,8 @@ class ShowExecutor:
             or may_miss_shards
             or cancelled.options.needs_quorum(found)
         ]
-        reads = [self._cluster.gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
+        times, wanted = (MIN_TIME_NS, MAX_TIME_NS), partial(predicates.of_show, statement)
+        reads = [self._cluster.gather(request, None, times, cancelled, wanted=wanted) for request in requests]
         results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)
         parts: list[Listing | bytes] = []
         for result in results:

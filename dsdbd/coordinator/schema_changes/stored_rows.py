@@ -116,7 +116,9 @@ class StoredRows(NamedTuple):
     def _split(self, group: ShardGroup, points: Sequence[Points], version: int) -> list[ShardWrite]:
         dated = [replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
         parts = []
-        for shard, own in split_by_shard(dated, [group]):
+        # A dropped group is passed without the shards that have no owners, but series are placed by position.
+        whole = self._place(group.shards[0]).group
+        for shard, own in split_by_shard(dated, [max(group, whole, key=lambda one: len(one.shards))]):
             place, batch = self._place(shard), batch_of(version, own)
             parts.append(ShardWrite(key_of(place), place.shard, batch, encode_batch(batch)))
         return parts

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
     from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.coordinator.writes.local_writer import LocalWriter, Results
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
@@ -109,6 +110,7 @@ class PointsWriter:
         local: LocalWriter,
         replicas: ReplicaWriter,
         field_types: FieldTypes,
+        partitions: PartitionAdvisor,
         forward: Forward | None,
     ) -> None:
         """Initialize the writer.
@@ -123,6 +125,7 @@ class PointsWriter:
         self._local = local
         self._replicas = replicas
         self._field_types = field_types
+        self.partitions = partitions
         self._forward = forward
         self.stats = replicas.stats
         self._started_s = time.monotonic()
@@ -352,9 +355,8 @@ class PointsWriter:
                 )
             if not self._node.metadata.state.data_nodes:
                 raise Unavailable("no data node has joined the cluster yet; start one")
-            await self._node.metadata.propose(
-                CreateShardGroups(database, policy.name, wanted, closed_nodes(self._node, self._detector))
-            )
+            command = CreateShardGroups(database, policy.name, wanted, closed_nodes(self._node, self._detector))
+            await self._node.metadata.propose(await self.partitions.complete(command, points))
             policy = self._policy(database, policy.name)
         raise Unavailable("shard groups for the points could not be created; check that a data node is registered")
 

@@ -1,4 +1,4 @@
-"""Maps points to shards: the timestamp selects the shard group, and the series hash selects the shard.
+"""Maps points to shards: the timestamp selects the shard group, and ``placement_hash`` selects the shard.
 
 This module performs no I/O.
 """
@@ -11,16 +11,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
+from dsdbd.meta.state.partitions import placement_hash
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.point_sets import columns_of, times_of
 from dsdbd.model.samples import Samples, are_small
-from dsdbd.model.series import series_hash
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
-
-    import numpy.typing as npt
 
     from dsdbd.meta.state import RetentionPolicy, Shard, ShardGroup
     from dsdbd.model.columns import Bools, Int64s, Points
@@ -155,10 +153,10 @@ def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[Shard
     """Group a non-empty table of samples (single field values) by shard."""
     only = _only_group(*_time_range(samples.time_ns), groups)
     if only is not None:
-        if len(only.shards) == 1:
-            return [ShardPoints(only.shards[0], samples)]
-        shard_of_key = (_hashes(samples.keys) % np.uint64(len(only.shards))).view(np.int64)
-        parts = divide_samples(samples, shard_of_key[samples.key_of])
+        hashes = set(map(placement_hash(only.partition), samples.keys)) if len(only.shards) > 1 else {0}
+        if len(hashes) == 1:
+            return [ShardPoints(only.shards[hashes.pop() % len(only.shards)], samples)]
+        parts = divide_samples(samples, _shard_positions(samples.keys, only)[samples.key_of])
         return [ShardPoints(only.shards[number], found) for number, found in parts]
     positions = group_positions(samples.time_ns, groups)
     used = sorted(set(positions.tolist()))
@@ -166,15 +164,21 @@ def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[Shard
     counts[used] = [len(groups[position].shards) for position in used]
     first_shard = np.cumsum(counts) - counts
     shard_of = first_shard[positions]
-    if int(counts.max()) > 1:
-        hashes = _hashes(samples.keys)
-        shard_of += (hashes[samples.key_of] % counts[positions].astype(np.uint64)).astype(np.int64)
+    layouts: dict[object, list[int]] = {}
+    for position in used:
+        if counts[position] > 1:
+            layouts.setdefault((groups[position].partition, counts[position]), []).append(position)
+    for alike in layouts.values():
+        rows = np.isin(positions, alike)
+        shard_of[rows] += _shard_positions(samples.keys, groups[alike[0]])[samples.key_of[rows]]
     shards = [shard for position in used for shard in groups[position].shards]
     return [ShardPoints(shards[number], found) for number, found in divide_samples(samples, shard_of)]
 
 
-def _hashes(keys: Sequence[bytes]) -> npt.NDArray[np.uint64]:
-    return np.fromiter(map(series_hash, keys), np.uint64, len(keys))
+def _shard_positions(keys: Sequence[bytes], group: ShardGroup) -> Int64s:
+    """Return the position of each series' shard in a shard group."""
+    hashes = np.fromiter(map(placement_hash(group.partition), keys), np.uint64, len(keys))
+    return (hashes % np.uint64(len(group.shards))).view(np.int64)
 
 
 def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Iterator[tuple[int, Points]]:
@@ -196,15 +200,16 @@ def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Ite
 
 def _route_by_series(part: Points, group: ShardGroup, routed: dict[int, tuple[Shard, list[Points]]]) -> None:
     """Add rows that fall in ``group`` to ``routed``, choosing the shard by series hash."""
-    # Hash each series once, instead of once per row.
-    count = len(group.shards)
-    shard_of_series = [series_hash(key) % count for key in part.series] if count > 1 else [0]
-    numbers = sorted(set(shard_of_series))
+    if len(group.shards) == 1:
+        routed.setdefault(group.shards[0].id, (group.shards[0], []))[1].append(part)
+        return
+    shard_of_series = _shard_positions(part.series, group)
+    numbers = sorted(set(shard_of_series.tolist()))
     for number in numbers:
         selected = part
         if len(numbers) > 1:
             # A shard must not receive series without points, because its index would list them.
-            selected = part.select(np.flatnonzero((np.array(shard_of_series) == number)[part.series_index]))
+            selected = part.select(np.flatnonzero((shard_of_series == number)[part.series_index]))
         shard = group.shards[number]
         routed.setdefault(shard.id, (shard, []))[1].append(selected)
 

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from dsdbd.limits import MAX_SHARDS_PER_GROUP
 from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
 from dsdbd.meta.apply.raw_points import without_parts
-from dsdbd.meta.refusals import policy_named_by_alias, refusal
+from dsdbd.meta.refusals import Refusal, policy_named_by_alias, refusal
 from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import resolve_policy
@@ -87,11 +88,11 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, co
     shard_ns = effective_shard_group_duration(command.shard_group_duration_ns, command.duration_ns)
     _check_durations(command.duration_ns, shard_ns)
     database = require_database(state, command.database)
-    policy = _with_levels(RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n), command)
+    policy = _with_options(RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n), command)
     policy = with_rule(policy, command.downsample, context.now_ns)
     existing = database.policies.get(command.name)
     if existing is not None:
-        is_same = _terms(existing) == _terms(policy) and _with_levels(existing, command) is existing
+        is_same = _terms(existing) == _terms(policy) and _with_options(existing, command) is existing
         if not is_same or with_rule(existing, command.downsample, context.now_ns) is not existing:
             raise refusal("retention_policy_exists")
         if command.default and database.default_rp != command.name:
@@ -118,7 +119,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
     if command.duration_ns is not None or asked_ns is not None:
         _check_durations(duration_ns, shard_ns)
     changed = replace(
-        _with_levels(policy, command),
+        _with_options(policy, command),
         duration_ns=duration_ns,
         shard_group_duration_ns=shard_ns,
         replica_n=policy.replica_n if command.replica_n is None else command.replica_n,
@@ -207,7 +208,7 @@ def _policy_of_spec(spec: PolicySpec, automatic_copies: int) -> RetentionPolicy:
         raise refusal("replication_too_low")
     shard_ns = effective_shard_group_duration(spec.shard_group_duration_ns or 0, duration_ns)
     policy = RetentionPolicy(name, duration_ns, shard_ns, replica_n, replica_auto=spec.replica_n is None)
-    return _with_levels(policy, spec)
+    return _with_options(policy, spec)
 
 
 def _matches(spec: PolicySpec, wanted: RetentionPolicy, database: Database) -> bool:
@@ -219,7 +220,7 @@ def _matches(spec: PolicySpec, wanted: RetentionPolicy, database: Database) -> b
         return False
     if spec.replica_n is not None and spec.replica_n != existing.replica_n:
         return False
-    if _with_levels(existing, spec) is not existing:
+    if _with_options(existing, spec) is not existing:
         return False
     asked_ns = spec.shard_group_duration_ns or 0
     return effective_shard_group_duration(asked_ns, existing.duration_ns) == existing.shard_group_duration_ns
@@ -229,15 +230,18 @@ def _terms(policy: RetentionPolicy) -> tuple[int, int, int]:
     return policy.duration_ns, policy.replica_n, policy.shard_group_duration_ns
 
 
-def _with_levels(
+def _with_options(
     policy: RetentionPolicy, options: PolicySpec | CreateRetentionPolicy | UpdateRetentionPolicy
 ) -> RetentionPolicy:
-    """Apply the consistency levels that a command specifies. Return ``policy`` itself if they change nothing."""
+    """Apply a command's consistency levels and shard layout. Return ``policy`` itself if they change nothing."""
     writes = policy.consistency if options.consistency is None else options.consistency or None
     reads = policy.read_consistency if options.read_consistency is None else options.read_consistency or None
-    if (writes, reads) == (policy.consistency, policy.read_consistency):
-        return policy
-    return replace(policy, consistency=writes, read_consistency=reads)
+    tag = policy.partition_by if options.partition_by is None else options.partition_by
+    shards = policy.shard_count if options.shard_count is None else options.shard_count
+    if not 0 <= shards <= MAX_SHARDS_PER_GROUP:
+        raise Refusal("shard_count_invalid", f"the number of shards must be between 1 and {MAX_SHARDS_PER_GROUP}")
+    changed = replace(policy, consistency=writes, read_consistency=reads, partition_by=tag, shard_count=shards)
+    return policy if changed == policy else changed
 
 
 def _check_minimum(duration_ns: int) -> None:

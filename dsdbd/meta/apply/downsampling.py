@@ -106,7 +106,7 @@ def create_downsampled_group(state: MetaState, command: CreateDownsampledGroup, 
     if command.start_ns >= command.end_ns or command.interval_ns <= 0:
         raise refusal("time_out_of_range")
     group = replace(
-        new_group(state, database, policy, (), command.start_ns, ()),
+        new_group(state, database, policy, (), command.start_ns, (), command.partition),
         start_ns=command.start_ns,
         end_ns=command.end_ns,
         downsampled_ns=command.interval_ns,

@@ -12,10 +12,10 @@ from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE
 from dsdbd.meta.apply.dropped import is_retained, retain_group, retain_shard
 from dsdbd.meta.apply.handler import change_shard, require_policy
 from dsdbd.meta.apply.raw_points import without_raw_shard
-from dsdbd.meta.placement import shard_owners, zones
+from dsdbd.meta.placement.new_groups import owners_of_new_group
 from dsdbd.meta.refusals import refusal, shards_not_replicated, too_many_groups
 from dsdbd.meta.results import CoveringShardGroups
-from dsdbd.meta.state import Shard, ShardGroup, lookups
+from dsdbd.meta.state import Partition, Shard, ShardGroup, lookups
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_moves, without_node
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -53,7 +53,9 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
                 groups = changed = list(groups)
             if len(changed) == most:
                 raise too_many_groups(MAX_SHARD_GROUPS_PER_WRITE)
-            group = new_group(state, database, policy, changed, time_ns, command.avoid)
+            group = new_group(state, database, policy, changed, time_ns, command.avoid, command.partition)
+            if state.feature_level >= 5 and command.until_ns is not None and time_ns < command.until_ns < group.end_ns:
+                group = replace(group, end_ns=command.until_ns)
             changed.insert(bisect_left(changed, group.start_ns, key=_start), group)
             state = replace(state, max_shard_group_id=group.id, max_shard_id=state.max_shard_id + len(group.shards))
         covering[group.id] = group
@@ -69,6 +71,7 @@ def new_group(
     groups: Sequence[ShardGroup],
     time_ns: int,
     avoid: Collection[int],
+    proposed: Partition | None,
 ) -> ShardGroup:
     """Return a new shard group for ``time_ns``, truncated so that it does not overlap its neighbours."""
     start_ns, end_ns = shard_group_bounds(time_ns, policy.shard_group_duration_ns)
@@ -78,18 +81,21 @@ def new_group(
     if after < len(groups):
         end_ns = min(end_ns, groups[after].start_ns)
     group_id = state.max_shard_group_id + 1
-    seed = shard_owners.group_seed(database.name, policy.name, start_ns, policy.shard_group_duration_ns)
-    node_ids = [node.id for node in state.data_nodes]
-    draining = [node.id for node in state.data_nodes if node.draining]
-    nodes = shard_owners.eligible_nodes(node_ids, avoid, draining, policy.replica_n, seed)
-    in_zones = state.feature_level >= 2 and zones.are_set(state.data_nodes)
-    places = zones.zones_of(state.data_nodes) if in_zones else None
-    owner_lists = shard_owners.plan_group(nodes, policy.replica_n, seed, places)
+    owner_lists = owners_of_new_group(state, database.name, policy, start_ns, avoid)
     if not owner_lists:
         raise refusal("no_data_nodes")
     first_id = state.max_shard_id + 1
     shards = tuple(Shard(first_id + offset, owners) for offset, owners in enumerate(owner_lists))
-    return ShardGroup(group_id, start_ns, end_ns, shards)
+    partition = _partition(policy, proposed) if state.feature_level >= 5 and len(shards) > 1 else None
+    return ShardGroup(group_id, start_ns, end_ns, shards, partition=partition)
+
+
+def _partition(policy: RetentionPolicy, proposed: Partition | None) -> Partition | None:
+    """Return the proposed partition, unless the retention policy, which may just have changed, requires another."""
+    tag = policy.partition_by
+    if isinstance(tag, bool):
+        return proposed if tag else None
+    return proposed if proposed is not None and proposed.tag == tag else Partition(tag)
 
 
 def delete_shard_group(state: MetaState, command: DeleteShardGroup, context: Context) -> Applied:

@@ -40,11 +40,11 @@ def eligible_nodes(
 
 
 def plan_group(
-    node_ids: Sequence[int], replica_n: int, seed: int, zones: Mapping[int, str] | None = None
+    node_ids: Sequence[int], replica_n: int, seed: int, zones: Mapping[int, str] | None = None, shard_count: int = 0
 ) -> tuple[tuple[int, ...], ...]:
     """Return the owners of each shard in a new shard group, or an empty tuple if there are no nodes.
 
-    ``replica_n`` is clamped to the number of nodes. The number of shards is ``nodes / gcd(nodes, replicas)``, the
+    ``replica_n`` is clamped to the number of nodes. ``shard_count`` defaults to ``nodes / gcd(nodes, replicas)``, the
     smallest that gives every node the same number of replicas (3 shards for 3 nodes and 2 replicas). Consecutive seeds
     rotate the nodes until each has been the first owner equally often, which takes ``gcd(nodes, replicas)`` groups. The
     nodes are then reshuffled, so that the load of a failed node is spread over all other nodes.
@@ -57,14 +57,15 @@ def plan_group(
         return ()
     copies = max(1, min(replica_n, nodes))
     rotations = math.gcd(nodes, copies)
+    shard_count = shard_count or nodes // rotations
     if zones is not None:
         order = sorted(node_ids, key=lambda node_id: _shuffle_key(seed, node_id))
-        return tuple(plan_in_zones(order, zones, copies, nodes // rotations))
+        return tuple(plan_in_zones(order, zones, copies, shard_count))
     shuffle, rotation = divmod(seed, rotations)
     shuffled = sorted(node_ids, key=lambda node_id: _shuffle_key(shuffle, node_id))
     return tuple(
         tuple(shuffled[(rotation + shard * copies + copy) % nodes] for copy in range(copies))
-        for shard in range(nodes // rotations)
+        for shard in range(shard_count)
     )
 
 

@@ -98,6 +98,12 @@ def group_for_time(chosen: RetentionPolicy, time_ns: int) -> ShardGroup | None:
     return group_at(chosen.shard_groups, time_ns)
 
 
+def neighbouring_group(chosen: RetentionPolicy, time_ns: int) -> ShardGroup | None:
+    """Return the last live shard group that starts by ``time_ns``, or else the first group, or None."""
+    groups = chosen.shard_groups
+    return groups[max(bisect_right(groups, time_ns, key=_start) - 1, 0)] if groups else None
+
+
 def groups_overlapping(chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tuple[ShardGroup, ...]:
     """Return the live shard groups that overlap ``min_ns`` <= t <= ``max_ns``, sorted by start time."""
     if min_ns > max_ns:

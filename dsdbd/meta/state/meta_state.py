@@ -17,7 +17,7 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 4
+FEATURE_LEVEL = 5
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -25,6 +25,7 @@ non-voting meta nodes, and guarantees support for encryption, scheduled backups,
 Level 3 adds downsampling, and guarantees support for calendar buckets and for changes to fields and tags.
 Level 4 adds the read consistency of retention policies and the history of rewrites, and purges retained raw points
 together with their database or retention policy.
+Level 5 adds partition tags and fixed shard counts, and keeps the owners of shards the same from group to group.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -152,10 +153,20 @@ class Shard(msgspec.Struct, frozen=True, array_like=True, gc=False):
     incoming: tuple[IncomingCopy, ...] = ()
 
 
+class Partition(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The tag whose value selects the shard of a series within a shard group (see ``partitions``).
+
+    ``spread`` lists the tag values that are too busy for one shard, in ascending order.
+    """
+
+    tag: str
+    spread: tuple[str, ...] = ()
+
+
 class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The shards that cover the time range ``start_ns`` <= t < ``end_ns``.
 
-    A series belongs to the shard at position ``series_hash % len(shards)``, so the number and order of ``shards`` never
+    A hash selects the position of a series' shard, so ``partition`` and the number and order of ``shards`` never
     change. ``deleted_at_ns`` is None if and only if the group is live.
     """
 
@@ -168,6 +179,7 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The interval to which the group's points were downsampled, or 0 if it has raw points."""
     source_id: int = 0
     """The ID of the shard group that this group summarizes, or 0."""
+    partition: Partition | None = None
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -223,6 +235,10 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     """A time from which no shard group is downsampled or being downsampled; None if downsampling has never started."""
     read_consistency: str | None = None
     """The consistency level of queries that specify none: one or quorum. None means one."""
+    partition_by: str | bool = True
+    """The partition tag of new shard groups. True lets DSDB choose the tag, and False disables partitioning."""
+    shard_count: int = 0
+    """The number of shards in new shard groups, or 0 to derive it from the number of data nodes."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -13,6 +13,7 @@ import structlog
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
+from dsdbd.coordinator.reads.local.load_survey import survey
 from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
@@ -119,6 +120,8 @@ class LocalExecutor:
             with catalogs.in_use():
                 listed = [CatalogReader(reader, catalogs) for reader in readers]
                 return list_labels(listed, decode_request(request.argument, ListRequest), cancelled)
+        if request.kind == "loads":
+            return encode(survey(readers, request.now_ns, cancelled.check))
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
     def _samples(self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation) -> OwnerResponse:

@@ -1,0 +1,5 @@
+"""Shard pruning: a read skips the shards that cannot hold its series. This package performs no I/O.
+
+``predicates`` derives a tag predicate from each kind of request, and ``shards`` maps the predicate to shards.
+``schemas`` decides whether the schemas of those shards are enough to plan a statement.
+"""

@@ -1,0 +1,136 @@
+"""Decides whether a statement can be planned from the schemas of only the shards that hold its series.
+
+Other shards can change what a statement means. They add columns to wildcards, widen the type of a field, and turn
+``status != 'ok'`` from a test of an absent tag into a test of a field. The metadata lists every field but no tags, so a
+pruned schema is enough only if it resolves each name in the statement as the complete schema would.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple
+
+import re2
+
+from dsdbd.coordinator.reads.pruning.predicates import of_condition
+from dsdbd.influxql import ast
+from dsdbd.model.field_type import field_of, has_changed_types
+from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
+from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.query.schema import matching_names
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Set as AbstractSet
+
+    from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+    from dsdbd.meta.state import FieldTypes, RetentionPolicy, ShardGroup
+    from dsdbd.model.predicate import TagPredicate
+    from dsdbd.query import MeasurementSchema
+
+
+class SchemaUse(NamedTuple):
+    """What a statement without wildcards needs from the schemas of its measurements.
+
+    Attributes:
+        series: A predicate that the statement's conditions imply if none of its names is a field.
+        names: All names that the statement references.
+        columns: The names for which it matters whether such a tag exists.
+    """
+
+    series: TagPredicate
+    names: AbstractSet[str]
+    columns: AbstractSet[str]
+
+
+class PrunedLookup:
+    """The lookup of a request's schemas in the shards of ``groups`` that hold a statement's series."""
+
+    def __init__(
+        self, use: SchemaUse, request: ReadRequest, policy: RetentionPolicy, groups: Sequence[ShardGroup]
+    ) -> None:
+        self._use = use
+        self._groups = groups
+        names = request.names
+        if request.patterns:
+            wanted = [*names, *map(re2.compile, request.patterns)]
+            names = matching_names(chain.from_iterable(policy.schema.buckets), wanted)
+        self._registered: dict[str, FieldTypes] = {name: known for name in names if (known := policy.schema.get(name))}
+        self._series = _without_fields(use.series, self._registered.values())
+
+    def series(self) -> TagPredicate:
+        """Return the predicate by which the shards are selected."""
+        return self._series
+
+    def may_suffice(self) -> bool:
+        """Return False if no shard is skipped, or if a referenced field has had several types."""
+        tags = {group.partition.tag for group in self._groups if group.partition is not None}
+        if all(required_values(self._series, tag) is None for tag in tags):
+            return False
+        for known in self._registered.values():
+            if has_changed_types(known) and any(key != field_of(key) in self._use.names for key in known):
+                return False
+        return True
+
+    def suffices(self, found: Mapping[str, MeasurementSchema]) -> bool:
+        """Return True if the schemas of the other shards cannot change the statement's result."""
+        if found.keys() != self._registered.keys():
+            return False
+        # A name that one measurement lacks is compared as a field if another measurement has such a field.
+        required = self._use.names if len(found) > 1 else self._use.columns
+        is_downsampled = any(group.downsampled_ns for group in self._groups)
+        for measurement, schema in found.items():
+            if is_downsampled and not may_have_summaries(schema.fields):
+                return False
+            known = self._registered[measurement]
+            for name in self._use.names:
+                kind = schema.fields.get(name)
+                if kind is not known.get(name) or (kind is None and name in required and name not in schema.tags):
+                    return False
+        return True
+
+
+def _without_fields(predicate: TagPredicate, registered: Collection[FieldTypes]) -> TagPredicate:
+    """Remove the comparisons whose name is a field, because those do not restrict a tag of that name."""
+    if isinstance(predicate, TagEquals | TagMatches):
+        return EVERY_SERIES if any(predicate.key in known for known in registered) else predicate
+    return type(predicate)(tuple([_without_fields(part, registered) for part in predicate.parts]))
+
+
+def use_of_select(select: ast.Select) -> SchemaUse | None:
+    """Return what a SELECT and its subqueries need from the schemas, or None if they need all fields or tags."""
+    columns: set[str] = set()
+    names: set[str] = set()
+    if _add_names([field.expr for field in select.fields], columns) or _add_names(select.dimensions, names):
+        return None
+    _add_names([select.condition], names)
+    names |= columns
+    inner = [use_of_select(source.statement) for source in select.sources if type(source) is ast.SubQuery]
+    if not inner:
+        return SchemaUse(of_condition(select.condition), names, columns)
+    uses = [use for use in inner if use is not None]
+    if len(uses) < len(select.sources):
+        return None
+    return SchemaUse(
+        AnyOf(tuple(use.series for use in uses)),
+        names.union(*(use.names for use in uses)),
+        set().union(*(use.columns for use in uses)),
+    )
+
+
+def _add_names(expressions: Iterable[ast.Expr | None], names: set[str]) -> bool:
+    """Add the names in expressions to ``names``, and return True if they contain a wildcard or a regex."""
+    pending, has_pattern = list(expressions), False
+    for expr in pending:
+        if type(expr) is ast.BinaryExpr:
+            pending += expr.lhs, expr.rhs
+        elif type(expr) is ast.VarRef or type(expr) is ast.Distinct:
+            names.add(expr.name)
+        elif type(expr) is ast.Call:
+            pending += expr.args
+        elif type(expr) is ast.ParenExpr:
+            pending.append(expr.expr)
+        elif type(expr) in (ast.Wildcard, ast.RegexLiteral):
+            has_pattern = True
+    names.discard("time")
+    return has_pattern
