@@ -9,7 +9,7 @@ from cpython.list cimport PyList_GET_ITEM
 from cpython.ref cimport Py_INCREF, Py_XDECREF, PyObject
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
-from libcpp.algorithm cimport sort
+from libcpp.algorithm cimport is_sorted, sort
 from libcpp.vector cimport vector
 
 import zlib
@@ -18,8 +18,8 @@ import numpy as np
 import pyarrow as pa
 
 from dsdbd.model.field_type import FieldType, has_changed_types
-from dsdbd.model.samples import Samples
-from dsdbd.model.words import NO_TEXTS
+from dsdbd.model.samples import SampledField, Samples
+from dsdbd.model.words import NO_TEXTS, words_of
 
 cdef extern from *:
     void prefetch "__builtin_prefetch"(const void*) noexcept nogil
@@ -86,7 +86,8 @@ cdef tuple _renumbered(list items, const int32_t[:] index_of, vector[int32_t]& m
         if scratch[index] < 0:
             scratch[index] = 0
             used.push_back(index)
-    sort(used.begin(), used.end())
+    if not is_sorted(used.begin(), used.end()):
+        sort(used.begin(), used.end())
     for at in range(used.size()):
         scratch[used[at]] = at
     result = PyBytes_FromStringAndSize(NULL, members.size() * sizeof(int32_t))
@@ -127,6 +128,75 @@ cdef object _own_texts(
             used.append(words[at])
             words[at] = len(used) - 1
     return texts.take(pa.array(used, pa.int64())) if used else NO_TEXTS
+
+
+def samples_of_tables(tables):
+    """Return ``Samples.of_tables(tables)`` for a sequence of tables."""
+    cdef Py_ssize_t row, first, at = 0, count = sum([len(table) * len(table.fields) for table in tables])
+    key_of, field_of = np.empty(count, _INT32), np.empty(count, _INT32)
+    time_ns, words, begins = np.empty(count, _INT64), np.empty(count, _INT64), np.empty(count, _BOOL)
+    cdef int32_t[::1] all_keys = key_of, all_fields = field_of
+    cdef int64_t[::1] all_times = time_ns, all_words = words
+    cdef uint8_t[::1] all_begins = begins.view(np.uint8)
+    cdef const int32_t[:] own_keys
+    cdef const int64_t[:] own_times
+    cdef vector[_Column] columns
+    cdef _Column column
+    cdef int32_t first_key
+    cdef list keys = [], texts = [], arrays = []
+    cdef dict fields = {}
+    for table in tables:
+        own_keys, own_times, first_key = table.series_index.astype(_INT32, copy=False), table.time_ns, len(keys)
+        if own_keys.shape[0] != own_times.shape[0]:
+            raise ValueError("the columns have different lengths")
+        columns.clear()
+        for key, values in table.fields.items():
+            column = _column_of(values, own_times.shape[0], texts, arrays)
+            column.field = fields.setdefault(SampledField(table.measurement, key, values.type), len(fields))
+            columns.push_back(column)
+        for row in range(own_times.shape[0]):
+            first = at
+            for column in columns:
+                if column.valid == NULL or column.valid[row]:
+                    all_keys[at], all_fields[at] = first_key + own_keys[row], column.field
+                    all_times[at], all_words[at], all_begins[at] = own_times[row], column.words[row], at == first
+                    at += 1
+        keys.extend(table.series)
+    strings = pa.concat_arrays([own for own, _ in texts]) if texts else NO_TEXTS
+    return Samples(keys, list(fields), key_of[:at], field_of[:at], time_ns[:at], words[:at], strings, begins[:at])
+
+
+cdef struct _Column:
+    const int64_t* words
+    const uint8_t* valid  # NULL if every row has a value
+    int32_t field
+
+
+cdef _Column _column_of(column, Py_ssize_t rows, list texts, list arrays) except *:
+    """Return pointers to a column's words, whose memory ``arrays`` keeps alive.
+
+    The strings of a string column are appended to ``texts``, together with the number of strings so far.
+    """
+    if column.type is FieldType.STRING:
+        present = np.arange(rows) if column.valid is None else np.flatnonzero(column.valid)
+        indices, own = words_of(column.take(present))
+        before = texts[len(texts) - 1][1] if texts else 0
+        texts.append((own, before + len(own)))
+        found = np.zeros(rows, _INT64)
+        found[present] = indices + before
+    else:
+        found = np.ascontiguousarray(words_of(column)[0])
+    mask = None if column.valid is None else np.ascontiguousarray(column.valid).view(np.uint8)
+    arrays.append((found, mask))
+    cdef const int64_t[::1] words = found
+    cdef const uint8_t[::1] valid = mask
+    if words.shape[0] != rows or (mask is not None and valid.shape[0] != rows):
+        raise ValueError("the columns have different lengths")
+    cdef _Column result
+    result.words, result.valid, result.field = &words[0], <const uint8_t*>NULL, 0
+    if mask is not None:
+        result.valid = &valid[0]
+    return result
 
 
 def concat_samples(parts):

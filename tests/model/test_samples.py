@@ -180,6 +180,15 @@ def test_concatenation_preserves_points_and_write_order(requests: list[tuple[lis
     assert encode_batch(Batch(1, compiled.concat_samples(parts))) == encoded
 
 
+@given(written.filter(bool))
+def test_compiled_conversion_of_tables_matches_python(points: list[Point]) -> None:
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
+    tables = samples_of(points).tables()
+    assert encode_batch(Batch(1, compiled.samples_of_tables(tables))) == encode_batch(
+        Batch(1, Samples.of_tables(tables))
+    )
+
+
 def test_string_values_are_not_concatenated() -> None:
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
     for concat in (Samples.concat, compiled.concat_samples):

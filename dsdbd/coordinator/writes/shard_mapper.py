@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.model.field_type import FieldType
 
 try:
-    from dsdbd.model.compiled_samples import divide_samples, match_schema
+    from dsdbd.model.compiled_samples import divide_samples, match_schema, samples_of_tables
 
     _IS_COMPILED = True
 except ImportError:
@@ -35,14 +35,19 @@ except ImportError:
         """Split a table of field values by the partition numbers in ``part_of``, and return (number, table) pairs."""
         return list(samples.divide(part_of))
 
+    def samples_of_tables(tables: Sequence[Points]) -> Samples:
+        """Convert tables of points to one table of field values."""
+        return Samples.of_tables(tables)
+
 
 _start = attrgetter("start_ns")
+_MIN_TABLES_TO_JOIN, _MAX_ROWS_TO_JOIN = 3, 512
 
 
 def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
     """Return True if every row falls in a live shard group and no row is beyond the retention policy."""
     times = times_of(points)
-    first_ns, last_ns = _time_range(times)
+    first_ns, last_ns = _bounds(times)
     if policy.duration_ns and first_ns < now_ns - policy.duration_ns:
         return False
     groups = policy.shard_groups
@@ -112,16 +117,20 @@ def split_by_shard(
         return []
     # There may be thousands of small tables, so look up the shard groups of all rows in one vectorized call.
     times = times_of(parts)
-    only = _only_group(*_time_range(times), groups)
+    only = _only_group(*_bounds(times), groups)
     if only is not None:
+        if may_join and _would_be_thin(parts, len(only.shards)):
+            samples = samples_of_tables(parts)
+            return _divided(samples, only, _shard_positions(samples.keys, only))
         for part in parts:
             _route_by_series(part, only, routed)
         return [ShardPoints(*found) for found in routed.values()]
     group_of_row = group_positions(times, groups)
     # The row offsets at which the shard group changes, followed by the total row count.
     cuts = [*(np.flatnonzero(np.diff(group_of_row)) + 1).tolist(), len(times)]
-    if may_join and _would_fragment(parts, group_of_row, len(cuts)):
-        return _split_samples(Samples.of_tables(parts), groups)
+    shard_count = len(groups[group_of_row[0]].shards)
+    if may_join and (_would_be_thin(parts, shard_count) or _would_fragment(parts, group_of_row, len(cuts))):
+        return _split_samples(samples_of_tables(parts), groups)
     start = at = 0
     for part in parts:
         stop = start + len(part)
@@ -135,6 +144,14 @@ def split_by_shard(
             _route_by_series(piece, groups[position], routed)
         start = stop
     return [ShardPoints(*found) for found in routed.values()]
+
+
+def _would_be_thin(parts: Sequence[Points], shard_count: int) -> bool:
+    """Return True if each shard of a group would receive several tables with few rows."""
+    if shard_count == 1 or len(parts) < _MIN_TABLES_TO_JOIN or any(part.versions is not None for part in parts):
+        return False
+    columns = sum([min(len(part.series), shard_count) * len(part.fields) for part in parts])
+    return sum([len(part) * len(part.fields) for part in parts]) <= _MAX_ROWS_TO_JOIN * columns
 
 
 def _would_fragment(parts: Sequence[Points], group_of_row: Int64s, stretches: int) -> bool:
@@ -151,13 +168,13 @@ def _would_fragment(parts: Sequence[Points], group_of_row: Int64s, stretches: in
 
 def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[ShardPoints]:
     """Group a non-empty table of samples (single field values) by shard."""
-    only = _only_group(*_time_range(samples.time_ns), groups)
+    only = _only_group(*_bounds(samples.time_ns), groups)
     if only is not None:
-        hashes = set(map(placement_hash(only.partition), samples.keys)) if len(only.shards) > 1 else {0}
-        if len(hashes) == 1:
-            return [ShardPoints(only.shards[hashes.pop() % len(only.shards)], samples)]
-        parts = divide_samples(samples, _shard_positions(samples.keys, only)[samples.key_of])
-        return [ShardPoints(only.shards[number], found) for number, found in parts]
+        if len(only.shards) == 1:
+            return [ShardPoints(only.shards[0], samples)]
+        shard_of_key = _shard_positions(samples.keys, only)
+        first, last = _bounds(shard_of_key)
+        return [ShardPoints(only.shards[first], samples)] if first == last else _divided(samples, only, shard_of_key)
     positions = group_positions(samples.time_ns, groups)
     used = sorted(set(positions.tolist()))
     counts = np.zeros(len(groups), np.int64)
@@ -173,6 +190,11 @@ def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[Shard
         shard_of[rows] += _shard_positions(samples.keys, groups[alike[0]])[samples.key_of[rows]]
     shards = [shard for position in used for shard in groups[position].shards]
     return [ShardPoints(shards[number], found) for number, found in divide_samples(samples, shard_of)]
+
+
+def _divided(samples: Samples, group: ShardGroup, shard_of_key: Int64s) -> list[ShardPoints]:
+    parts = divide_samples(samples, shard_of_key.take(samples.key_of))
+    return [ShardPoints(group.shards[number], found) for number, found in parts]
 
 
 def _shard_positions(keys: Sequence[bytes], group: ShardGroup) -> Int64s:
@@ -214,10 +236,10 @@ def _route_by_series(part: Points, group: ShardGroup, routed: dict[int, tuple[Sh
         routed.setdefault(shard.id, (shard, []))[1].append(selected)
 
 
-def _time_range(times_ns: Int64s) -> tuple[int, int]:
-    """Return the minimum and maximum timestamp."""
+def _bounds(values: Int64s) -> tuple[int, int]:
+    """Return the minimum and maximum value."""
     # ``min`` and ``max`` have five times the per-call overhead of ``argmin`` and ``argmax``.
-    return times_ns.item(times_ns.argmin()), times_ns.item(times_ns.argmax())
+    return values.item(values.argmin()), values.item(values.argmax())
 
 
 def _only_group(first_ns: int, last_ns: int, groups: Sequence[ShardGroup]) -> ShardGroup | None:

@@ -10,12 +10,14 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
-from dsdbd.meta.state import RetentionPolicy, Shard, ShardGroup
+from dsdbd.meta.state import Partition, RetentionPolicy, Shard, ShardGroup
+from dsdbd.meta.state.partitions import placement_hash
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.meta.state.shard_group_times import HOUR_NS
+from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.model.line_protocol.parser import parse_lines
-from dsdbd.model.point_sets import count_rows
+from dsdbd.model.point_sets import batch_of, count_rows
 from dsdbd.model.samples import Samples
 from tests.helpers.samples import rows_of, samples_of_rows
 
@@ -91,6 +93,36 @@ def test_highly_fragmented_tables_are_converted_to_samples() -> None:
     assert types([f"m v=1 {number % 2 * HOUR_NS}" for number in range(100)]) == {list}
     # The resulting tables are dense.
     assert types([f"m a=1,b=2 {number * HOUR_NS // 100}" for number in range(1_000)]) == {list}
+
+
+@pytest.mark.parametrize("hours", [1, 4])
+@pytest.mark.parametrize("may_join", [False, True])
+def test_bulk_write_follows_the_partition_of_each_group(hours, may_join):
+    rng = random.Random(hours)
+    layouts = [(Partition("host", ("h0",)), 5), (Partition("rack"), 5), (None, 5), (Partition("rack"), 3)]
+    hourly = [
+        ShardGroup(
+            at, at * HOUR_NS, (at + 1) * HOUR_NS, tuple(Shard(10 * at + n, (1,)) for n in range(count)), partition=by
+        )
+        for at, (by, count) in enumerate(layouts)
+    ]
+    fields = ["v={0}", 'w={0}i,s="{0}"', "b=t,v={0}"]
+    lines = [
+        f"m{n % 4},host=h{n % 19},rack=r{n % 7} {rng.choice(fields).format(n)} {rng.randrange(hours * HOUR_NS)}"
+        for n in range(2_000)
+    ]
+    points = parse_lines("\n".join(lines).encode(), precision="ns", default_time_ns=0).points
+    assert type(points) is not Samples
+    expected = {}
+    for row in rows_of(points):
+        group = hourly[row[1] // HOUR_NS]
+        expected.setdefault(group.shards[placement_hash(group.partition)(row[0]) % len(group.shards)], []).append(row)
+    for sent in (Samples.of_tables(points), points):
+        divided = split_by_shard(sent, hourly, may_join=may_join)
+        assert {
+            shard: rows_of(decode_batch(encode_batch(batch_of(1, own))).points) for shard, own in divided
+        } == expected
+    assert {type(own) for _, own in divided} == {Samples if may_join else list}
 
 
 class _CountedSchema(dict[str, FieldType]):
