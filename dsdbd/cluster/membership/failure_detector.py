@@ -499,6 +499,10 @@ class FailureDetector:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
+    def _has_reports(self) -> bool:
+        """Return True if ``_sum_up_reports`` last found anything that a healthy response could clear."""
+        return any((self._is_excluded, self._misses_writes, self.has_broken_link, self.stranded, self.diverged_peers))
+
     def _sum_up_reports(self) -> None:
         """Update whether any live peer considers this node down, or holds writes that this node has missed."""
         others = [one for one in self._watched.values() if not one.state.is_down]
@@ -666,7 +670,9 @@ class FailureDetector:
             is_up_again = state.record_response(time.monotonic(), ahead_s)
             self._silent.pop(watched.uuid, None)
             self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
-            self._sum_up_reports()
+            # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
+            if answer.left_out or answer.owes or watched.has_diverged or answer.links != [] or self._has_reports():
+                self._sum_up_reports()
             if is_up_again:
                 log.info("node is up again", address=watched.address, data_id=watched.data_id)
                 self.counters["returns"] += 1

@@ -6,6 +6,7 @@ The statistics come from the kernel (``tcp_info``), so that a busy process is no
 from __future__ import annotations
 
 from collections import deque
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -78,13 +79,14 @@ class LinkQuality:
         known, self._known = self._known, {}
         resent = sent = 0
         for reading in (*pulse, *others):
-            before = known.get(reading.connection)
+            before, self._known[reading.connection] = known.get(reading.connection), reading
+            if before == reading:
+                continue
             if before is None or any(then > now for then, now in zip(before[2:], reading[2:], strict=True)):
                 before = LinkReading(reading.connection, 0.0, 0, 0)
             # The count may be negative, because a spurious retransmission is reported slightly after it is sent.
             resent += reading.resent - before.resent - (reading.needless - before.needless)
             sent += reading.sent - before.sent
-            self._known[reading.connection] = reading
         for reading in pulse:
             self._time(reading, known.get(reading.connection), now_s - self._now_s if self._now_s else 0.0)
         self._now_s = now_s
@@ -126,7 +128,8 @@ class LinkQuality:
 
     def problem(self) -> str:
         """Return a description of the link's packet loss or high latency, or "" if the link is healthy."""
-        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)):
+        has_losses = any(map(itemgetter(1), self._lost))
+        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)) if has_losses else ():
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:
                 return f"packet loss: {resent} of the last {sent} packets were retransmitted"
