@@ -67,8 +67,11 @@ class PropagatedShards:
         async with self._lock:
             # Many writes reach a new shard at the same time. Only the first one has to propagate the metadata.
             if not self._shards.issuperset(shards):
+                known = self._node.shards.all()
                 await propagate_metadata(self._node, self._detector)
-                self._shards.update(shards)
+                # The writes of other hosts will reach the other shards of these groups.
+                groups = {known[one].group.id: known[one].group for one in shards if one in known}
+                self._shards.update(shards, [shard.id for group in groups.values() for shard in group.shards])
 
     def retain(self, live: Collection[int]) -> None:
         """Forget the propagation state of all shards that are not in ``live``."""
