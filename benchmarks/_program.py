@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import platform
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from benchmarks.tsbs.systems import SYSTEMS
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
     from pathlib import Path
 
 
@@ -37,6 +39,18 @@ def stop_servers_on_signal() -> None:
 
     for number in numbers:
         signal.signal(number, end)
+
+
+def names_from(known: Collection[str]) -> Callable[[str], tuple[str, ...]]:
+    """Return an argparse type for a comma-separated selection of the known names."""
+
+    def parse(text: str) -> tuple[str, ...]:
+        names = text.split(",")
+        if unknown := set(names) - set(known):
+            raise argparse.ArgumentTypeError(f"unknown name {min(unknown)!r}; choose from {', '.join(known)}")
+        return tuple(name for name in known if name in names)
+
+    return parse
 
 
 def installed_systems(names: str) -> tuple[str, ...]:

@@ -16,33 +16,19 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from benchmarks._program import machine, print_progress, stop_servers_on_signal, write_results
+from benchmarks._program import machine, names_from, print_progress, stop_servers_on_signal, write_results
 from benchmarks.live.agents import Fleet
 from benchmarks.live.deployments import LAYOUTS, Layout
 from benchmarks.live.report import tables, verdicts
 from benchmarks.live.run import DEFAULT_PHASES, PHASES, Plan, Run
 from benchmarks.tsbs.systems import ServerFailed
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-
-def _names_from(known: Collection[str]) -> Callable[[str], tuple[str, ...]]:
-    def parse(text: str) -> tuple[str, ...]:
-        names = text.split(",")
-        if unknown := set(names) - set(known):
-            raise argparse.ArgumentTypeError(f"unknown name {min(unknown)!r}; choose from {', '.join(known)}")
-        return tuple(name for name in known if name in names)
-
-    return parse
-
 
 def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--systems", type=_names_from(LAYOUTS), default=tuple(LAYOUTS), help=",".join(LAYOUTS))
-    parser.add_argument("--phases", type=_names_from(PHASES), default=DEFAULT_PHASES, help=",".join(PHASES))
+    parser.add_argument("--systems", type=names_from(LAYOUTS), default=tuple(LAYOUTS), help=",".join(LAYOUTS))
+    parser.add_argument("--phases", type=names_from(PHASES), default=DEFAULT_PHASES, help=",".join(PHASES))
     parser.add_argument("--seconds", type=float, default=10.0, help="duration of the live and report phases")
     parser.add_argument("--warm-up-s", type=float, default=3.0, help="duration of the traffic before the first phase")
     parser.add_argument("--rounds", type=int, default=1, help="measure the systems in turn this often; report medians")

@@ -23,7 +23,7 @@ class Usage:
     peak_rss_bytes: int
 
 
-def _family(pid: int) -> list[int]:
+def process_family(pid: int) -> list[int]:
     """Return the PIDs of a process and all its descendants."""
     found = [pid]
     for one in found:
@@ -38,7 +38,7 @@ def _family(pid: int) -> list[int]:
 def usage(pid: int) -> Usage:
     """Return the resource usage of a process and its descendants. Raise OSError if the process has exited."""
     cpu_ticks = rss_kb = peak_kb = 0
-    for one in _family(pid):
+    for one in process_family(pid):
         try:
             fields = Path(f"/proc/{one}/stat").read_text().rpartition(")")[2].split()
             status = Path(f"/proc/{one}/status").read_text()
