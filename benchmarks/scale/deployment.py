@@ -1,0 +1,102 @@
+"""A running cluster with the databases of the selected workloads."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import signal
+from typing import TYPE_CHECKING, Any
+
+from benchmarks.scale import fleet
+from benchmarks.scale.traffic import Balancer
+from benchmarks.scale.workloads import HISTORY
+from benchmarks.tsbs.systems import ServerFailed
+from tests.live.daemons import Cluster, wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from pathlib import Path
+
+    from benchmarks.scale.workloads import Workload
+    from tests.live.daemons import Daemon
+
+_TIMEOUT_S = 90.0
+_CHECKS = ("leader", "partition", "peers", "shards", "handoff")
+
+
+class Deployment:
+    """The nodes of one cluster, and the position of each workload in its sequence of requests."""
+
+    def __init__(self, nodes: list[Daemon], workloads: Sequence[Workload]) -> None:
+        self.nodes = nodes
+        self.size = len(nodes)
+        self.pids = [node.process.pid for node in nodes if node.process]
+        self.workloads = workloads
+        self.balancer = Balancer(nodes)
+        self._requests = {workload: workload.requests() for workload in workloads}
+
+    def load(self) -> None:
+        """Create the databases, the history, and the series of each write workload."""
+        first = self.nodes[0]
+        databases = sorted({workload.database for workload in self.workloads})
+        for name in databases:
+            # With this duration, a shard group covers one day by default.
+            first.rows(f"CREATE DATABASE {name} WITH {'DURATION 30d ' if name == HISTORY else ''}REPLICATION 2")
+        for body in fleet.history() if HISTORY in databases else ():
+            if (answer := first.write(body, db=HISTORY, consistency="all")).status != 204:
+                raise ServerFailed(f"cannot load the history: {answer.body[:300]!r}")
+        for workload in self.workloads:
+            if not workload.rows:
+                self.run(workload, 1, 1)
+                self.run(workload, workload.variants - 1, workload.connections(self.size)["few"])
+
+    def next_requests(self, workload: Workload, count: int) -> list[bytes]:
+        """Return at least ``count`` requests: the same number for each node."""
+        return list(itertools.islice(self._requests[workload], count + -count % self.size))
+
+    def run(self, workload: Workload, count: int, connections: int) -> int:
+        """Send at least ``count`` requests, verify the responses, and return their number."""
+        responses = self.balancer.send(self.next_requests(workload, count), connections)
+        for response in responses:
+            workload.verify(response)
+        return len(responses)
+
+    def wait_healthy(self) -> None:
+        """Wait until every node knows a leader, reaches all peers, and has no hints."""
+
+        def is_healthy(node: Daemon) -> bool:
+            return all(check["name"] not in _CHECKS for check in node.get("/health").json["checks"])
+
+        wait_until(lambda: all(map(is_healthy, self.nodes)), "the cluster is healthy", _TIMEOUT_S, 0.2)
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Let the nodes run, and then suspend them, so that they use no CPU time while another cluster is measured."""
+        self._signal(signal.SIGCONT)
+        try:
+            yield
+        finally:
+            self._signal(signal.SIGSTOP)
+
+    def _signal(self, number: signal.Signals) -> None:
+        for node in self.nodes:
+            if node.process:
+                node.process.send_signal(number)
+
+
+@contextlib.contextmanager
+def deploy(root: Path, size: int, workloads: Sequence[Workload], **options: Any) -> Iterator[Deployment]:
+    """Start and load a cluster, and kill it afterwards. The options are those of ``Daemon``."""
+    if "PYTEST_VERSION" not in os.environ:
+        options["environ"] = {"PYTHONDONTWRITEBYTECODE": ""}  # Otherwise, every node may compile the source again.
+    with contextlib.closing(Cluster(root)) as cluster:
+        first = cluster.add(**options).start()
+        for node in [cluster.add(join=[first.meta_address], **options).start(wait=False) for _ in range(size - 1)]:
+            node.wait_ready(_TIMEOUT_S)
+        cluster.wait_servers(size, _TIMEOUT_S)
+        deployment = Deployment(cluster.daemons, workloads)
+        with contextlib.closing(deployment.balancer):
+            deployment.wait_healthy()
+            deployment.load()
+            yield deployment

@@ -1,0 +1,100 @@
+"""The timing pass: CPU time, capacity and idle cost, on unmodified daemons with default settings."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from statistics import mean, median
+from typing import TYPE_CHECKING
+
+from benchmarks.scale.meters import NODE_ROUTES, CpuMeter, served_requests, stored_rows
+from benchmarks.scale.quota import cpu_quota
+from benchmarks.tsbs.processes import usage
+from benchmarks.tsbs.systems import ServerFailed
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from benchmarks.scale.deployment import Deployment
+    from benchmarks.scale.results import Results
+    from benchmarks.scale.workloads import Workload
+
+_HEAVY_REQUESTS = 24
+_DRAIN_S = 0.03
+_BASELINE_WINDOW_S = 0.5
+_QUOTA_S = 4.0
+
+
+def measure_idle(deployment: Deployment, seconds: float, results: Results) -> None:
+    """Record the mean cost of a node while no client sends requests."""
+
+    def readings() -> list[tuple[float, float]]:
+        return [(served_requests(node, NODE_ROUTES), time.perf_counter()) for node in deployment.nodes]
+
+    before, meter = readings(), CpuMeter(deployment.pids)
+    time.sleep(seconds)
+    elapsed_s, used_s = meter.read()
+    rates = [
+        (end - start) / (end_s - start_s) for (start, start_s), (end, end_s) in zip(before, readings(), strict=True)
+    ]
+    results.add("CPU, ms/s", deployment.size, idle=mean(used_s) / elapsed_s * 1000)
+    results.add("CPU of the busiest node, ms/s", deployment.size, idle=max(used_s) / elapsed_s * 1000)
+    results.add("requests/s, without Raft", deployment.size, idle=mean(rates))
+    results.add("RSS, MiB", deployment.size, idle=mean(usage(pid).rss_bytes for pid in deployment.pids) / 2**20)
+
+
+def idle_cores(deployment: Deployment) -> list[float]:
+    """Return each node's CPU usage without requests: the median of three heartbeat periods."""
+    windows = []
+    for _ in range(3):
+        meter = CpuMeter(deployment.pids)
+        time.sleep(_BASELINE_WINDOW_S)
+        elapsed_s, used_s = meter.read()
+        windows.append([cpu_s / elapsed_s for cpu_s in used_s])
+    return [median(node) for node in zip(*windows, strict=True)]
+
+
+@dataclass(frozen=True)
+class Round:
+    """One round on one cluster. ``length`` multiplies the number of requests, and ``quota`` is in cores per node."""
+
+    deployment: Deployment
+    idle_cores: Sequence[float]
+    length: float
+    quota: float | None
+    results: Results
+
+    def measure(self, workload: Workload, level: str) -> None:
+        """Record the cost of a workload with few or many connections."""
+        deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
+        connections = workload.connections(size)[level]
+        count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
+        deployment.run(workload, connections, connections)
+        _, costs_s = self._send(workload, max(1, round(count * self.length)), connections)
+        self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / max(costs_s))
+        self.results.add(row, size, imbalance=max(costs_s) / mean(costs_s))
+        if workload.name == "skew":
+            rows = [stored_rows(node, workload.database) for node in deployment.nodes]
+            self.results.add("skew, stored values", size, imbalance=max(rows) / mean(rows))
+        if self.quota:
+            nodes = zip(self.idle_cores, costs_s, strict=True)
+            projected = min((self.quota - idle) / cost_s for idle, cost_s in nodes if cost_s > 0)
+            with cpu_quota(deployment.pids, self.quota):
+                rate, _ = self._send(workload, max(2 * connections, round(projected * _QUOTA_S)), connections)
+            self.results.add(row, size, quota_rate=rate, quota_ratio=rate / projected)
+
+    def _send(self, workload: Workload, count: int, connections: int) -> tuple[float, list[float]]:
+        """Return the requests per second, and each node's CPU seconds per request without its idle cost."""
+        requests = self.deployment.next_requests(workload, count)
+        time.sleep(_DRAIN_S)
+        meter = CpuMeter(self.deployment.pids)
+        responses = self.deployment.balancer.send(requests, connections)
+        time.sleep(_DRAIN_S)  # A write is acknowledged before its second replica has stored it.
+        elapsed_s, used_s = meter.read()
+        for response in responses:
+            workload.verify(response)
+        nodes = zip(used_s, self.idle_cores, strict=True)
+        costs_s = [(cpu_s - idle * elapsed_s) / len(requests) for cpu_s, idle in nodes]
+        if sum(costs_s) <= 0:
+            raise ServerFailed(f"{workload.name}: the idle cost hides the cost of the requests; the host is overloaded")
+        return len(requests) / (elapsed_s - _DRAIN_S), costs_s
