@@ -149,10 +149,10 @@ def _shard_lines(node: LocalNode, by_owner: Mapping[int, Sequence[ShardPlace]]) 
             group = place.group
             times = f"{format_rfc3339nano(group.start_ns)} to {format_rfc3339nano(group.end_ns)}"
             owners = ", ".join(map(str, place.shard.owners))
-            lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
             if group.partition is not None:
                 tag = to_text(ast.VarRef(group.partition.tag))
-                lines[-1] += f"; partition tag {tag}, {read[group.id]} of {quantity(len(group.shards), 'shard')}"
+                times += f" (partition tag {tag}, {read[group.id]} of {quantity(len(group.shards), 'shard')})"
+            lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
     more = len(lines) - MAX_EXPLAINED_SHARDS
     return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], quantity(more, "more shard")]
 

@@ -33,6 +33,7 @@ def read(tmp_path):
         shards = [Shard(number, one) for number, one in enumerate(owners, 6)]
         node = lone_node(tmp_path, state_of(*shards, data_nodes=PEERS))
         services, options, left = services_of(node), ReadOptions(**settings), list(exchanges)
+        options.replica_choice = 0
         services.detector.has_broken_link = has_broken_link
 
         async def exchange(*request):
