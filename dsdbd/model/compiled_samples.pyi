@@ -1,6 +1,6 @@
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from dsdbd.model.columns import Int64s, Points
+from dsdbd.model.columns import Int32s, Int64s, Points
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.samples import SampledField, Samples
 
@@ -8,6 +8,14 @@ def divide_samples(samples: Samples, part_of: Int64s) -> list[tuple[int, Samples
 def samples_of_tables(tables: Sequence[Points]) -> Samples: ...
 def concat_samples(parts: Sequence[Samples]) -> Samples: ...
 def pack_columns(samples: Samples, fields: Int64s, series: Int64s) -> Int64s: ...
+def uses_all_indices(indices: Int32s, count: int) -> bool: ...
+def positions_by_tag(
+    keys: Sequence[bytes],
+    marker: bytes,
+    hash_of_value: Callable[[bytes], int | None],
+    hash_of_key: Callable[[bytes], int],
+    count: int,
+) -> Int64s: ...
 def match_schema(
     fields: Sequence[SampledField], buckets: tuple[Mapping[str, Mapping[str, FieldType]], ...]
 ) -> bool: ...

@@ -8,8 +8,9 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.list cimport PyList_GET_ITEM
 from cpython.ref cimport Py_INCREF, Py_XDECREF, PyObject
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libcpp.algorithm cimport is_sorted, sort
+from libcpp.string_view cimport string_view
 from libcpp.vector cimport vector
 
 import zlib
@@ -251,6 +252,46 @@ def pack_columns(samples, const int64_t[:] fields not None, const int64_t[:] ser
             raise ValueError("a sample has no key or field")
         columns[at] = fields[field_of[at]] << 32 | series[key_of[at]]
     return result
+
+
+def uses_all_indices(const int32_t[:] indices not None, size_t count):
+    """Return True if the distinct indices are exactly those from 0 to ``count - 1``."""
+    cdef vector[uint8_t] is_unused = vector[uint8_t](count, 1)
+    cdef Py_ssize_t at
+    for at in range(indices.shape[0]):
+        if <size_t>indices[at] >= is_unused.size():
+            return False
+        count -= is_unused[indices[at]]
+        is_unused[indices[at]] = 0
+    return count == 0
+
+
+def positions_by_tag(keys, bytes marker not None, hash_of_value, hash_of_key, uint64_t count):
+    """Return ``hash_of_key(key) % count`` for each series key, as int64[n].
+
+    If a key has no escapes and contains ``marker``, such as ``,host=``, ``hash_of_value`` is tried first with the tag
+    value that follows. It may return None. There are far fewer values than keys, so its cache remains small.
+    """
+    cdef list listed = keys if type(keys) is list else list(keys)
+    result = PyBytes_FromStringAndSize(NULL, len(listed) * sizeof(int64_t))
+    cdef int64_t* positions = <int64_t*>PyBytes_AS_STRING(result)
+    cdef string_view text, previous, wanted = string_view(PyBytes_AS_STRING(marker), len(marker))
+    cdef size_t start
+    cdef Py_ssize_t at
+    cdef bytes key
+    known = None
+    for at in range(len(listed)):
+        key, found = listed[at], None
+        text = string_view(<const char*>key, len(key))
+        start = text.find(wanted)
+        if start < text.size() and text.find(<char>b"\\") >= text.size():
+            text = text.substr(start + wanted.size(), text.size())
+            text = text.substr(0, text.find(<char>b","))
+            if text.compare(previous) != 0:
+                previous, known = text, hash_of_value(PyBytes_FromStringAndSize(text.data(), text.size()))
+            found = known
+        positions[at] = <uint64_t>(hash_of_key(key) if found is None else found) % count
+    return _frombuffer(result, _INT64)
 
 
 def match_schema(fields, tuple buckets not None):

@@ -59,13 +59,6 @@ def parse_key(key: bytes) -> Series:
     return Series(measurement, tuple(tags))
 
 
-def tag_of_key(key: bytes, tag: str) -> str:
-    """Return ``parse_key(key).tag(tag)``, without parsing the other tags if nothing is escaped."""
-    if b"\\" in key or "," in tag or "=" in tag:
-        return parse_key(key).tag(tag)
-    return key.partition(f",{tag}=".encode())[2].partition(b",")[0].decode()
-
-
 def _escape(text: str) -> str:
     return text.replace(",", "\\,").replace(" ", "\\ ")  # much faster than str.translate
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
+from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes, uses_all_indices
 from dsdbd.model.point_sets import count_rows
 from dsdbd.model.samples import Samples, Target
 from tests.helpers.samples import rows_of, samples_of_rows
@@ -187,6 +187,11 @@ def test_compiled_conversion_of_tables_matches_python(points: list[Point]) -> No
     assert encode_batch(Batch(1, compiled.samples_of_tables(tables))) == encode_batch(
         Batch(1, Samples.of_tables(tables))
     )
+
+
+@given(st.lists(st.integers(-1, 3), max_size=6), st.integers(0, 3))
+def test_indices_must_cover_their_range(indices: list[int], count: int) -> None:
+    assert uses_all_indices(np.array(indices, np.int32), count) == (set(indices) == set(range(count)))
 
 
 def test_string_values_are_not_concatenated() -> None:

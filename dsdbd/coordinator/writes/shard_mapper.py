@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from dsdbd.meta.state.partitions import placement_hash
+from dsdbd.meta.state.partitions import placement_by_value, placement_hash
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.point_sets import columns_of, times_of
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.model.field_type import FieldType
 
 try:
-    from dsdbd.model.compiled_samples import divide_samples, match_schema, samples_of_tables
+    from dsdbd.model.compiled_samples import divide_samples, match_schema, positions_by_tag, samples_of_tables
 
     _IS_COMPILED = True
 except ImportError:
@@ -199,7 +199,10 @@ def _divided(samples: Samples, group: ShardGroup, shard_of_key: Int64s) -> list[
 
 def _shard_positions(keys: Sequence[bytes], group: ShardGroup) -> Int64s:
     """Return the position of each series' shard in a shard group."""
-    hashes = np.fromiter(map(placement_hash(group.partition), keys), np.uint64, len(keys))
+    hash_of_key = placement_hash(group.partition)
+    if _IS_COMPILED and group.partition is not None:
+        return positions_by_tag(keys, *placement_by_value(group.partition), hash_of_key, len(group.shards))
+    hashes = np.fromiter(map(hash_of_key, keys), np.uint64, len(keys))
     return (hashes % np.uint64(len(group.shards))).view(np.int64)
 
 

@@ -146,7 +146,7 @@ class NodeApi:
 
     def _start_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
-        return self._points.begin_write(int(path[1]), dict(parse_qsl(path[2] or "")))
+        return self._points.begin_write(int(path[1]), _write_parameters(path[2] or ""))
 
     def _start_batches(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
@@ -235,3 +235,9 @@ class NodeApi:
                 f"the address {address} leads to the node {node.addresses.tcp}; if this persists, correct the DNS "
                 "record or the port mapping"
             )
+
+
+@functools.lru_cache(maxsize=16)
+def _write_parameters(query: str) -> Mapping[str, str]:
+    """Parse the query string of a write, which changes only with the metadata."""
+    return dict(parse_qsl(query))

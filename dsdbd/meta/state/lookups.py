@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     FieldsAsked = dict[str, dict[str, FieldType]]
 
 _start = attrgetter("start_ns")
+_id = attrgetter("id")
 _end = attrgetter("end_ns")
 
 
@@ -265,10 +266,9 @@ def unknown_fields(chosen: RetentionPolicy, fields: FieldsAsked) -> FieldsAsked:
 
 def data_node(state: MetaState, node_id: int) -> DataNode | None:
     """Return the data node with the given ID, or None."""
-    for node in state.data_nodes:
-        if node.id == node_id:
-            return node
-    return None
+    nodes = state.data_nodes
+    position = bisect_left(nodes, node_id, key=_id)
+    return nodes[position] if position < len(nodes) and nodes[position].id == node_id else None
 
 
 def paused_nodes(state: MetaState, now_ns: int) -> Iterator[Node]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.model.memo import Memo
 from dsdbd.model.predicate import required_values
-from dsdbd.model.series import series_hash, stable_hash, tag_of_key
+from dsdbd.model.series import Series, parse_key, series_hash, stable_hash
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -34,10 +34,23 @@ def placement_hash(partition: Partition | None) -> Callable[[bytes], int]:
     tag, spread = partition.tag, {"", *partition.spread}
 
     def compute(key: bytes) -> int:
-        value = tag_of_key(key, tag)
+        value = parse_key(key).tag(tag)
         return stable_hash(key) if value in spread else value_hash(value)
 
     return Memo(compute, lambda key, _: len(key)).__getitem__
+
+
+@lru_cache(maxsize=256)
+def placement_by_value(partition: Partition) -> tuple[bytes, Callable[[bytes], int | None]]:
+    """Return the bytes that precede the tag's value in a series key, and a cached function from a value to its hash.
+
+    The function returns None for a spread value.
+    """
+    spread = {value.encode() for value in partition.spread}
+    hashes: Memo[bytes, int | None] = Memo(
+        lambda value: None if value in spread else stable_hash(value), lambda value, _: len(value)
+    )
+    return Series("", ((partition.tag, ""),)).key(), hashes.__getitem__
 
 
 def matching_positions(partition: Partition | None, shard_count: int, predicate: TagPredicate) -> Sequence[int]:

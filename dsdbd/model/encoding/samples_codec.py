@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from functools import lru_cache
 from typing import Annotated, Any
 
 import msgspec
@@ -12,10 +12,19 @@ import pyarrow as pa
 
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import CorruptData
-from dsdbd.model.columns import Int32s
+from dsdbd.model.columns import Bools, Int32s
 from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.words import NO_TEXTS
+
+try:
+    from dsdbd.model.compiled_samples import uses_all_indices
+except ImportError:
+
+    def uses_all_indices(indices: Int32s, count: int) -> bool:
+        """Return True if the distinct indices are exactly those from 0 to ``count - 1``."""
+        return np.array_equal(np.unique(indices), np.arange(count))
+
 
 _TypeIndex = Annotated[int, msgspec.Meta(ge=0, lt=len(TYPES))]
 
@@ -30,7 +39,7 @@ class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
         text_ends: The end offset of each string in ``texts`` (int32).
     """
 
-    fields: list[tuple[str, str, _TypeIndex]]
+    fields: msgspec.Raw
     key_of: bytes
     field_of: bytes
     time_ns: bytes
@@ -42,6 +51,8 @@ class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 _encoder = msgspec.msgpack.Encoder()
 _samples_decoder = msgpack_decoder(_WireSamples)
+_fields_decoder = msgpack_decoder(list[tuple[str, str, _TypeIndex]])
+_MAX_CACHED_FIELD_BYTES = 8 << 10
 _new_tuple = tuple.__new__
 """A shortcut that creates a named tuple three times faster than the tuple's own constructor."""
 _KEY_BYTES, _FIELD_BYTES, _SAMPLE_BYTES = 3, 64, 24
@@ -56,7 +67,7 @@ def encode_samples(samples: Samples) -> bytes:
     text_ends, texts = _encode_strings(samples.texts) if len(samples.texts) else (b"", b"")
     return _encoder.encode(
         _WireSamples(
-            [(measurement, key, _TYPE_INDICES[kind]) for measurement, key, kind in samples.fields],
+            msgspec.Raw(_encoder.encode([(name, key, _TYPE_INDICES[kind]) for name, key, kind in samples.fields])),
             samples.key_of.astype("<i4", copy=False).tobytes(),
             samples.field_of.astype("<i4", copy=False).tobytes(),
             samples.time_ns.astype("<i8", copy=False).tobytes(),
@@ -78,7 +89,8 @@ def estimate_encoded_bytes(samples: Samples) -> int:
 def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
     """Decode samples for the given series keys. Raises CorruptData or ValueError if columns are inconsistent."""
     wire = _samples_decoder.decode(encoded)
-    fields = [_new_tuple(SampledField, (measurement, key, TYPES[place])) for measurement, key, place in wire.fields]
+    decode = _decode_usual_fields if len(wire.fields) <= _MAX_CACHED_FIELD_BYTES else _decode_fields
+    fields, is_text = decode(bytes(wire.fields))
     key_of, field_of = np.frombuffer(wire.key_of, "<i4"), np.frombuffer(wire.field_of, "<i4")
     times, words = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.words, "<i8")
     texts = _decode_strings(wire.text_ends, wire.texts) if wire.text_ends else NO_TEXTS
@@ -86,35 +98,38 @@ def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
         np.unpackbits(np.frombuffer(wire.begins, np.uint8), count=len(times)).view(np.bool_) if wire.begins else None
     )
     key_of, field_of = key_of.astype(np.int32, copy=False), field_of.astype(np.int32, copy=False)
-    samples = Samples(keys, fields, key_of, field_of, times, words, texts, begins)
-    _check(samples)
+    samples = Samples(keys, list(fields), key_of, field_of, times, words, texts, begins)
+    _check(samples, is_text)
     return samples
 
 
-def _check(samples: Samples) -> None:
+def _decode_fields(encoded: bytes) -> tuple[list[SampledField], Bools | None]:
+    """Return the fields of a batch, and a mask of its string fields if it has any."""
+    fields = [
+        _new_tuple(SampledField, (name, key, TYPES[place])) for name, key, place in _fields_decoder.decode(encoded)
+    ]
+    is_text = [field.type is FieldType.STRING for field in fields]
+    return fields, np.array(is_text) if any(is_text) else None
+
+
+_decode_usual_fields = lru_cache(maxsize=64)(_decode_fields)
+"""Agents send the same fields with every write."""
+
+
+def _check(samples: Samples, is_text: Bools | None) -> None:
     """Raise CorruptData if the columns of decoded samples differ in length or contain invalid indices."""
     count = len(samples.key_of)
     fits = (
         count == len(samples.field_of) == len(samples.time_ns) == len(samples.words)
-        and _are_valid_indices(samples.key_of, samples.keys)
-        and _are_valid_indices(samples.field_of, samples.fields)
+        and uses_all_indices(samples.key_of, len(samples.keys))
+        and uses_all_indices(samples.field_of, len(samples.fields))
         and (samples.begins is None or not count or bool(samples.begins[0]))
     )
-    texts = [field.type is FieldType.STRING for field in samples.fields]
-    if fits and any(texts):
-        places = samples.words[np.array(texts)[samples.field_of]]
+    if fits and is_text is not None:
+        places = samples.words[is_text[samples.field_of]]
         fits = int(places.min()) >= 0 and int(places.max()) < len(samples.texts)
     if not fits:
         raise CorruptData("batch of samples has inconsistent columns")
-
-
-def _are_valid_indices(places: Int32s, things: Sequence[object]) -> bool:
-    """Return True if every index is valid for the sequence and every element is referenced at least once."""
-    if not len(places):
-        return not things
-    # Viewed as unsigned, negative indices also fail the upper bound check.
-    unsigned = places.view(np.uint32)
-    return unsigned.item(unsigned.argmax()) < len(things) == np.count_nonzero(np.bincount(places))
 
 
 def _encode_strings(texts: Any) -> tuple[bytes, bytes]:

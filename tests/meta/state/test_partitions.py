@@ -2,13 +2,15 @@
 
 import hashlib
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.meta.state import Partition
-from dsdbd.meta.state.partitions import matching_positions, placement_hash
+from dsdbd.meta.state.partitions import matching_positions, placement_by_value, placement_hash
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, matches
-from dsdbd.model.series import Series, tag_of_key
+from dsdbd.model.series import Series
+from tests.helpers.tools import NOT_COMPILED
 
 KEYS = st.sampled_from(["host", "ghost", "hos", "a,host", "host=a", "ä b"])
 VALUES = st.sampled_from(["a", "b", "a b", "a,host=b", "a=", "c:\\d", "é"])
@@ -33,9 +35,14 @@ def test_hash_covers_the_unescaped_value_or_else_the_series_key():
         assert place(key) == int.from_bytes(hashlib.blake2b(hashed, digest_size=8).digest(), "little")
 
 
-@given(SERIES, KEYS)
-def test_tag_is_found_in_the_series_key(series, key):
-    assert tag_of_key(series.key(), key) == series.tag(key)
+@given(st.lists(SERIES, min_size=10, max_size=20), KEYS, st.lists(VALUES, max_size=2))
+def test_compiled_placement_matches_python(many, tag, spread):
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
+    partition = Partition(tag, tuple(spread))
+    plain = [f"m,ghost=x,host={value}{rest}".encode() for value in "aabé" for rest in ("", ",z=1")]
+    keys, place = [*(one.key() for one in many), *plain, b"m,a=1,host=a=b"], placement_hash(partition)
+    found = compiled.positions_by_tag(keys, *placement_by_value(partition), place, 101)
+    assert found.tolist() == [place(key) % 101 for key in keys]
 
 
 @given(PREDICATES, st.lists(SERIES, min_size=10, max_size=20), st.sampled_from([(), ("b",)]))
