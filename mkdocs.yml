@@ -23,6 +23,7 @@ nav:
   - Concepts:
       - concepts/overview.md
       - concepts/schema-design.md
+      - concepts/partitioning.md
       - concepts/replication.md
       - concepts/guarantees.md
       - concepts/background-jobs.md
@@ -103,3 +104,4 @@ nav:
           - adr/0015-duckdb-in-worker-processes.md
           - adr/0016-native-extensions.md
           - adr/0017-summaries-as-marker-fields.md
+          - adr/0018-partition-tags.md
