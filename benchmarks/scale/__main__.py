@@ -16,6 +16,9 @@ cpu     CPU time with default settings, from the kernel's clocks of the daemons 
         and the report shows medians. Capacity is a projection: it assumes one core per node, and no other limit.
         --quota compares it with a real rate; all quotas together must leave CPU time for the client.
 
+The order of the hosts repeats, so the caches are equally warm at every size. Above 12 nodes, the default workloads are
+only host-panel, week-panel and agent-write, because the heartbeats alone can use most of a small host's CPU time.
+
 Prints Markdown tables and writes scale.json and scale.md. Exits with status 1 if a request failed.
 """
 
@@ -39,6 +42,8 @@ from benchmarks.scale.workloads import WORKLOADS, Workload
 
 _PASSES = ("counts", "idle", "cpu")
 _LEVELS = ("few", "many")
+_EVERYDAY = ("host-panel", "week-panel", "agent-write")
+_MAX_SIZE_FOR_ALL_WORKLOADS = 12
 _RESUME_S = 1.5
 """The time for resumed nodes to notice the pause and to probe each other."""
 
@@ -50,7 +55,8 @@ def _sizes(text: str) -> list[int]:
 def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--sizes", type=_sizes, default="1,3,6,7,12,24", help="numbers of nodes (default: %(default)s)")
-    for name, known in (("--workloads", WORKLOADS), ("--passes", _PASSES), ("--connections", _LEVELS)):
+    parser.add_argument("--workloads", type=names_from(WORKLOADS), help=", ".join(WORKLOADS))
+    for name, known in (("--passes", _PASSES), ("--connections", _LEVELS)):
         parser.add_argument(name, type=names_from(known), default=tuple(known), help=", ".join(known))
     parser.add_argument("--rounds", type=int, default=3, help="rounds of the cpu pass")
     parser.add_argument("--length", type=float, default=1.0, help="factor for the number of requests in the cpu pass")
@@ -67,13 +73,20 @@ def _parse_options() -> argparse.Namespace:
     return options
 
 
-def _time_clusters(root: Path, workloads: list[Workload], options: argparse.Namespace, results: Results) -> None:
+def _workloads(options: argparse.Namespace, size: int) -> list[Workload]:
+    default = WORKLOADS if size <= _MAX_SIZE_FOR_ALL_WORKLOADS else _EVERYDAY
+    return [WORKLOADS[name] for name in options.workloads or default]
+
+
+def _time_clusters(root: Path, options: argparse.Namespace, results: Results) -> None:
     """Run the idle and cpu passes, which share their clusters."""
     with contextlib.ExitStack() as stack:
         deployments = []
         for size in options.sizes:
             with results.step(f"starting size {size}"):
-                deployment = stack.enter_context(deploy(root / str(size), size, workloads, host=options.address))
+                deployment = stack.enter_context(
+                    deploy(root / str(size), size, _workloads(options, size), host=options.address)
+                )
                 with deployment.running():
                     if "idle" in options.passes:
                         measure_idle(deployment, options.idle_s, results)
@@ -85,7 +98,7 @@ def _time_clusters(root: Path, workloads: list[Workload], options: argparse.Name
                     time.sleep(_RESUME_S if deployment.size > 1 else 0)
                     deployment.wait_healthy()
                     current = Round(deployment, idle_cores(deployment), options.length, options.quota, results)
-                    for workload in workloads:
+                    for workload in deployment.workloads:
                         for level in options.connections:
                             current.measure(workload, level)
 
@@ -94,13 +107,12 @@ def main() -> None:
     options = _parse_options()
     stop_servers_on_signal()
     where, results = machine(), Results()
-    workloads = [WORKLOADS[name] for name in options.workloads]
     with tempfile.TemporaryDirectory(prefix="scale-") as directory:
         for size in options.sizes if "counts" in options.passes else ():
             with results.step(f"counting size {size}"):
-                count(Path(directory, f"counts{size}"), options.address, size, workloads, results)
+                count(Path(directory, f"counts{size}"), options.address, size, _workloads(options, size), results)
         if {"idle", "cpu"} & set(options.passes):
-            _time_clusters(Path(directory), workloads, options, results)
+            _time_clusters(Path(directory), options, results)
     title = f"{where['processors']} cores, load average {where['load_average']:.1f} before the run, {where['date']}"
     document = {"machine": where, "samples": results.samples, "failures": results.failures}
     write_results(options.out, "scale", document, f"{title}\n\n{report(results, options.sizes, options.top)}")

@@ -23,9 +23,12 @@ if TYPE_CHECKING:
     from benchmarks.scale.results import Results
     from benchmarks.scale.workloads import Workload
 
-_SETTINGS = {"anti-entropy": ['check-interval = "24h"']}
+_SETTINGS = {
+    "anti-entropy": ['check-interval = "24h"'],
+    "cluster": [f'{name}-timeout = "50s"' for name in ("write", "shard-writer", "shard-mapper")],
+}
 _LIGHT_REQUESTS = 48
-_HEAVY_REQUESTS = 12
+_HEAVY_REQUESTS = 6
 _DRAIN_S = 0.1
 """The time for the last write to reach its second replica."""
 
@@ -50,12 +53,12 @@ def _count_workload(root: Path, deployment: Deployment, workload: Workload, resu
         return sum(served_requests(node, DATA_ROUTES) for node in deployment.nodes)
 
     size = deployment.size
-    # Fill the caches, open the connections between nodes, and start the SQL workers.
-    deployment.run(workload, _HEAVY_REQUESTS if workload.is_heavy else workload.variants, 2)
+    requests = _HEAVY_REQUESTS if workload.is_heavy else _LIGHT_REQUESTS
+    deployment.warm_up(workload, requests, 2)
     time.sleep(_DRAIN_S)
     before = data_requests()
     _toggle_counting(root, deployment)
-    sent = deployment.run(workload, _HEAVY_REQUESTS if workload.is_heavy else _LIGHT_REQUESTS, 1)
+    sent = deployment.run(workload, requests, 1)
     time.sleep(_DRAIN_S)
     _record_bytecodes(workload.name, size, _toggle_counting(root, deployment), sent, results)
     after = data_requests()

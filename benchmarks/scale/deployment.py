@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 import os
 import signal
+import time
 from typing import TYPE_CHECKING, Any
 
 from benchmarks.scale import fleet
@@ -26,7 +26,7 @@ _CHECKS = ("leader", "partition", "peers", "shards", "handoff")
 
 
 class Deployment:
-    """The nodes of one cluster, and the position of each workload in its sequence of requests."""
+    """The nodes of one cluster, and the connections to them."""
 
     def __init__(self, nodes: list[Daemon], workloads: Sequence[Workload]) -> None:
         self.nodes = nodes
@@ -34,7 +34,8 @@ class Deployment:
         self.pids = [node.process.pid for node in nodes if node.process]
         self.workloads = workloads
         self.balancer = Balancer(nodes)
-        self._requests = {workload: workload.requests() for workload in workloads}
+        self._next_ms = 0
+        self._warm: set[Workload] = set()
 
     def load(self) -> None:
         """Create the databases, the history, and the series of each write workload."""
@@ -49,11 +50,14 @@ class Deployment:
         for workload in self.workloads:
             if not workload.rows:
                 self.run(workload, 1, 1)
-                self.run(workload, workload.variants - 1, workload.connections(self.size)["few"])
+                self.run(workload, workload.variants, workload.connections(self.size)["few"])
 
     def next_requests(self, workload: Workload, count: int) -> list[bytes]:
         """Return at least ``count`` requests: the same number for each node."""
-        return list(itertools.islice(self._requests[workload], count + -count % self.size))
+        count += -count % self.size
+        start_ms = max(self._next_ms, int(time.time() * 1000))
+        self._next_ms = start_ms + count
+        return workload.requests(count, start_ms)
 
     def run(self, workload: Workload, count: int, connections: int) -> int:
         """Send at least ``count`` requests, verify the responses, and return their number."""
@@ -61,6 +65,11 @@ class Deployment:
         for response in responses:
             workload.verify(response)
         return len(responses)
+
+    def warm_up(self, workload: Workload, count: int, connections: int) -> None:
+        """Open connections and start SQL workers. The first call also fills the caches for ``count`` requests."""
+        self.run(workload, connections if workload in self._warm else count, connections)
+        self._warm.add(workload)
 
     def wait_healthy(self) -> None:
         """Wait until every node knows a leader, reaches all peers, and has no hints."""

@@ -69,8 +69,9 @@ class Round:
         deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
         connections = workload.connections(size)[level]
         count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
-        deployment.run(workload, connections, connections)
-        _, costs_s = self._send(workload, max(1, round(count * self.length)), connections)
+        count = max(1, round(count * self.length))
+        deployment.warm_up(workload, count, connections)
+        _, costs_s = self._send(workload, count, connections)
         self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / max(costs_s))
         self.results.add(row, size, imbalance=max(costs_s) / mean(costs_s))
         if workload.name == "skew":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 from typing import TYPE_CHECKING
 
 import uvloop
@@ -24,13 +23,12 @@ class Balancer:
     def __init__(self, nodes: Sequence[Daemon]) -> None:
         self._runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
         self._pools: list[tuple[Daemon, list[Client]]] = [(node, []) for node in nodes]
-        self._turns = itertools.cycle(self._pools)
 
     def send(self, requests: Sequence[bytes], connections: int) -> list[Response]:
         """Send the requests, ``connections`` at a time, and return the responses in any order."""
 
         async def send_all() -> list[list[Response] | BaseException]:
-            remaining = iter(requests)
+            remaining = enumerate(requests)
             senders = [self._send_each(remaining) for _ in range(connections)]
             return await asyncio.gather(*senders, return_exceptions=True)
 
@@ -41,10 +39,10 @@ class Balancer:
             responses += result
         return responses
 
-    async def _send_each(self, requests: Iterator[bytes]) -> list[Response]:
+    async def _send_each(self, requests: Iterator[tuple[int, bytes]]) -> list[Response]:
         responses = []
-        for request in requests:
-            node, pool = next(self._turns)
+        for number, request in requests:
+            node, pool = self._pools[number % len(self._pools)]
             client = pool.pop() if pool else Client(node.host, node.http_port)
             try:
                 async with asyncio.timeout(_TIMEOUT_S):

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import random
-import time
 import urllib.parse
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -18,7 +16,7 @@ from benchmarks.scale.fleet import END_MS, HOSTS, HOUR_MS, OLD_INTERVAL_MS, RECE
 from benchmarks.tsbs.systems import ServerFailed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from benchmarks.live.client import Response
 
@@ -40,13 +38,10 @@ class Workload:
     is_heavy: bool = False
     """Whether a request is so expensive that it is measured with fewer requests and connections."""
 
-    def requests(self) -> Iterator[bytes]:
-        """Yield requests without end. Each cycle contains every variant once, in a new but repeatable order."""
-        order, time_ms = random.Random(0), 0
-        cycles = (order.sample(range(self.variants), self.variants) for _ in itertools.count())
-        for variant in itertools.chain.from_iterable(cycles):
-            time_ms = max(time_ms + 1, int(time.time() * 1000))
-            yield self.build(variant, time_ms)
+    def requests(self, count: int, start_ms: int) -> list[bytes]:
+        """Return requests that are one millisecond apart. They cycle through the variants in a fixed random order."""
+        order = random.Random(0).sample(range(self.variants), self.variants)
+        return [self.build(order[number % self.variants], start_ms + number) for number in range(count)]
 
     def connections(self, size: int) -> dict[str, int]:
         """Return the numbers of concurrent requests in a cluster of ``size`` nodes."""
