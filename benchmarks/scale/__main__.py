@@ -107,15 +107,17 @@ def main() -> None:
     options = _parse_options()
     stop_servers_on_signal()
     where, results = machine(), Results()
-    with tempfile.TemporaryDirectory(prefix="scale-") as directory:
-        for size in options.sizes if "counts" in options.passes else ():
-            with results.step(f"counting size {size}"):
-                count(Path(directory, f"counts{size}"), options.address, size, _workloads(options, size), results)
-        if {"idle", "cpu"} & set(options.passes):
-            _time_clusters(Path(directory), options, results)
-    title = f"{where['processors']} cores, load average {where['load_average']:.1f} before the run, {where['date']}"
-    document = {"machine": where, "samples": results.samples, "failures": results.failures}
-    write_results(options.out, "scale", document, f"{title}\n\n{report(results, options.sizes, options.top)}")
+    try:
+        with tempfile.TemporaryDirectory(prefix="scale-") as directory:
+            for size in options.sizes if "counts" in options.passes else ():
+                with results.step(f"counting size {size}"):
+                    count(Path(directory, f"counts{size}"), options.address, size, _workloads(options, size), results)
+            if {"idle", "cpu"} & set(options.passes):
+                _time_clusters(Path(directory), options, results)
+    finally:  # An interrupted run reports what it has measured.
+        title = f"{where['processors']} cores, load average {where['load_average']:.1f} before the run, {where['date']}"
+        document = {"machine": where, "samples": results.samples, "failures": results.failures}
+        write_results(options.out, "scale", document, f"{title}\n\n{report(results, options.sizes, options.top)}")
     sys.exit(1 if results.failures else 0)
 
 

@@ -31,6 +31,7 @@ def measure_idle(deployment: Deployment, seconds: float, results: Results) -> No
     def readings() -> list[tuple[float, float]]:
         return [(served_requests(node, NODE_ROUTES), time.perf_counter()) for node in deployment.nodes]
 
+    time.sleep(seconds / 2)  # Let the background work after the last write finish.
     before, meter = readings(), CpuMeter(deployment.pids)
     time.sleep(seconds)
     elapsed_s, used_s = meter.read()
