@@ -4,8 +4,9 @@
 
 Real daemons store two replicas of 240 hosts with 21 series each. Requests go to the nodes in turn, for the hosts in
 random order, and every response is verified. Queries read daily shard groups. In the skew workload, one host with 5,040
-series sends half of the requests and rows. "Few" and "many" are 2 and 16 concurrent requests per node; for SQL, fleet
-queries, bulk writes and remote writes, they are 2 and 16 in the whole cluster. There are three passes:
+series sends half of the requests and rows, as it did in the previous shard group. In new-skew, there is no previous
+group. "Few" and "many" are 2 and 16 concurrent requests per node; for SQL, fleet queries, bulk writes and remote
+writes, they are 2 and 16 in the whole cluster. There are three passes:
 
 counts  Requests between nodes and bytecodes, for sequential requests. The daemons run in a tracing launcher, without
         heartbeats, self-monitoring and routine repair. Background work is not counted; "one idle second" shows what

@@ -48,6 +48,10 @@ class Deployment:
             if (answer := first.write(body, db=HISTORY, consistency="all")).status != 204:
                 raise ServerFailed(f"cannot load the history: {answer.body[:300]!r}")
         for workload in self.workloads:
+            if workload.name == "skew":
+                earlier = workload.requests(workload.variants, fleet.END_MS - fleet.WEEK_MS)
+                for response in self.balancer.send(earlier, self.size):
+                    workload.verify(response)
             if not workload.rows:
                 self.run(workload, 1, 1)
                 self.run(workload, workload.variants, workload.connections(self.size)["few"])

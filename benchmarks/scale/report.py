@@ -41,7 +41,7 @@ _TARGETS = (
     _Target("capacity", _EVERYDAY, 1.2, (3, 1)),
     _Target("cpu_ms", _BULK, 2.5, (3, 1)),
     _Target("cpu_ms", _BULK, 4.5, (12, 1)),
-    _Target("imbalance", ["skew, few", "skew, many", "skew, stored values"], 1.5),
+    _Target("imbalance", ["skew, few", "skew, many", "skew, stored values", "new-skew, few"], 1.5),
 )
 _LABELS = {"capacity": "projected capacity", "cpu_ms": "CPU time", "imbalance": "busiest node / mean"}
 

@@ -72,15 +72,16 @@ class Round:
         count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
         count = max(1, round(count * self.length))
         deployment.warm_up(workload, count, connections)
+        nodes = deployment.nodes if workload.name == "skew" else []
+        before = [stored_rows(node, workload.database) for node in nodes]
         _, costs_s = self._send(workload, count, connections)
         self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / max(costs_s))
         self.results.add(row, size, imbalance=max(costs_s) / mean(costs_s))
-        if workload.name == "skew":
-            rows = [stored_rows(node, workload.database) for node in deployment.nodes]
+        if rows := [stored_rows(node, workload.database) - old for node, old in zip(nodes, before, strict=True)]:
             self.results.add("skew, stored values", size, imbalance=max(rows) / mean(rows))
         if self.quota:
-            nodes = zip(self.idle_cores, costs_s, strict=True)
-            projected = min((self.quota - idle) / cost_s for idle, cost_s in nodes if cost_s > 0)
+            usages = zip(self.idle_cores, costs_s, strict=True)
+            projected = min((self.quota - idle) / cost_s for idle, cost_s in usages if cost_s > 0)
             with cpu_quota(deployment.pids, self.quota):
                 rate, _ = self._send(workload, max(2 * connections, round(projected * _QUOTA_S)), connections)
             self.results.add(row, size, quota_rate=rate, quota_ratio=rate / projected)

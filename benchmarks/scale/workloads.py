@@ -86,9 +86,9 @@ def _remote_write(number: int, time_ms: int) -> bytes:
     return _post("/api/v1/prom/write?db=prometheus", fleet.remote_write_body(number, time_ms), headers)
 
 
-def _skewed_write(sender: int, time_ms: int) -> bytes:
+def _skewed_write(database: str, sender: int, time_ms: int) -> bytes:
     body = fleet.agent_body if sender < HOSTS else fleet.collector_body
-    return _post("/write?db=skew", body(sender, time_ms))
+    return _post(f"/write?db={database}", body(sender, time_ms))
 
 
 def _end_ms(time_ms: int) -> int:
@@ -138,7 +138,8 @@ _ALL = (
     Workload("fleet-promql", HISTORY, partial(_promql, all_hosts=True), HOSTS * _BUCKETS, is_heavy=True),
     Workload("fleet-sql", HISTORY, partial(_sql, all_hosts=True), HOSTS * _BUCKETS, is_heavy=True),
     Workload("agent-write", "agents", _agent_write),
-    Workload("skew", "skew", _skewed_write, variants=2 * HOSTS),
+    Workload("skew", "skew", partial(_skewed_write, "skew"), variants=2 * HOSTS),
+    Workload("new-skew", "new_skew", partial(_skewed_write, "new_skew"), variants=2 * HOSTS),
     Workload("remote-write", "prometheus", _remote_write, variants=10, is_heavy=True),
     Workload("bulk-write", "bulk", _bulk_write, variants=1, is_heavy=True),
 )
