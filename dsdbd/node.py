@@ -136,7 +136,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     writer = PointsWriter(
         node, storage, versions, detector, handoff, local_writer, replicas, field_types, partitions, forward
     )
-    deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types)
+    deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types, writer.admission.known)
     cluster_files = ClusterFiles(node, detector)
     voters = Voters(node)
     keyring = Keyring(node)

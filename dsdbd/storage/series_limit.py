@@ -79,6 +79,9 @@ class SeriesLimit:
 
     A database is counted when it is first checked. From then on, every stored batch updates its count, including hints
     and repaired rows, which are never rejected.
+
+    Attributes:
+        removals: A counter that grows whenever series that ``admit`` has reported as stored may count as new again.
     """
 
     def __init__(self, shard: Callable[[int], Shard | None], after_shard: Callable[[], None]) -> None:
@@ -86,6 +89,7 @@ class SeriesLimit:
 
         ``shard`` looks up a shard by ID. ``after_shard`` is called after the series of each shard have been counted.
         """
+        self.removals = 0
         self._shard = shard
         self._after_shard = after_shard
         self._lock = threading.Lock()
@@ -110,6 +114,7 @@ class SeriesLimit:
             if series.is_stale and is_near_limit:
                 with series.lock:
                     series.stored, series.is_stale, series.uncounted = HashTable(), False, set(series.shard_ids)
+                    self.removals += 1
             self._count(series)
             return series.admit(hashes, limit, skipped)
 
@@ -178,6 +183,7 @@ class SeriesLimit:
         if series is not None:
             with series.lock:
                 series.is_stale = True
+                self.removals += 1
 
     def size_bytes(self) -> int:
         """Return the memory used by the series hashes, in bytes."""

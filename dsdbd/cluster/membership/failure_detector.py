@@ -98,6 +98,7 @@ class WatchedPeer(msgspec.Struct):
     has_diverged: bool = False
     is_full: bool = False
     restricts_series: bool | None = None
+    series_epoch: int | None = None
     accepts_batch_lists: bool = False
     expects_leader: bool = True
     protections: dict[str, bool] = {}
@@ -116,7 +117,7 @@ class WatchedPeer(msgspec.Struct):
         self.excludes_us, self.owes_writes = answer.left_out, answer.owes
         self.recovered_ns, self.cluster_file = answer.recovered_ns, answer.cluster_file
         self.is_full, self.restricts_series = answer.full, answer.restricts_series
-        self.accepts_batch_lists = answer.accepts_batch_lists
+        self.accepts_batch_lists, self.series_epoch = answer.accepts_batch_lists, answer.series_epoch
         self.expects_leader, self.protections = answer.expects_leader, answer.protections
 
     def is_silent(self, now_s: float) -> bool:
@@ -186,13 +187,13 @@ class FailureDetector:
         """Return the IDs of the other data nodes that last reported a full disk."""
         return {number for number, watched in self._by_data_id.items() if watched.is_full}
 
-    def restricting_series(self) -> set[int]:
-        """Return the IDs of the other data nodes that may reject writes that create new series.
+    def series_epochs(self) -> dict[int, int | None]:
+        """Return the series epoch of each other data node that may reject writes that create new series, by ID.
 
-        Nodes that have not responded to a probe yet are included.
+        The epoch is None for earlier releases, and for nodes that have not responded to a probe yet.
         """
         self._follow_members()
-        return {number for number, watched in self._by_data_id.items() if watched.may_restrict_series}
+        return {number: one.series_epoch for number, one in self._by_data_id.items() if one.may_restrict_series}
 
     def accepts_batch_lists(self, data_id: int) -> bool:
         """Return whether a data node has reported that it accepts several batches of points in one write request."""

@@ -283,6 +283,8 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     links: list[LinkReport] | None = None
     """The node's own and relayed reports of broken links. Releases before 0.4.0 omit this field."""
     lineage: Lineage | None = None
+    series_epoch: int | None = None
+    """A number that changes when the node may have lost series. Releases before 0.4.0 omit this field."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.field_types import FieldTypes
+    from dsdbd.coordinator.writes.known_series import KnownSeries
     from dsdbd.meta.state.meta_state import MetaState, RetentionPolicy
     from dsdbd.query import Deletion
     from dsdbd.replication.handoff.service import HintedHandoff
@@ -86,6 +87,7 @@ class Deleter:
         repair: AntiEntropy,
         reader: SelectExecutor,
         field_types: FieldTypes,
+        known_series: KnownSeries,
     ) -> None:
         self._node = node
         self._storage = storage
@@ -95,6 +97,7 @@ class Deleter:
         self._repair = repair
         self._reader = reader
         self._field_types = field_types
+        self._known_series = known_series
         self.in_flight = InFlight()
         """The deletes and UNDROP statements that this node coordinates, which must not overlap a schema change."""
 
@@ -289,6 +292,7 @@ class Deleter:
         request = decode_request(body, DeleteRequest)
         self._clock.observe(request.version)
         self._field_types.forget()
+        self._known_series.note_delete()
         if not request.shards:
             return
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_writer_timeout_s / 2)
@@ -374,6 +378,7 @@ class Deleter:
         Anti-entropy repair then propagates the delete in every shard where at least one owner has it.
         """
         self._field_types.forget()
+        self._known_series.note_delete()
         found = self._plan_round(work, version, level)
         found.targets = list(found.requests)
         stale: NoLeader | None = None

@@ -3,7 +3,7 @@
 An owner rejects new series when its series index is full or a database has reached ``[data] series-limit``. It does
 not reject the batch itself, because replicas would then diverge, and a hint could never be delivered. Instead, the
 coordinator asks the owners first, and drops the same points for all of them. Hints, repair, shard moves and restores
-are not checked.
+are not checked, and neither are series that the owners are known to have (``known_series``).
 
 Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
 """
@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import time
 from collections import Counter
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 import numpy as np
@@ -23,12 +25,13 @@ from dsdbd.cluster.health import WARN, Check
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints
+from dsdbd.coordinator.writes.known_series import KnownSeries, SeriesSet
 from dsdbd.coordinator.writes.offload import run_or_offload
-from dsdbd.coordinator.writes.shard_mapper import split_by_shard
+from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
-from dsdbd.model.point_sets import count_rows, drop_matching, series_by_measurement, times_of
+from dsdbd.model.point_sets import columns_of, count_rows, drop_matching, series_by_measurement, series_keys, times_of
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -55,6 +58,8 @@ LIMIT, MEMORY = "series_limit", "memory"
 _SHOWN_KEY_BYTES = 200
 _SCHEMA_FRACTION = 0.5
 """The memory limit for measurement and field names in the metadata, as a fraction of the series index budget."""
+_KNOWN_FRACTION = 0.1
+"""The memory limit for the hashes of known series, as a fraction of the series index budget."""
 
 
 def schema_bytes(state: MetaState) -> int:
@@ -115,11 +120,20 @@ class SeriesVerdict(msgspec.Struct, frozen=True):
     reason: str = ""
 
 
+class _ShardSeries(NamedTuple):
+    """The series keys that a write has for one shard, by measurement."""
+
+    group_id: int
+    shard: Shard
+    series: dict[str, list[bytes]]
+
+
 class SeriesAdmission:
     """Enforces the limits on new series. ``filter`` runs on the coordinator, and ``serve`` runs on a shard owner.
 
     Attributes:
         rejected_points: The number of points that this coordinator has dropped, by cause.
+        known: The series that need no check.
     """
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
@@ -129,6 +143,8 @@ class SeriesAdmission:
         self._shard_ids: tuple[MetaState | None, dict[str, frozenset[int]]] = None, {}
         self._schema = SchemaSize()
         self.rejected_points = Counter({LIMIT: 0, MEMORY: 0})
+        self.known = KnownSeries(node.memory.limit_bytes(Share.SERIES, _KNOWN_FRACTION))
+        node.memory.track(Share.SERIES, self.known.size_bytes)
         node.health.register(self._checks)
 
     @property
@@ -137,6 +153,13 @@ class SeriesAdmission:
         store = self._storage.opened
         is_full = store is not None and not store.index.memory.accepts_new_series
         return is_full or self._node.config.data.series_limit > 0
+
+    @property
+    def epoch(self) -> int:
+        """A number that changes whenever a series that this node has reported as known may count as new again."""
+        store = self._storage.opened
+        losses = () if store is None else (store.index.limit.removals, store.index.release.releases)
+        return hash((self._node.started_ns, self._node.config.data.series_limit, losses))
 
     def _checks(self) -> Iterator[Check]:
         store = self._storage.opened
@@ -158,14 +181,18 @@ class SeriesAdmission:
 
         Shard groups must cover all points. Raises Overloaded if an owner is still releasing memory for new series.
         """
-        restricting = self._detector.restricting_series()
-        if self._node.data_id is not None and (self.is_restricting or self._must_reload(policy, points)):
-            restricting.add(self._node.data_id)
-        if not restricting or not points or database == self._node.config.monitor.store_database:
+        epochs, must_reload = self._detector.series_epochs(), self._must_reload(policy, points)
+        if self._node.data_id is not None and (self.is_restricting or must_reload):
+            epochs[self._node.data_id] = self.epoch
+        if not epochs or not points or database == self._node.config.monitor.store_database:
             return points, []
-        rows = count_rows(points)
-        by_shard = await run_or_offload(rows, _series_by_shard, points, policy, restricting)
-        found = await asyncio.gather(*(self._check_shard(shard, series, restricting) for shard, series in by_shard))
+        rows, restricting = count_rows(points), set(epochs)
+        known = None if must_reload else self.known.current(self._node.metadata.state, epochs)
+        select = partial(_series_to_check, points, policy, restricting, known)
+        by_shard = await (asyncio.to_thread(select) if known and known.is_busy else run_or_offload(rows, select))
+        if not by_shard:
+            return points, []
+        found = await asyncio.gather(*(self._check_shard(part, restricting, known) for part in by_shard))
         verdicts = [verdict for _, verdict in found if verdict is not None]
         if not verdicts:
             return points, []
@@ -206,23 +233,26 @@ class SeriesAdmission:
         return any(store.index.must_reload(shard.id) for group in groups for shard in group.shards)
 
     async def _check_shard(
-        self, shard: Shard, series: dict[str, list[bytes]], restricting: AbstractSet[int]
+        self, part: _ShardSeries, restricting: AbstractSet[int], known: SeriesSet | None
     ) -> tuple[list[bytes], SeriesVerdict | None]:
         """Ask a shard's owners which series of a write exceed their limits on new series.
 
         Returns the rejected series keys that no owner already has, and the response of an owner that rejected them, if
-        any.
+        any. The series that an owner already has are added to ``known``.
         """
+        group_id, shard, series = part
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
         # One owner decides first. Otherwise, concurrent writes could fill each owner's quota with different series.
         first, *others = sorted(restricting & set(shard.owners))
         verdicts = [await self._request_verdict(first, request)]
         request = msgspec.structs.replace(request, rejected=verdicts[0].rejected)
         verdicts += await asyncio.gather(*(self._request_verdict(one, request) for one in others))
+        keys = [key for some in series.values() for key in some]
+        if known and known.free_entries and (exists := _union([one.known for one in verdicts], len(keys))).any():
+            await asyncio.to_thread(known.add, group_id, itertools.compress(keys, exists.tolist()))
         refusal = next((verdict for verdict in verdicts if verdict.cause), None)
         if refusal is None:
             return [], None
-        keys = [key for some in series.values() for key in some]
         rejected = _union([verdict.rejected for verdict in verdicts], len(keys))
         if rejected.any():
             # Also query the remaining owners, because an owner that is waiting for hints does not know all existing
@@ -332,12 +362,31 @@ def _union(masks: Sequence[bytes], count: int) -> Bools:
     return union
 
 
-def _series_by_shard(
-    points: Sequence[Points], policy: RetentionPolicy, owners: AbstractSet[int]
-) -> list[tuple[Shard, dict[str, list[bytes]]]]:
-    """Return the series keys by measurement for each target shard that is owned by any of ``owners``."""
-    by_shard = split_by_shard(points, policy.shard_groups, may_join=True)
-    return [(shard, series_by_measurement(parts)) for shard, parts in by_shard if not owners.isdisjoint(shard.owners)]
+def _series_to_check(
+    points: Sequence[Points], policy: RetentionPolicy, owners: AbstractSet[int], known: SeriesSet | None
+) -> list[_ShardSeries]:
+    """Return the series of each target shard that is owned by any of ``owners``, unless all of them are known."""
+    times = times_of(points)
+    if not len(times):
+        return []
+    groups = lookups.groups_overlapping(policy, int(times.min()), int(times.max()))
+    if known and _has_new_field(points, policy):
+        known = None  # A full index also rejects new fields of existing series.
+    if known and len(groups) == 1 and known.has_all(groups[0].id, series_keys(points)):
+        return []
+    group_ids = {shard.id: group.id for group in groups for shard in group.shards}
+    return [
+        _ShardSeries(group_ids[shard.id], shard, series_by_measurement(parts))
+        for shard, parts in split_by_shard(points, policy.shard_groups, may_join=True)
+        if not owners.isdisjoint(shard.owners)
+        and not (known and known.has_all(group_ids[shard.id], series_keys(parts)))
+    ]
+
+
+def _has_new_field(points: Sequence[Points], policy: RetentionPolicy) -> bool:
+    return not have_first_types(points, policy) and any(
+        field not in (policy.schema.get(measurement) or ()) for measurement, field, _ in columns_of(points)
+    )
 
 
 def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: RetentionPolicy | None) -> Sequence[Points]:

@@ -72,6 +72,7 @@ class MembershipHandlers:
             recovered_ns=node.metadata.state.recovered_ns,
             full=node.disks.is_short("data", "wal"),
             restricts_series=services.writer.admission.is_restricting,
+            series_epoch=services.writer.admission.epoch,
             cluster_file=services.cluster_files.digest,
             known_at="" if prober_disk is None else node.peers.current(prober_disk.address),
             expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),

@@ -7,6 +7,7 @@ import itertools
 import pytest
 
 from tests.live.daemons import Cluster, wait_until
+from tests.live.released import released_environ
 
 pytestmark = pytest.mark.slow
 
@@ -46,3 +47,15 @@ def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Clus
     node.rows("DROP SERIES WHERE batch != 'b0'", db="d")
     wait_until(lambda: not is_rejected(batch(accepted)), "the dropped series are released", 60)
     assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 600
+
+
+def test_an_owner_without_a_series_epoch_is_asked_for_every_write(cluster: Cluster) -> None:
+    old = cluster.add(environ=released_environ("0.3.0"), settings={"data": ["series-limit = 1"]}).start()
+    new = cluster.add(join=[old.meta_address], settings=old.settings).start()
+    old.rows("CREATE DATABASE d WITH REPLICATION 2")
+    for node in (old, new, new, new):
+        assert node.write("cpu,host=a value=1 1", db="d").status == 204
+    wait_until(lambda: old.metric("dsdb_http_requests_total", route="/internal/read/series") == 3, "three checks")
+    old.rows("DROP SERIES FROM cpu", db="d")
+    assert old.write("cpu,host=b value=1 1", db="d").status == 204
+    assert new.write("cpu,host=a value=1 1", db="d").status == 400
