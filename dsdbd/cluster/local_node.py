@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.health import HealthRegistry
+from dsdbd.cluster.load.query_turns import QueryTurns
 from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
@@ -79,6 +80,7 @@ class LocalNode(msgspec.Struct, dict=True):
         self._saving_identity = asyncio.Lock()
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.health.register_warnings("memory", self.memory.problems)
+        self.query_turns = QueryTurns(lambda: len(self.metadata.state.data_nodes) > 1)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 

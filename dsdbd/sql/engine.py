@@ -149,7 +149,7 @@ class SqlEngine:
         tracking = stack.enter_context(contextlib.ExitStack())
         tracking.enter_context(self._tracked(text, session, cancelled, stop))
         lease = await self._pool.acquire((session.user, session.dialect), session.user or session.address, cancelled)
-        reads = Reads(self._reader.rows, session.shards, options, is_lazy=is_lazy)
+        reads = Reads(self._reader.rows, self._node.query_turns, session.shards, options, is_lazy=is_lazy)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
         spool = Spool(temp_root(config))
         self._spools.add(spool)

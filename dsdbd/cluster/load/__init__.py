@@ -1,1 +1,1 @@
-"""Load control: byte budgets for requests, rate limits, retry backoff and low-priority threads."""
+"""Load control: byte budgets for requests, rate limits, retry backoff, write priority and low-priority threads."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
@@ -18,6 +17,7 @@ if TYPE_CHECKING:
     from asyncio import Future
     from collections.abc import Callable
 
+    from dsdbd.cluster.load.query_turns import QueryTurns
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.system.memory.memory_budget import MemoryBudget
 
@@ -28,18 +28,16 @@ _THREADS_PER_CPU, _MAX_THREADS = 4, 8
 
 Threads outnumber CPUs because queries also wait for disk I/O.
 """
-_QUERIES_PER_ITERATION = 4
 
 
 class QueryThreads:
     """The query thread pool of a node. Must be used on the event loop."""
 
-    def __init__(self, budget: MemoryBudget) -> None:
+    def __init__(self, budget: MemoryBudget, turns: QueryTurns) -> None:
         self._threads = ThreadPoolExecutor(min(_THREADS_PER_CPU * cpu_count(), _MAX_THREADS), "query")
         self._memory = QueryMemory(budget)
         self.slice_bytes = self._memory.slice_bytes
-        self._started = 0
-        self._waiting: deque[Future[None]] = deque()
+        self._turns = turns
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
         """Run a function in a query thread."""
@@ -63,21 +61,6 @@ class QueryThreads:
         return await cancelled.guard(self.run(call))
 
     async def wait_for_turn(self, cancelled: Cancellation) -> None:
-        """Limit the queries started per event loop iteration, so that a burst of queries does not delay writes."""
-        loop = asyncio.get_running_loop()
-        if self._started >= _QUERIES_PER_ITERATION:
-            self._waiting.append(turn := loop.create_future())
+        """Wait until a query may start or continue, so that queries do not delay writes. Raises QueryCancelled."""
+        if (turn := self._turns.request()) is not None:
             await cancelled.guard(turn)
-            return
-        if not self._started:
-            loop.call_soon(self._next_iteration)
-        self._started += 1
-
-    def _next_iteration(self) -> None:
-        self._started = 0
-        while self._waiting and self._started < _QUERIES_PER_ITERATION:
-            if not (turn := self._waiting.popleft()).done():
-                turn.set_result(None)
-                self._started += 1
-        if self._started:
-            asyncio.get_running_loop().call_soon(self._next_iteration)

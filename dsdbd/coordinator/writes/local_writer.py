@@ -73,11 +73,13 @@ class LocalWriter:
                 if next(finished) == len(futures) and not loop.is_closed():
                     loop.call_soon_threadsafe(finish, futures)
 
+            self._node.query_turns.begin_write()
             for future in futures:
                 future.add_done_callback(on_logged)
 
         def finish(futures: list[Future[None]]) -> None:
             slow.cancel()
+            self._node.query_turns.end_write()
             results = list(map(self._result, batches, futures))
             # Break the reference cycle: the futures refer to this callback, and through it to the points.
             futures.clear()

@@ -193,9 +193,11 @@ class ReplicaWriter:
                 self._stop_waiting_for_slow(write)
 
         timers = [loop.call_later(slow_s, on_slow)]
+        self._node.query_turns.begin_write()
         try:
             await ready
         finally:
+            self._node.query_turns.end_write()
             for timer in timers:
                 timer.cancel()
             for write in writes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 import weakref
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -22,6 +23,7 @@ from dsdbd.sql.interface import SqlError
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
 
+    from dsdbd.cluster.load.query_turns import QueryTurns
     from dsdbd.coordinator.reads.row_reader import RowReader
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
@@ -37,8 +39,11 @@ class Reads:
     which are faster but raise ScanInterrupted instead of failing over.
     """
 
-    def __init__(self, rows: RowReader, shards: Collection[int], options: ReadOptions, *, is_lazy: bool) -> None:
+    def __init__(
+        self, rows: RowReader, turns: QueryTurns, shards: Collection[int], options: ReadOptions, *, is_lazy: bool
+    ) -> None:
         self._rows = rows
+        self._turns = turns
         self._cancellations: weakref.WeakSet[Cancellation] = weakref.WeakSet()
         self._lock = threading.Lock()
         self._is_cancelled = False
@@ -67,7 +72,13 @@ class Reads:
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         """Run a coroutine on the event loop, block until it finishes, and return its result."""
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+        return asyncio.run_coroutine_threadsafe(self._in_turn(work), self._loop).result()
+
+    async def _in_turn(self, work: Coroutine[Any, Any, _Result]) -> _Result:
+        with contextlib.closing(work):
+            if (turn := self._turns.request()) is not None:
+                await turn
+            return await work
 
     def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str] = ()
@@ -156,6 +167,8 @@ class Reads:
         """Yield the record batches of a scan that is fetched in parts (slices), while prefetching the next part."""
 
         async def next_slice() -> list[Any] | None:
+            if (turn := self._turns.request()) is not None:
+                await turn
             return await anext(slices, None)
 
         ahead = asyncio.run_coroutine_threadsafe(next_slice(), self._loop)

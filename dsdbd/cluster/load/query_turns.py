@@ -1,0 +1,91 @@
+"""Gives writes priority over queries on the event loop.
+
+A small query runs within one iteration of the event loop. A write needs many iterations on each replica, and its WAL
+thread needs the GIL several times. If every iteration also ran queries, a write would wait for dozens of them.
+
+Queries therefore start in turns. While a write is in progress, each turn is followed by a pause, in which the write can
+take all the steps that are ready. The pause is short, so a write that waits for a disk or a peer cannot starve queries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+class _Pace(NamedTuple):
+    """The queries per turn while a write is in progress, and the longest pause after each turn."""
+
+    queries: int
+    pause_s: float
+
+
+_QUERIES_PER_TURN = 4
+_SINGLE_NODE = _Pace(2, 0.001)
+_CLUSTER = _Pace(1, 0.003)
+"""A replicated write takes more steps, and each query also occupies the nodes that the write waits for."""
+
+
+class QueryTurns:
+    """Decides when the queries of a node start. Must be used on the event loop."""
+
+    def __init__(self, is_cluster: Callable[[], bool]) -> None:
+        self._is_cluster = is_cluster
+        self._writes = 0
+        self._started = 0
+        """The number of queries in the current turn, which includes its pause."""
+        self._pause: asyncio.TimerHandle | None = None
+        self._for_clients: deque[asyncio.Future[None]] = deque()
+        self._for_peers: deque[asyncio.Future[None]] = deque()
+        self._queues = [self._for_peers, self._for_clients]
+        """The queues alternate, so that a backlog of this node's clients does not stall the queries of other nodes."""
+
+    def begin_write(self) -> None:
+        """Give priority to a write until the matching call of ``end_write``."""
+        self._writes += 1
+
+    def end_write(self) -> None:
+        """Record that a write has succeeded or failed."""
+        self._writes -= 1
+        if not self._writes and self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
+            # Let the write send its response first.
+            asyncio.get_running_loop().call_soon(self._start_turn)
+
+    def request(self, *, is_for_peer: bool = False) -> asyncio.Future[None] | None:
+        """Return None if a query may start now, and otherwise a future to await, which may be cancelled."""
+        loop = asyncio.get_running_loop()
+        if self._is_full() or self._for_clients or self._for_peers:
+            (self._for_peers if is_for_peer else self._for_clients).append(turn := loop.create_future())
+            return turn
+        if not self._started:
+            loop.call_soon(self._end_turn)
+        self._started += 1
+        return None
+
+    def _pace(self) -> _Pace:
+        return _CLUSTER if self._is_cluster() else _SINGLE_NODE
+
+    def _is_full(self) -> bool:
+        return self._started >= (self._pace().queries if self._writes else _QUERIES_PER_TURN)
+
+    def _end_turn(self) -> None:
+        if self._writes:
+            self._pause = asyncio.get_running_loop().call_later(self._pace().pause_s, self._start_turn)
+        else:
+            self._start_turn()
+
+    def _start_turn(self) -> None:
+        self._started, self._pause = 0, None
+        while (queue := self._queues[0] or self._queues[1]) and not self._is_full():
+            if not (turn := queue.popleft()).done():
+                turn.set_result(None)
+                self._started += 1
+                self._queues.reverse()
+        if self._started:
+            asyncio.get_running_loop().call_soon(self._end_turn)
