@@ -13,7 +13,16 @@ from dsdbd.meta import commands as c
 from dsdbd.meta import results
 from dsdbd.meta.apply.command import HANDLERS, apply, with_result
 from dsdbd.meta.envelope import Envelope, encode_envelope
-from dsdbd.meta.state import MetaState, Privilege, RecentResults, SubscriptionMode, decode_state, encode_state, lookups
+from dsdbd.meta.state import (
+    MetaState,
+    Partition,
+    Privilege,
+    RecentResults,
+    SubscriptionMode,
+    decode_state,
+    encode_state,
+    lookups,
+)
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from tests.helpers.examples import examples
@@ -295,3 +304,19 @@ def test_command_with_too_many_groups_is_rejected_atomically():
     assert machine.submit(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
     assert not live_groups(machine.state)
     assert len(machine.submit(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000
+
+
+@pytest.mark.parametrize(("shards", "spread", "allowed"), [(32, (), 1000), (1024, (), 32), (2, ("x" * 8192,), 64)])
+def test_command_creates_fewer_groups_if_they_are_large(shards, spread, allowed):
+    machine = Machine()
+    machine.submit(c.RaiseFeatureLevel(5))
+    machine.submit(c.CreateDataNode("n", "n", "n"))
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR, shard_count=shards)))
+    times, partition = tuple(hour * HOUR for hour in range(allowed + 1)), Partition("host", spread)
+    assert (
+        machine.submit(c.CreateShardGroups("d", "autogen", times, (), partition)).error.code == "too_many_shard_groups"
+    )
+    assert not live_groups(machine.state)
+    result = machine.submit(c.CreateShardGroups("d", "autogen", times[1:], (), partition))
+    assert len(result.value.groups) == allowed
+    assert len(msgspec.msgpack.encode(result)) < 1 << 20
