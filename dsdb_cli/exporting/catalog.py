@@ -20,6 +20,8 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
+_OPTIONAL_CLAUSES = ("CONSISTENCY", "", "", "READ CONSISTENCY", "PARTITION", "SHARDS")
+"""The clause for each optional column of SHOW RETENTION POLICIES. The downsampling rule is not exported."""
 _ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 
@@ -115,10 +117,9 @@ def _policies(client: Client, database: str) -> list[Policy]:
             f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {replicas} "
             f"SHARD DURATION {_literal(shard_duration)}"
         )
-        if any(optional[:1]):
-            options += f" CONSISTENCY {optional[0]}"
-        if any(optional[3:4]):
-            options += f" READ CONSISTENCY {optional[3]}"
+        for clause, value in zip(_OPTIONAL_CLAUSES, optional, strict=False):
+            if clause and str(value) not in ("", "0"):
+                options += f" {clause} {value}"
         found.append(Policy(database, name, options, not found, _nanoseconds(shard_duration)))
     return found
 

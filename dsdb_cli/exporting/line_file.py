@@ -50,10 +50,10 @@ class LineFile:
             for policy in policies:
                 self._periods[database, policy.name] = policy.periods
                 statements.append(policy.definition)
-                # InfluxDB rejects both clauses and DSDB 0.3.0 the first, so repeat the statement without them. The
-                # repetitions have no effect if an earlier statement has succeeded.
+                # InfluxDB rejects these clauses and DSDB 0.3.0 all but the last, so repeat the statement without them.
+                # The repetitions have no effect if an earlier statement has succeeded.
                 options = policy.options
-                for clause in (" READ CONSISTENCY ", " CONSISTENCY "):
+                for clause in (" PARTITION ", " SHARDS ", " READ CONSISTENCY ", " CONSISTENCY "):
                     options, has_clause, _ = options.partition(clause)
                     if has_clause:
                         statements.append(replace(policy, options=options).definition)

@@ -16,9 +16,10 @@ from dsdb_cli.shell.history import holds_secret
 from dsdb_cli.terminal import shown_lines
 
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
+_OWN_OPTION = r'(?:(?:READ\s+)?CONSISTENCY|PARTITION(?:\s+BY)?|SHARDS)\s+(?:\w+|"(?:\\.|[^"\\])+")'
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
-    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+(?:READ\s+)?CONSISTENCY\s+\w+){{0,2}})\s+NAME\s+{_NAME}\s*+;?\s*",
+    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+{_OWN_OPTION}){{0,4}})\s+NAME\s+{_NAME}\s*+;?\s*",
     re.IGNORECASE,
 )
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")
@@ -37,10 +38,10 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     if has_cause(error, Cause.NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
         error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_replication(client, statement))
     if has_cause(error, Cause.POLICY_CONFLICT) and (parts := _WITH_POLICY.fullmatch(statement)):
-        database, duration, replicas, shards, consistency, policy = parts.groups()
+        database, duration, replicas, shards, own_options, policy = parts.groups()
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
         added += (f" REPLICATION {replicas}" if replicas else "") + (f" SHARD DURATION {shards}" if shards else "")
-        error = run(client, _with_replication(client, added + (consistency or "")))
+        error = run(client, _with_replication(client, added + own_options))
     if not error:
         return None
     shown = without_password(statement)

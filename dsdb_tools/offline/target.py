@@ -49,9 +49,9 @@ def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, 
             for one in database.policies.values():
                 durations, is_default = (one.duration_ns, one.shard_group_duration_ns), one.name == database.default_rp
                 settings = Policy(one.name, *durations, one.replica_n, one.replica_auto, is_default)
-                wanted.setdefault(
-                    one.name, replace(settings, consistency=one.consistency, read_consistency=one.read_consistency)
-                )
+                settings = replace(settings, consistency=one.consistency, read_consistency=one.read_consistency)
+                settings = replace(settings, partition_by=one.partition_by, shard_count=one.shard_count)
+                wanted.setdefault(one.name, settings)
     by_policy: dict[str, list[SourceShard]] = {}
     for shard in shards:
         by_policy.setdefault(shard.policy, []).append(shard)

@@ -317,6 +317,10 @@ class PolicyOptions(msgspec.Struct, frozen=True):
     """
     read_consistency: str | None = None
     """The read consistency level: one or quorum. An empty string clears the level."""
+    partition_by: str | bool | None = None
+    """The tag key of PARTITION BY, True for PARTITION AUTO, or False for PARTITION OFF."""
+    shard_count: int | None = None
+    """The number after SHARDS, or 0 for SHARDS AUTO."""
 
 
 class CreateDatabase(Statement, frozen=True):
@@ -348,6 +352,8 @@ class CreateRetentionPolicy(Statement, frozen=True):
     consistency: str | None = None
     downsample: Downsample | None = None
     read_consistency: str | None = None
+    partition_by: str | bool | None = None
+    shard_count: int | None = None
 
 
 class AlterRetentionPolicy(Statement, frozen=True):
@@ -362,6 +368,8 @@ class AlterRetentionPolicy(Statement, frozen=True):
     consistency: str | None = None
     downsample: Downsample | None = None
     read_consistency: str | None = None
+    partition_by: str | bool | None = None
+    shard_count: int | None = None
 
 
 class ExplainDownsampling(Statement, frozen=True):

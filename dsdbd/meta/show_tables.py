@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
+from dsdbd.influxql.format.statements import partition_text
 from dsdbd.meta.state import Privilege, lookups
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """
     owner = lookups.database(state, database_name)
     required = ("name", "duration", "shardGroupDuration", "replicaN", "default")
-    columns = (*required, "consistency", "downsampleTo", "downsampleAfter", "readConsistency")
+    columns = (*required, "consistency", "downsampleTo", "downsampleAfter", "readConsistency", "partition", "shards")
     rows = [
         (
             policy.name,
@@ -74,6 +75,8 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
             policy.consistency or "",
             *_downsampling_cells(policy),
             policy.read_consistency or "",
+            "" if policy.partition_by is True else partition_text(policy.partition_by),
+            policy.shard_count,
         )
         for policy in owner.policies.values()
     ]

@@ -82,6 +82,8 @@ _SHARDS = {
     "expiry_time": _TIME,
     "owners": pa.list_(_NUMBER),
     "http_addrs": pa.list_(_TEXT),
+    "partition_tag": _TEXT,
+    "spread_values": pa.list_(_TEXT),
 }
 _REPLICAS = {
     "shard_id": _NUMBER,
@@ -219,6 +221,8 @@ def shard_rows(state: MetaState) -> Iterator[Row]:
             "expiry_time": (group.end_ns + policy.duration_ns) // _NS_PER_US if policy.duration_ns else None,
             "owners": shard.owners,
             "http_addrs": [addresses[owner] for owner in shard.owners if owner in addresses],
+            "partition_tag": None if group.partition is None else group.partition.tag,
+            "spread_values": () if group.partition is None else group.partition.spread,
         }
 
 

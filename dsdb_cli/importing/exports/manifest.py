@@ -18,7 +18,10 @@ FILE_NAME = "_dsdb_export.json"
 The name starts with ``_``, so that tools that read Parquet directories ignore the file.
 """
 ARROW_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
-POLICY_OPTIONS = r"DURATION \w+ REPLICATION \d+ SHARD DURATION ([\w.]+)(?: CONSISTENCY \w+)?(?: READ CONSISTENCY \w+)?"
+POLICY_OPTIONS = (
+    r"DURATION \w+ REPLICATION \d+ SHARD DURATION ([\w.]+)(?: CONSISTENCY \w+)?(?: READ CONSISTENCY \w+)?"
+    r'(?: PARTITION (?:OFF|BY \w+|BY "(?:\\.|[^"\\\n])+"))?(?: SHARDS \d+)?'
+)
 
 
 class ExportedColumn(msgspec.Struct, frozen=True):

@@ -63,6 +63,8 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     downsample: tuple[int, int] | None = None
     """The interval and the threshold of the DOWNSAMPLE clause."""
     read_consistency: str | None = None
+    partition_by: str | bool = True
+    shard_count: int = 0
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -437,6 +439,8 @@ def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:
         policy.consistency,
         None if policy.downsampling is None else (policy.downsampling.interval_ns, policy.downsampling.after_ns),
         policy.read_consistency,
+        policy.partition_by,
+        policy.shard_count,
     )
 
 

@@ -88,6 +88,8 @@ def needed_policy(
     found = find_policy(state, name, policy.name)
     level = policy.consistency if state.feature_level >= 1 else None
     read_level = policy.read_consistency if state.feature_level >= 4 else None
+    has_layout = state.feature_level >= 5 and (policy.partition_by is not True or policy.shard_count != 0)
+    partition_by, shard_count = (policy.partition_by, policy.shard_count) if has_layout else (None, None)
     if found is None:
         return commands.CreateRetentionPolicy(
             name,
@@ -98,8 +100,10 @@ def needed_policy(
             policy.default and fresh,
             level,
             read_consistency=read_level,
+            partition_by=partition_by,
+            shard_count=shard_count,
         )
-    if fresh and (differs(found, policy) or level or read_level):
+    if fresh and (differs(found, policy) or level or read_level or has_layout):
         return commands.UpdateRetentionPolicy(
             name,
             found.name,
@@ -109,6 +113,8 @@ def needed_policy(
             policy.default,
             level,
             read_consistency=read_level,
+            partition_by=partition_by,
+            shard_count=shard_count,
         )
     return None
 

@@ -82,6 +82,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 _level(statement.consistency, context),
                 _downsample(statement.downsample, context),
                 _read_level(statement.read_consistency, context),
+                *_layout(statement, context),
             )
         case ast.AlterRetentionPolicy():
             return commands.UpdateRetentionPolicy(
@@ -94,6 +95,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 _level(statement.consistency, context),
                 _downsample(statement.downsample, context),
                 _read_level(statement.read_consistency, context),
+                *_layout(statement, context),
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
@@ -137,6 +139,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
             options.shard_duration_ns,
             _level(options.consistency, context),
             _read_level(options.read_consistency, context),
+            *_layout(options, context),
         )
     return commands.CreateDatabase(
         statement.name, spec, meta.retention_autocreate, meta.retention_autocreate_max_replicas
@@ -164,6 +167,19 @@ def _read_level(level: str | None, context: StatementContext) -> str | None:
             "nodes, then repeat the statement"
         )
     return level
+
+
+def _layout(
+    options: ast.PolicyOptions | ast.CreateRetentionPolicy | ast.AlterRetentionPolicy, context: StatementContext
+) -> tuple[str | bool | None, int | None]:
+    """Return the values of the PARTITION and SHARDS clauses. Raises RequestError if any node may ignore them."""
+    layout = options.partition_by, options.shard_count
+    if layout != (None, None) and context.node.metadata.state.feature_level < 5:
+        raise RequestError(
+            "PARTITION and SHARDS require every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining "
+            "nodes, then repeat the statement"
+        )
+    return layout
 
 
 def _downsample(clause: ast.Downsample | None, context: StatementContext) -> tuple[int, int] | None:

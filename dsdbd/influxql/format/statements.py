@@ -26,7 +26,16 @@ def _policy_attributes(node: ast.PolicyOptions | ast.CreateRetentionPolicy | ast
         + ("" if node.shard_duration_ns is None else f" SHARD DURATION {format_duration(node.shard_duration_ns)}")
         + ("" if node.consistency is None else f" CONSISTENCY {node.consistency.upper() or 'DEFAULT'}")
         + ("" if node.read_consistency is None else f" READ CONSISTENCY {node.read_consistency.upper() or 'DEFAULT'}")
+        + ("" if node.partition_by is None else f" PARTITION {partition_text(node.partition_by)}")
+        + ("" if node.shard_count is None else f" SHARDS {node.shard_count or 'AUTO'}")
     )
+
+
+def partition_text(partition_by: str | bool) -> str:
+    """Format the part of a PARTITION clause that follows the keyword."""
+    if isinstance(partition_by, bool):
+        return "AUTO" if partition_by else "OFF"
+    return f'BY "{partition_by}"' if partition_by.upper() in ("AUTO", "OFF") else f"BY {quote_identifier(partition_by)}"
 
 
 def _downsample_clause(clause: ast.Downsample | None) -> str:

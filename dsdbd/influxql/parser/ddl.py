@@ -5,6 +5,8 @@ Each function is called after the leading keywords of its statement have been co
 
 from __future__ import annotations
 
+from typing import TypedDict
+
 from dsdbd.influxql.ast import (
     AlterMeasurement,
     AlterRetentionPolicy,
@@ -61,12 +63,15 @@ from dsdbd.influxql.parser.select import (
     parse_sources,
     parse_where,
 )
+from dsdbd.limits import MAX_SHARDS_PER_GROUP
 
 _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
 _CONSISTENCY = "CONSISTENCY"
 """The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
 _READ = "READ"
+_PARTITION = "PARTITION"
+_OWN_OPTIONS = (_CONSISTENCY, _READ, _PARTITION, "SHARDS")
 _DOWNSAMPLE = "DOWNSAMPLE"
 _CONSISTENCY_LEVELS = {"ANY": "any", "ONE": "one", "QUORUM": "quorum", "ALL": "all", "DEFAULT": ""}
 _READ_LEVELS = {"ONE": "one", "QUORUM": "quorum", "DEFAULT": ""}
@@ -74,15 +79,25 @@ _READ_LEVELS = {"ONE": "one", "QUORUM": "quorum", "DEFAULT": ""}
 # --- databases and retention policies
 
 
+class _OwnOptions(TypedDict, total=False):
+    """The options that DSDB adds to all three statements that define a retention policy."""
+
+    consistency: str
+    read_consistency: str
+    partition_by: str | bool
+    shard_count: int
+
+
 def parse_create_database(cursor: Cursor) -> CreateDatabase:
     """Parse CREATE DATABASE. WITH requires at least one option; options may appear in any order, once each."""
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
-    if cursor.keyword() not in (*_DATABASE_OPTIONS, _CONSISTENCY, _READ):
+    if cursor.keyword() not in (*_DATABASE_OPTIONS, *_OWN_OPTIONS):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = policy_name = consistency = reads = None
+    own = _OwnOptions()
+    duration_ns = replication = shard_duration_ns = policy_name = None
     while (kind := _option(cursor, _DATABASE_OPTIONS, given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
@@ -91,15 +106,11 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
         elif kind == "SHARD":
             cursor.expect("DURATION")
             shard_duration_ns = cursor.duration()
-        elif kind == _CONSISTENCY:
-            consistency = _consistency_level(cursor)
-        elif kind == _READ:
-            reads = _read_level(cursor)
-        else:
+        elif kind == "NAME":
             policy_name = cursor.identifier()
-    return CreateDatabase(
-        name, PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, consistency, reads)
-    )
+        else:
+            own |= _own_option(cursor, kind)
+    return CreateDatabase(name, PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, **own))
 
 
 def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
@@ -112,24 +123,25 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
     cursor.expect("REPLICATION")
     replication = cursor.replication()
     given: set[str] = set()
-    shard_duration_ns = consistency = reads = downsample = None
-    options: tuple[str, ...] = ("SHARD", "DEFAULT", _CONSISTENCY, _READ, _DOWNSAMPLE)
+    shard_duration_ns = downsample = None
+    own = _OwnOptions()
+    options: tuple[str, ...] = ("SHARD", "DEFAULT", *_OWN_OPTIONS, _DOWNSAMPLE)
     # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
     while (kind := cursor.keyword()) in options and kind not in given:
         cursor.advance()
         given.add(kind)
         if kind == "SHARD":
             shard_duration_ns = _shard_duration(cursor)
-        elif kind == _CONSISTENCY:
-            consistency = _consistency_level(cursor)
-        elif kind == _READ:
-            reads = _read_level(cursor)
+        elif kind in _OWN_OPTIONS:
+            own |= _own_option(cursor, kind)
         elif kind == _DOWNSAMPLE:
             downsample = _downsample(cursor)
         else:
-            options = (_CONSISTENCY, _READ, _DOWNSAMPLE)
+            options = (*_OWN_OPTIONS, _DOWNSAMPLE)
+    if kind in _OWN_OPTIONS:
+        raise cursor.error_at(f"found duplicate {kind} option", cursor.peek().at)
     return CreateRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample, reads
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, downsample=downsample, **own
     )
 
 
@@ -174,10 +186,11 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
     name = "default" if cursor.accept("DEFAULT") else cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
-    if cursor.keyword() not in (*_POLICY_OPTIONS, _CONSISTENCY, _READ, _DOWNSAMPLE):
+    if cursor.keyword() not in (*_POLICY_OPTIONS, *_OWN_OPTIONS, _DOWNSAMPLE):
         raise cursor.expected(cursor.peek(), *_POLICY_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = consistency = reads = downsample = None
+    duration_ns = replication = shard_duration_ns = downsample = None
+    own = _OwnOptions()
     while (kind := _option(cursor, (*_POLICY_OPTIONS, _DOWNSAMPLE), given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
@@ -185,14 +198,12 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
             replication = cursor.replication()
         elif kind == "SHARD":
             shard_duration_ns = _shard_duration(cursor)
-        elif kind == _CONSISTENCY:
-            consistency = _consistency_level(cursor)
-        elif kind == _READ:
-            reads = _read_level(cursor)
+        elif kind in _OWN_OPTIONS:
+            own |= _own_option(cursor, kind)
         elif kind == _DOWNSAMPLE:
             downsample = _downsample(cursor)
     return AlterRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, consistency, downsample, reads
+        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, downsample=downsample, **own
     )
 
 
@@ -238,11 +249,50 @@ def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | 
     kind = cursor.keyword()
     if kind in given:
         raise cursor.error_at(f"found duplicate {kind} option", token.at)
-    if kind not in (*options, _CONSISTENCY, _READ):
+    if kind not in (*options, *_OWN_OPTIONS):
         return None
     given.add(kind)
     cursor.advance()
     return kind
+
+
+def _own_option(cursor: Cursor, kind: str) -> _OwnOptions:
+    """Parse the rest of a clause that starts with one of ``_OWN_OPTIONS``."""
+    if kind == _CONSISTENCY:
+        return {"consistency": _consistency_level(cursor)}
+    if kind == _READ:
+        return {"read_consistency": _read_level(cursor)}
+    if kind == _PARTITION:
+        return {"partition_by": _partition(cursor)}
+    return {"shard_count": _shard_count(cursor)}
+
+
+def _partition(cursor: Cursor) -> str | bool:
+    """Parse the rest of a PARTITION clause. AUTO is returned as True, and OFF as False."""
+    if cursor.accept_word("AUTO"):
+        return True
+    if cursor.accept_word("OFF"):
+        return False
+    if not cursor.accept("BY"):
+        raise cursor.expected(cursor.peek(), "BY", "AUTO", "OFF")
+    if cursor.kind != "IDENT":
+        raise cursor.expected(cursor.peek(), "a tag key, unquoted or in double quotes")
+    if not cursor.quoted and (word := cursor.text.upper()) in ("AUTO", "OFF"):
+        raise cursor.error_at(f"write PARTITION {word} without BY, or double-quote the tag key", cursor.peek().at)
+    tag = cursor.identifier()
+    if cursor.accept(","):
+        raise cursor.error_at("PARTITION BY accepts only one tag key", cursor.previous.at)
+    return tag
+
+
+def _shard_count(cursor: Cursor) -> int:
+    """Parse the rest of a SHARDS clause. AUTO is returned as 0."""
+    if cursor.accept_word("AUTO"):
+        return 0
+    token = cursor.take()
+    if token.kind != "INTEGER" or len(token.text) > 19 or not 1 <= int(token.text) <= MAX_SHARDS_PER_GROUP:
+        raise cursor.expected(token, f"AUTO or a number of shards from 1 to {MAX_SHARDS_PER_GROUP}")
+    return int(token.text)
 
 
 def _downsample(cursor: Cursor) -> Downsample:

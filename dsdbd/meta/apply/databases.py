@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.limits import MAX_SHARDS_PER_GROUP
+from dsdbd.limits import MAX_NAME_BYTES, MAX_SHARDS_PER_GROUP
 from dsdbd.meta.apply.downsampling import with_rule
 from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
@@ -238,10 +238,21 @@ def _with_options(
     reads = policy.read_consistency if options.read_consistency is None else options.read_consistency or None
     tag = policy.partition_by if options.partition_by is None else options.partition_by
     shards = policy.shard_count if options.shard_count is None else options.shard_count
+    if isinstance(tag, str):
+        _check_partition_tag(tag)
     if not 0 <= shards <= MAX_SHARDS_PER_GROUP:
         raise Refusal("shard_count_invalid", f"the number of shards must be between 1 and {MAX_SHARDS_PER_GROUP}")
     changed = replace(policy, consistency=writes, read_consistency=reads, partition_by=tag, shard_count=shards)
     return policy if changed == policy else changed
+
+
+def _check_partition_tag(tag: str) -> None:
+    if not 1 <= len(tag.encode()) <= MAX_NAME_BYTES:
+        raise Refusal("partition_tag_invalid", f"the partition tag must be 1 to {MAX_NAME_BYTES} bytes long")
+    if min(tag) < " ":
+        raise Refusal("partition_tag_invalid", "the partition tag must not contain control characters")
+    if tag.lower() == "time":
+        raise Refusal("partition_tag_invalid", "time is not a tag; use SHARD DURATION to divide the data by time")
 
 
 def _check_minimum(duration_ns: int) -> None:
