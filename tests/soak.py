@@ -32,6 +32,7 @@ _SHARES = {MODEL: 0.6, PROPERTIES: 0.33, FUZZER: 0.07}
 _SCENARIOS = (
     (1, "mixed"),
     (3, "mixed"),
+    (5, "real"),
     (1, "extreme"),
     (1, "low"),
     (1, "real"),

@@ -32,7 +32,7 @@ _SHOWN_ROWS = 8
 def check(source: random.Random, reference: Reference, system: System, changed: str, *, everything: bool) -> None:
     """Compare all points and the schema, and run a sample of the other queries, or all of them if ``everything``."""
     if not reference.policies:
-        _run(source.choice(system.nodes), queries.Query("show", "SHOW DATABASES", dict))
+        verify(source.choice(system.nodes), queries.Query("show", "SHOW DATABASES", dict))
         return
 
     def sample(candidates: Sequence[Query], always: int, count: int) -> list[Query]:
@@ -55,10 +55,11 @@ def check(source: random.Random, reference: Reference, system: System, changed: 
     # A query may sort or cache rows, which changes the path that the next query takes.
     source.shuffle(chosen)
     for query in chosen:
-        _run(source.choice(system.nodes), query)
+        verify(source.choice(system.nodes), query)
 
 
-def _run(node: Node, query: Query) -> None:
+def verify(node: Node, query: Query) -> None:
+    """Raise Difference unless a node returns the expected result, also from its caches."""
     verified = None
     repeats = REPEATS if query.text.startswith("SELECT") and query.protocol != "sql" else 2
     for attempt in range(1, repeats + 1):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from typing import TYPE_CHECKING
 
 from tests.model_based.conditions import EVERYTHING, Comparison, Junction, where
@@ -73,7 +72,8 @@ _MAX_DELETED_BY_VALUE = 2_000
 class Operations:
     """Each method of ``_WEIGHTS`` returns the measurement that it changed, an empty string, or None if not applicable.
 
-    Random choices depend only on the seed and the reference, never on the system, so a seed replays the same steps.
+    Random choices depend only on the seed and the reference, so a seed replays the same steps. The one exception is
+    the set of points in a dropped shard, which depends on the partition that the system chose.
     """
 
     def __init__(
@@ -344,14 +344,14 @@ class Operations:
     def drop_shard(self) -> str | None:
         if (key := self._some_key()) is None:
             return None
-        node, shards = self._node(), len(self._system.nodes)
-        start = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(START + key.week * WEEK))
-        ids = self._system.shard_ids(node, key.policy, start)
-        assert len(ids) == shards, f"the shard group of {key} has the shards {ids}"
-        place = (key.policy, key.week, key.shard(shards))
-        keys = [other for other in self._reference.points if (other.policy, other.week, other.shard(shards)) == place]
-        self._system.trace.append(f"  shard {ids[place[2]]} holds {key.policy}.{key.series} from {start}")
-        self._drop(node, f"DROP SHARD {ids[place[2]]}", self._reference.drop("shard", keys, [key.policy]))
+        node, group = self._node(), (key.policy, key.week)
+        layout = self._system.layouts(node)[group]
+        shard = layout.shard_of(key)
+        keys = [
+            one for one in self._reference.points if (one.policy, one.week) == group and layout.shard_of(one) == shard
+        ]
+        self._system.trace.append(f"  shard {shard} holds {key.policy}.{key.series} in week {key.week}")
+        self._drop(node, f"DROP SHARD {shard}", self._reference.drop("shard", keys, [key.policy]))
         return key.measurement
 
     def drop_policy(self) -> str | None:

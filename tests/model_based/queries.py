@@ -11,7 +11,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tests.model_based.conditions import EVERYTHING, Comparison, Junction, where
-from tests.model_based.reference import POLICIES, START, TYPES, WEEK, WEEKS, by_table, tag_keys, type_of
+from tests.model_based.reference import POLICIES, START, TYPES, WEEK, WEEKS, by_table, field_keys, tag_keys, type_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -206,6 +206,46 @@ def regex_queries(snapshot: Snapshot, policy: str) -> list[Query]:
         ),
     }
     return [Query("influxql", text, expected) for text, expected in queries.items()]
+
+
+# --- one tag value
+
+
+def tag_value_totals(table: Table, tag: str, values: Sequence[str], database: str) -> Query:
+    """Return a query about some values of a tag, whose result downsampling does not change."""
+    condition = f"= '{values[0]}'" if len(values) == 1 else f"=~ /^({'|'.join(values)})$/"
+    source = f"{database}.{table.policy}.{table.name}"
+    found = [number for key, number in table.values("value", "float") if dict(key.tags).get(tag) in values]
+    return Query(
+        "influxql",
+        f"SELECT count(value::float), sum(value::float) FROM {source} WHERE {tag}::tag {condition}",
+        lambda: {(table.name, ()): [[0, len(found), sum(found)]]} if found else {},
+    )
+
+
+def tag_value_queries(table: Table, tag: str, value: str, points: Points) -> list[Query]:
+    """Return a query about one tag value for each protocol. The first query reads all of the value's points.
+
+    ``points`` are those of the whole database, because SHOW SERIES lists all retention policies.
+    """
+    source, condition = f"{table.policy}.{table.name}", Comparison(tag, "=", value, "tag")
+    keys = [key for key in table.points if (tag, value) in key.tags]
+    matchers = f"{table.policy} {START} {START + WEEKS * WEEK} __name__={table.name} {tag}={value}"
+    found = [
+        Query(
+            "influxql",
+            f"SELECT *::field FROM {source} WHERE {condition} GROUP BY *",
+            partial(table.select_all, condition),
+        ),
+        Query("remote read", matchers, partial(table.select, [("value", "float")], condition)),
+    ]
+    everywhere = {key: fields for key, fields in points.items() if key.measurement == table.name}
+    if tag not in field_keys(everywhere):
+        series = [("", key.series) for key in everywhere if (tag, value) in key.tags]
+        rest = f"FROM {source} WHERE {tag} = '{value}'"
+        found.append(Query("show", f"SHOW SERIES {rest}", partial(_listing, series)))
+        found.append(Query("sql", f"SELECT time_ns {rest}", lambda: [[key.time * 10**9] for key in keys]))
+    return found
 
 
 # --- SHOW

@@ -40,9 +40,19 @@ class Key(NamedTuple):
     def series(self) -> str:
         return ",".join([self.measurement, *(f"{name}={value}" for name, value in self.tags)])
 
-    def shard(self, shards: int) -> int:
-        """Return the position of the point's shard in its shard group (docs/adr/0005)."""
-        return int.from_bytes(hashlib.blake2b(self.series.encode(), digest_size=8).digest(), "little") % shards
+
+class Layout(NamedTuple):
+    """A shard group's shards in hash order, its partition tag, and the values of the tag that it spreads."""
+
+    shard_ids: Sequence[int]
+    tag: str | None
+    spread: Sequence[str]
+
+    def shard_of(self, key: Key) -> int:
+        value = dict(key.tags).get(self.tag)
+        hashed = key.series if value is None or value in self.spread else value
+        digest = hashlib.blake2b(hashed.encode(), digest_size=8).digest()
+        return self.shard_ids[int.from_bytes(digest, "little") % len(self.shard_ids)]
 
 
 Points = dict[Key, Fields]

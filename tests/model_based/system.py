@@ -9,11 +9,13 @@ import os
 import socket
 import urllib.parse
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
 from tests.live.preloaded import module_starter, sql_worker_control
+from tests.model_based.reference import START, WEEK, Layout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -139,7 +141,7 @@ class System:
         wait_until(lambda: all(map(sees_peers, self.nodes)), "all nodes are up", TIMEOUT_S)
 
     def move_shards(self, node: Node) -> None:
-        """Move all replicas off a node, then move a third of the cluster's replicas back to it."""
+        """Move all replicas off a node, then move its share of the cluster's replicas back to it."""
         self.trace.append(f"  {node}: drain, cancel and rebalance")
         self._forget_repetitions()
         data_id = next(row["data_id"] for row in node.status()["nodes"] if row["tcp_addr"] == node.address)
@@ -153,9 +155,16 @@ class System:
             raise Difference(f"{operation} returned {status} {body.decode()}")
         return json.loads(body)["done"]
 
-    def shard_ids(self, node: Node, policy: str, start: str) -> list[int]:
-        """Return the shards of the shard group that starts at an RFC 3339 time, in hash order."""
-        return [row[0] for row in node.rows("SHOW SHARDS") if (row[1], row[2], row[4]) == (DATABASE, policy, start)]
+    def layouts(self, node: Node, database: str = DATABASE) -> dict[tuple[str, int], Layout]:
+        """Return the layout of each shard group, by retention policy and week."""
+        shard_ids: dict[tuple[str, int], list[int]] = {}
+        for shard_id, owner, policy, _, start, *_ in node.rows("SHOW SHARDS"):
+            if owner == database:
+                week = (int(datetime.fromisoformat(start).timestamp()) - START) // WEEK
+                shard_ids.setdefault((policy, week), []).append(shard_id)
+        _, body = node.send("POST", "/sql", b"SELECT shard_id, partition_tag, spread_values FROM system.shards")
+        partitions = {shard_id: partition for shard_id, *partition in json.loads(body)["rows"]}
+        return {group: Layout(ids, *partitions[ids[0]]) for group, ids in shard_ids.items()}
 
     def dropped_ids(self, node: Node) -> set[int]:
         return {row[0] for row in node.rows("SHOW DROPPED")}

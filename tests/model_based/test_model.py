@@ -1,12 +1,14 @@
-"""Random operations on real daemons produce the same query results as a dictionary of points."""
+"""Random operations produce the same query results as a dictionary of points."""
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.model_based.run import Scenario, run
+from tests.helpers.examples import by_profile
+from tests.model_based.run import PARTITION_NODES, Scenario, run
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -29,3 +31,13 @@ SCENARIOS = (
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: "-".join(map(str, scenario)))
 def test_query_results_match_the_model(scenario: Scenario, tmp_path: Path) -> None:
     assert run(scenario, tmp_path).total() == scenario.steps
+
+
+def test_pruned_reads_of_partitioned_groups_match_the_model(tmp_path: Path) -> None:
+    covered: Counter[str] = Counter()
+    run(Scenario(4, PARTITION_NODES, "real", by_profile(quick=10, full=40)), tmp_path, covered=covered)
+    assert set(+covered) >= {
+        *("change_layout", "different tags", "spread values", "restore", "move_shards", "drop_shard", "undrop"),
+        *("rename from the partition tag", "rename to the partition tag", "rename_partition_tag", "rename_tag_value"),
+        *("summaries", "renamed summaries", "restored summaries"),
+    }

@@ -98,6 +98,16 @@ class Workload:
             self._random.shuffle(keys)
         return [(key, self._fields(key, shares)) for key in keys]
 
+    def fleet(self, policy: str, points: Points) -> Batch:
+        """One point from each of several senders, in any week. One sender may have most of the series."""
+        self._types = group_types(points)
+        name, time = self._random.choice(self.measurements), self._time(self._random.randrange(WEEKS))
+        tag, busy = self._random.choice(("host", "host", "t0")), self._random.choice("abe")
+        senders = [*"abefgh", *busy * self._random.choice((0, 12))]
+        series = [tuple(sorted({tag: sender, "id": str(number)}.items())) for number, sender in enumerate(senders)]
+        keys = [Key(policy, name, tags, time) for tags in series]
+        return [(key, self._fields(key, self._shares)) for key in keys]
+
     def stream(self, policy: str, points: Points) -> list[Batch]:
         """Consecutive points of one series, one per batch; one batch also carries a point that was delayed."""
         self._types = group_types(points)
