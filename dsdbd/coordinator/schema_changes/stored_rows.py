@@ -117,6 +117,7 @@ class StoredRows(NamedTuple):
         dated = [replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
         parts = []
         # A dropped group is passed without the shards that have no owners, but series are placed by position.
+        # The current group can be the smaller one too, if its first shard was dropped during a repeated attempt.
         whole = self._place(group.shards[0]).group
         for shard, own in split_by_shard(dated, [max(group, whole, key=lambda one: len(one.shards))]):
             place, batch = self._place(shard), batch_of(version, own)
