@@ -140,6 +140,7 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "dsdb.consistency": _one_of("default", "one", "quorum", "linearizable"),
     "dsdb.dialect": _one_of("duckdb", "postgresql"),
     "dsdb.partial": _one_of("on", "off"),
+    "dsdb.prune": _one_of("on", "off"),
     "intervalstyle": _one_of("postgres"),
     "lc_monetary": _C_LOCALES,
     "lc_numeric": _C_LOCALES,

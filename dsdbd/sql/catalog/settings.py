@@ -23,6 +23,7 @@ SETTINGS = {
     "dsdb.consistency": "default",
     "dsdb.dialect": "duckdb",
     "dsdb.partial": "off",
+    "dsdb.prune": "on",
     "extra_float_digits": "1",
     "idle_in_transaction_session_timeout": "0",
     "in_hot_standby": "off",
