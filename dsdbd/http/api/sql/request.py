@@ -72,6 +72,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     consistency: str = ""
     allow_stale: bool | None = None
     partial: bool | None = None
+    prune: bool | None = None
 
 
 _body_decoder = json_decoder(_Body)
