@@ -222,6 +222,11 @@ class ClusterReader:
             await self.rewrites.wait(_scope(request, None, times), cancelled)
         return found
 
+    def own_places(self, request: ReadRequest, times: tuple[int, int]) -> tuple[ShardPlace, ...]:
+        """Return the shards in a time range of which this node has an up-to-date replica."""
+        places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
+        return () if self._storage.opened is None else tuple(filter(self._health.is_read_locally, places))
+
     def scan(
         self,
         request: ReadRequest,
