@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.cluster_reader import ScanInterrupted
+from dsdbd.coordinator.reads.pruning.shards import are_partitioned
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
@@ -124,6 +125,7 @@ class SqlEngine:
             view,
             session.parameter_types,
             session.transaction_start_us,
+            owner is not None and any(are_partitioned(one.shard_groups) for one in owner.policies.values()),
         )
 
     async def _start_execution(

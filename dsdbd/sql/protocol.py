@@ -83,6 +83,8 @@ class Client(msgspec.Struct, frozen=True):
     view: SessionView
     parameter_types: tuple[str, ...] = ()
     transaction_start_us: int = 0
+    is_partitioned: bool = False
+    """Whether the database has partitioned shard groups, so that ``ColumnUse`` can save requests to other nodes."""
 
     @property
     def literal_context(self) -> Context:
@@ -105,10 +107,23 @@ class Describe(_Message, frozen=True):
     client: Client
 
 
+class ColumnUse(msgspec.Struct, frozen=True):
+    """The only columns, other than ``time``, on which a statement's result depends.
+
+    ``values`` holds the strings with which columns are compared. They only suggest the shards in which to look for the
+    columns, and never restrict a scan.
+    """
+
+    names: frozenset[str]
+    values: dict[str, list[str]]
+
+
 class FindTables(_Message, frozen=True):
     """A SQL worker's request to the daemon to look up tables by name. The response is ``Tables``."""
 
     paths: list[tuple[str, ...]]
+    use: ColumnUse | None = None
+    """If set, the schema of a measurement may lack the columns that the statement does not use."""
 
 
 class FoundTable(msgspec.Struct, frozen=True):

@@ -6,19 +6,26 @@ of each shard, as in any other query.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from dsdbd import query
 from dsdbd.coordinator.reads.owner_response import lacks_result
+from dsdbd.coordinator.reads.pruning import predicates
+from dsdbd.coordinator.reads.pruning.schemas import has_columns
+from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_downsampled, are_partitioned, pruned_shards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import ShardUnavailable
 from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
+from dsdbd.meta.state import lookups
 from dsdbd.meta.state.lookups import all_shards
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.paging.steps import RowEstimate
+from dsdbd.query.schema import without_markers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequence
@@ -29,8 +36,11 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.model.predicate import TagPredicate
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
+
+_ALL_TIMES = MIN_TIME_NS, MAX_TIME_NS
 
 
 class RowReader:
@@ -51,7 +61,7 @@ class RowReader:
         names: Sequence[str],
         patterns: Sequence[str],
         cancelled: Cancellation,
-        times: tuple[int, int] = (MIN_TIME_NS, MAX_TIME_NS),
+        times: tuple[int, int] = _ALL_TIMES,
     ) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
@@ -59,6 +69,55 @@ class RowReader:
         """
         request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, list(names), list(patterns))
         return await self._cluster.schemas(request, times, cancelled)
+
+    async def sampled_schema(
+        self,
+        database: str,
+        policy: str,
+        name: str,
+        columns: frozenset[str],
+        likely: TagPredicate,
+        cancelled: Cancellation,
+    ) -> MeasurementSchema | None:
+        """Return a schema that has the given columns, without asking every shard; or None if that is not possible.
+
+        Any shard can prove that a column exists. This node's shards are tried first, and then those of the ``likely``
+        series. The result has no marker fields, and its extents must not be used.
+        """
+        options, known = cancelled.options, lookups.policy(self.metadata.state, database, policy)
+        if not options.prunes or options.outdated_metadata or not are_partitioned(known.shard_groups):
+            return None
+        request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, [name])
+
+        async def sample(places: tuple[ShardPlace, ...] | None) -> MeasurementSchema | None:
+            found = await self._cluster.schemas(request, _ALL_TIMES, cancelled, places) if places else {}
+            if name not in found:
+                return None
+            schema = without_markers(found[name])
+            fields = lookups.policy(self.metadata.state, database, policy).schema.get(name) or {}
+            return schema if has_columns(schema, fields, columns) else None
+
+        # A quorum read of this node's shards would involve their other owners.
+        own = () if options.needs_quorum(known) else self._cluster.own_places(request, _ALL_TIMES)
+        return await sample(own) or await sample(
+            pruned_shards(self.metadata.state, database, policy, _ALL_TIMES, lambda: likely)
+        )
+
+    async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:
+        """Return a schema that shows whether a plan's measurement has summaries in the plan's time range."""
+        request, times = _schema_request(plan), (plan.min_ns, plan.max_ns)
+        found = await self._cluster.schemas(request, times, cancelled, wanted=_series_of(plan))
+        if self._is_pruned(plan, cancelled) and not any(may_have_summaries(one.fields) for one in found.values()):
+            policy = lookups.policy(self.metadata.state, request.database, request.policy)
+            if are_downsampled(lookups.groups_overlapping(policy, *times)):
+                return await self._cluster.schemas(request, times, cancelled)
+        return found
+
+    def _is_pruned(self, plan: SelectPlan, cancelled: Cancellation) -> bool:
+        source, times = plan.sources[0], (plan.min_ns, plan.max_ns)
+        return cancelled.options.prunes and bool(
+            pruned_shards(self.metadata.state, source.database, source.policy, times, _series_of(plan))
+        )
 
     async def scan(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
@@ -92,7 +151,7 @@ class RowReader:
     def read(
         self,
         plan: SelectPlan,
-        extents: Sequence[Extent],
+        extents: Sequence[Extent] | None,
         cancelled: Cancellation,
         shards: Collection[int] = (),
         slice_values: int = SLICE_VALUES,
@@ -100,7 +159,9 @@ class RowReader:
         """Yield a plan's rows as lists of Arrow record batches, read from one owner of each shard.
 
         ``extents`` holds the row counts and time ranges of the measurement's stored data, which are used to estimate
-        the number of rows. Raises Unavailable, RequestError or QueryCancelled.
+        the number of rows. If it is None, they are looked up when needed.
+
+        Raises Unavailable, RequestError or QueryCancelled.
         """
         return self._read(plan, extents, lambda part: self._places(part, shards), cancelled, slice_values)
 
@@ -117,13 +178,26 @@ class RowReader:
     async def _read(
         self,
         plan: SelectPlan,
-        extents: Sequence[Extent],
+        extents: Sequence[Extent] | None,
         places_of: Callable[[SelectPlan], tuple[ShardPlace, ...] | None],
         cancelled: Cancellation,
         slice_values: int = SLICE_VALUES,
     ) -> AsyncGenerator[list[Any], None]:
         self._counters["limitedScans" if plan.limit else "scans"] += 1
         goal_rows = max(min(SLICE_ROWS, slice_values // (len(plan.refs) + 1)), 1)
+        if extents is None:
+            times = plan.min_ns, plan.max_ns
+            if self._is_pruned(plan, cancelled):  # The rows of a few hosts usually fit in one response.
+                points = cancelled.points.used
+                responses = await self._cluster.gather(
+                    _request("rows", plan, goal_rows), plan, times, cancelled, places_of(plan)
+                )
+                if not lacks_result(responses):
+                    yield await cancelled.guard(self._threads.run(_batches, responses))
+                    return
+                cancelled.points.used = points
+            found = await self._cluster.schemas(_schema_request(plan), times, cancelled, wanted=_series_of(plan))
+            extents = [extent for schema in found.values() for extent in schema.extents]
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
         if plan.limit:
             # The limit applies per series. With time slices, it would be applied to each slice separately.
@@ -153,6 +227,15 @@ class RowReader:
 def _request(kind: str, plan: SelectPlan, most_rows: int = 0) -> ReadRequest:
     source = plan.sources[0]
     return ReadRequest(kind, source.database, source.policy, [], most_rows=most_rows)
+
+
+def _schema_request(plan: SelectPlan) -> ReadRequest:
+    source = plan.sources[0]
+    return ReadRequest("schema", source.database, source.policy, [], WITH_MIXED_FIELDS, [source.measurements[0].name])
+
+
+def _series_of(plan: SelectPlan) -> WantedSeries:
+    return partial(predicates.of_plan, plan, plan.sources[0].database, plan.sources[0].policy)
 
 
 def _batches(responses: Sequence[OwnerResponse]) -> list[Any]:

@@ -74,8 +74,8 @@ class Conversation:
 
     def _respond(self, request: protocol.Message) -> protocol.Frame:
         match request:
-            case protocol.FindTables(paths):
-                return protocol.Tables([self._lookup.find(path) for path in paths]), b""
+            case protocol.FindTables(paths, use):
+                return protocol.Tables([self._lookup.find(path, use) for path in paths]), b""
             case protocol.ListCatalog(with_tables):
                 return self._lookup.catalog(with_tables=with_tables), b""
             case protocol.OpenScan(scan, plan, needs_every_point):

@@ -11,7 +11,7 @@ from dsdbd.errors import Forbidden
 from dsdbd.query import encode_schema
 from dsdbd.sql import system_tables
 from dsdbd.sql.execution.names import TableLocation, default_schema, locations_of, qualifiers_of, stored_name
-from dsdbd.sql.protocol import Catalog, FoundTable, encode_rows
+from dsdbd.sql.protocol import Catalog, ColumnUse, FoundTable, encode_rows
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,14 +30,17 @@ class TableLookup:
         self._reads = reads
         self._system = system
 
-    def find(self, path: Sequence[str]) -> FoundTable | None:
+    def find(self, path: Sequence[str], use: ColumnUse | None) -> FoundTable | None:
         """Look up a table by name and authorize the statement to scan it.
 
         Raises SqlError, Forbidden, NotFound or Unavailable.
         """
         *qualifier, name = path
         for location in locations_of(self._state, self._session, qualifier):
-            found = self._measurement(location, name) if location.policy else self._system_table(location, name.lower())
+            if location.policy:
+                found = self._measurement(location, name, use)
+            else:
+                found = self._system_table(location, name.lower())
             if found is not None:
                 return found
         return None
@@ -49,20 +52,23 @@ class TableLookup:
         content = encode_rows(rows.schema, rows.to_batches()).to_pybytes()
         return FoundTable(location.database, "", name, qualifiers_of(self._state, location), content)
 
-    def _measurement(self, location: TableLocation, written: str) -> FoundTable | None:
+    def _measurement(self, location: TableLocation, written: str, use: ColumnUse | None) -> FoundTable | None:
         database, policy = location.database, location.policy
         if not self._session.may_read(database):
             raise Forbidden(
                 f'permission denied for database "{database}": user "{self._session.user}" does not have the '
                 "READ privilege"
             )
-        schemas = self._reads.schemas(database, policy, [written]) or self._reads.schemas(
-            database, policy, (), [f"(?i)^{re2.escape(written)}$"]
+        sampled = {} if use is None else self._reads.sampled_schemas(database, policy, written, use)
+        schemas = (
+            sampled
+            or self._reads.schemas(database, policy, [written])
+            or self._reads.schemas(database, policy, (), [f"(?i)^{re2.escape(written)}$"])
         )
         name = stored_name(written, schemas)
         if name is None:
             return None
-        self._reads.allow(database, policy, name, schemas[name].extents)
+        self._reads.allow(database, policy, name, None if sampled else schemas[name].extents)
         content = encode_schema({name: schemas[name]})
         may_be_downsampled = self._reads.may_be_downsampled(database, policy, name)
         return FoundTable(database, policy, name, qualifiers_of(self._state, location), content, may_be_downsampled)

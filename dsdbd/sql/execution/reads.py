@@ -12,8 +12,11 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
+from dsdbd.coordinator.reads.pruning.shards import are_downsampled
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.errors import Forbidden
+from dsdbd.meta.state import lookups
+from dsdbd.model.predicate import AllOf, AnyOf, TagEquals
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query import QueryCancelled
 from dsdbd.query.downsampling.resolution import loss_of
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.row_reader import RowReader
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
+    from dsdbd.sql.protocol import ColumnUse
 
 _Result = TypeVar("_Result")
 _SMALL_SLICE_VALUES = 16_384
@@ -51,7 +55,7 @@ class Reads:
         self._options = options
         self._is_lazy = is_lazy
         self._loop = asyncio.get_running_loop()
-        self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
+        self._extents: dict[tuple[str, str, str], Sequence[Extent] | None] = {}
         self._summarized: set[tuple[str, str, str]] = set()
         self._first_state = rows.metadata.state
 
@@ -91,11 +95,24 @@ class Reads:
         self._summarized |= {(database, policy, name) for name in found if may_have_summaries(found[name].fields)}
         return {name: visible for name, schema in found.items() if (visible := without_markers(schema)).fields}
 
+    def sampled_schemas(self, database: str, policy: str, name: str, use: ColumnUse) -> dict[str, MeasurementSchema]:
+        """Return a measurement's schema in a few shards that have all the used columns, or else an empty dictionary."""
+        if self._shards:
+            return {}
+        likely = AllOf(tuple(AnyOf(tuple(TagEquals(key, one) for one in use.values[key])) for key in use.values))
+        found = self.wait(self._rows.sampled_schema(database, policy, name, use.names, likely, self._cancellation()))
+        if found is None:
+            return {}
+        known = lookups.policy(self._rows.metadata.state, database, policy)
+        if are_downsampled(known.shard_groups) or may_have_summaries(known.schema.get(name) or ()):
+            self._summarized.add((database, policy, name))
+        return {name: found}
+
     def may_be_downsampled(self, database: str, policy: str, name: str) -> bool:
         """Return True if a measurement that ``schemas`` has returned has summaries, or may get some at any time."""
         return (database, policy, name) in self._summarized or is_downsampling(self._first_state, database, policy)
 
-    def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent]) -> None:
+    def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent] | None) -> None:
         """Allow scans of a measurement for which the user's privileges have been checked."""
         self._extents[database, policy, name] = extents
 
@@ -139,7 +156,7 @@ class Reads:
         source, name = (plan.sources[0].database, plan.sources[0].policy), plan.sources[0].measurements[0].name
         if not self.may_be_downsampled(*source, name):
             return
-        schemas = self.wait(self._rows.schemas(*source, [name], (), self._cancellation(), (plan.min_ns, plan.max_ns)))
+        schemas = self.wait(self._rows.summary_schemas(plan, self._cancellation()))
         ranges = downsampled_ranges(self._first_state, self._rows.metadata.state, {source: schemas}, plan)
         if (loss := loss_of(plan, ranges, is_sql_aggregate=is_aggregate)) is None:
             return
@@ -152,11 +169,11 @@ class Reads:
             )
         self._options.warn_of_downsampling(loss.warning())
 
-    def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
+    def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent] | None:
         """Check that the statement may scan the single measurement of a query plan. Raises Forbidden.
 
         Plans come from a worker process and are not trusted. Return upper bounds on the measurement's row count and
-        time range in each shard.
+        time range in each shard, or None if the lookup has skipped shards.
         """
         names = [(source.database, source.policy, one.name) for source in plan.sources for one in source.measurements]
         if len(plan.sources) != 1 or len(names) != 1 or names[0] not in self._extents:

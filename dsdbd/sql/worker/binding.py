@@ -14,6 +14,7 @@ import pyarrow as pa
 from dsdbd.query import decode_schema
 from dsdbd.sql import protocol
 from dsdbd.sql.interface import SqlError
+from dsdbd.sql.postgresql.parser import parse as parse_postgresql
 from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
@@ -24,6 +25,7 @@ from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, f
 from dsdbd.sql.statements.tokens import Kind
 from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
+from dsdbd.sql.worker import column_use
 from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.aggregate_calls import needs_every_point
 from dsdbd.sql.worker.bound_statement import BoundStatement, BoundTable
@@ -63,14 +65,20 @@ class Binder:
 
         Tables are replaced with views, and casts are widened so that they do not round the parameter values.
         """
-        guess = _FIRST_TABLE.search(text, 0, _MAX_GUESSED_CHARS)
+        is_partitioned = self._client.is_partitioned
+        guess = None if is_partitioned else _FIRST_TABLE.search(text, 0, _MAX_GUESSED_CHARS)
         self._daemon.prefetch_tables([(guess[1],)] if guess and self._instance.has_view(guess[1]) else [])
         explain, query = split_explain(text)
         translation = None
         if self._client.dialect == "postgresql":
+            if is_partitioned:
+                with contextlib.suppress(RecursionError):  # the translation reports it
+                    self._daemon.use = column_use.of_postgresql(parse_postgresql(query), parameters)
             translation = translate_query(query, self._client, self._instance.functions, self._find_one)
         written = query if translation is None else translation.text
         written, relations = translate_catalog_statement(written, self._client, self._daemon)
+        if is_partitioned and translation is None:
+            self._daemon.use = column_use.of_duckdb(self._instance.parse(written), parameters)
         bound = self._bind_tables(explain, written, relations, {}, is_translated=written != query)
         bound, literals = self._with_exact_values(bound, parameters) if translation is None else (bound, {})
         bound = self._with_exact_names(bound)

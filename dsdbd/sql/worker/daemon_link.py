@@ -33,6 +33,8 @@ class DaemonLink:
         self._tables: dict[tuple[str, ...], protocol.FoundTable | None] = {}
         """The tables that the current statement has looked up."""
         self._awaited: list[tuple[str, ...]] = []
+        self.use: protocol.ColumnUse | None = None
+        """The columns that the statement needs from its table, or None if it needs complete schemas."""
         self.limit: LimitPushdown | None = None
         """The row limit to push down if the statement reads a single table, or None."""
         self.needs_every_point = False
@@ -43,7 +45,7 @@ class DaemonLink:
     def begin_statement(self) -> None:
         """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
-        self._tables, self.needs_every_point = {}, False
+        self._tables, self.needs_every_point, self.use = {}, False, None
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
@@ -63,7 +65,7 @@ class DaemonLink:
         with self._lock:
             self._receive_awaited()
         if missing := [path for path in dict.fromkeys(paths) if path not in self._tables]:
-            found = self._request(protocol.FindTables(missing), protocol.Tables)[0].tables
+            found = self._request(protocol.FindTables(missing, self.use), protocol.Tables)[0].tables
             self._tables.update(zip(missing, found, strict=True))
         return [self._tables[path] for path in paths]
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import re2
 
 from dsdbd.coordinator.reads.pruning.predicates import of_condition
+from dsdbd.coordinator.reads.pruning.shards import are_downsampled
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import field_of, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
@@ -67,10 +68,7 @@ class PrunedLookup:
         tags = {group.partition.tag for group in self._groups if group.partition is not None}
         if all(required_values(self._series, tag) is None for tag in tags):
             return False
-        for known in self._registered.values():
-            if has_changed_types(known) and any(key != field_of(key) in self._use.names for key in known):
-                return False
-        return True
+        return not any(_has_retyped(known, self._use.names) for known in self._registered.values())
 
     def suffices(self, found: Mapping[str, MeasurementSchema]) -> bool:
         """Return True if the schemas of the other shards cannot change the statement's result."""
@@ -78,16 +76,37 @@ class PrunedLookup:
             return False
         # A name that one measurement lacks is compared as a field if another measurement has such a field.
         required = self._use.names if len(found) > 1 else self._use.columns
-        is_downsampled = any(group.downsampled_ns for group in self._groups)
+        is_downsampled = are_downsampled(self._groups)
         for measurement, schema in found.items():
             if is_downsampled and not may_have_summaries(schema.fields):
                 return False
-            known = self._registered[measurement]
-            for name in self._use.names:
-                kind = schema.fields.get(name)
-                if kind is not known.get(name) or (kind is None and name in required and name not in schema.tags):
-                    return False
+            if not _resolves(schema, self._registered[measurement], self._use.names, required):
+                return False
         return True
+
+
+def has_columns(schema: MeasurementSchema, known: FieldTypes, names: AbstractSet[str]) -> bool:
+    """Return True if the schema of some shards has each name, with the role and type that it has in all shards.
+
+    SQL renames columns that differ only in case, so the schema also needs every field that has a similar name.
+    """
+    lowered = {name.lower() for name in names}
+    names = names | {key for key in known if key.lower() in lowered}
+    return bool(schema.fields) and not _has_retyped(known, names) and _resolves(schema, known, names, names)
+
+
+def _has_retyped(known: FieldTypes, names: AbstractSet[str]) -> bool:
+    """Return True if one of the names is a field that has had several types."""
+    return has_changed_types(known) and any(key != field_of(key) in names for key in known)
+
+
+def _resolves(schema: MeasurementSchema, known: FieldTypes, names: Iterable[str], required: AbstractSet[str]) -> bool:
+    """Return True if a schema has each name that is a registered field, and the other required names as tags."""
+    for name in names:
+        kind = schema.fields.get(name)
+        if kind is not known.get(name) or (kind is None and name in required and name not in schema.tags):
+            return False
+    return True
 
 
 def _without_fields(predicate: TagPredicate, registered: Collection[FieldTypes]) -> TagPredicate:

@@ -26,6 +26,11 @@ def are_partitioned(groups: Iterable[ShardGroup]) -> bool:
     return any(map(_partition, groups))
 
 
+def are_downsampled(groups: Iterable[ShardGroup]) -> bool:
+    """Return True if any of the shard groups is downsampled."""
+    return any(group.downsampled_ns for group in groups)
+
+
 def pruned_shards(
     state: MetaState, database: str, policy_name: str, times: tuple[int, int], wanted: WantedSeries
 ) -> tuple[ShardPlace, ...] | None:
