@@ -118,9 +118,13 @@ def _without_fields(predicate: TagPredicate, registered: Collection[FieldTypes])
 
 def use_of_select(select: ast.Select) -> SchemaUse | None:
     """Return what a SELECT and its subqueries need from the schemas, or None if they need all fields or tags."""
+    if select.target is not None:
+        return None  # SELECT INTO is split according to the types of all columns.
     columns: set[str] = set()
     names: set[str] = set()
-    if _add_names([field.expr for field in select.fields], columns) or _add_names(select.dimensions, names):
+    if _add_names([field.expr for field in select.fields], columns, are_columns=True) or _add_names(
+        select.dimensions, names
+    ):
         return None
     _add_names([select.condition], names)
     names |= columns
@@ -137,14 +141,18 @@ def use_of_select(select: ast.Select) -> SchemaUse | None:
     )
 
 
-def _add_names(expressions: Iterable[ast.Expr | None], names: set[str]) -> bool:
-    """Add the names in expressions to ``names``, and return True if they contain a wildcard or a regex."""
+def _add_names(expressions: Iterable[ast.Expr | None], names: set[str], *, are_columns: bool = False) -> bool:
+    """Add the names in expressions to ``names``, and return True if they contain a wildcard or a regex.
+
+    A column with ``::tag`` counts too, because a field of that name would hide that the pruned schema lacks the tag.
+    """
     pending, has_pattern = list(expressions), False
     for expr in pending:
         if type(expr) is ast.BinaryExpr:
             pending += expr.lhs, expr.rhs
         elif type(expr) is ast.VarRef or type(expr) is ast.Distinct:
             names.add(expr.name)
+            has_pattern |= are_columns and type(expr) is ast.VarRef and expr.type == "tag"
         elif type(expr) is ast.Call:
             pending += expr.args
         elif type(expr) is ast.ParenExpr:
