@@ -6,6 +6,8 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from dsdbd import query
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.rewrite_guard import scope_of
@@ -14,6 +16,7 @@ from dsdbd.influxql import ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.tables.series_rows import iterate_series
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -47,8 +50,20 @@ class ShowExecutor:
         self, statement: ast_show.SchemaStatement, scopes: Iterable[ShowScope], now_ns: int, cancelled: Cancellation
     ) -> list[SeriesRows | SeriesBlock]:
         """Return the result of a statement. Raises RequestError, NotFound, ShardUnavailable, QueryCancelled."""
-        await self._threads.wait_for_turn(cancelled)
         scopes = list(scopes)
+        rows = await self._run(statement, scopes, now_ns, cancelled)
+        if rows and isinstance(statement, ast_show.ShowFieldKeyCardinality) and statement.condition is not None:
+            # The condition selects measurements, which may have more fields in the shards without a matching series.
+            names = {one.name for one in iterate_series(rows)}
+            whole = [one._replace(statement=replace(one.statement, condition=None)) for one in scopes]
+            rows = await self._run(replace(statement, condition=None), whole, now_ns, cancelled)
+            return [one for one in iterate_series(rows) if one.name in names]
+        return rows
+
+    async def _run(
+        self, statement: ast_show.SchemaStatement, scopes: Sequence[ShowScope], now_ns: int, cancelled: Cancellation
+    ) -> list[SeriesRows | SeriesBlock]:
+        await self._threads.wait_for_turn(cancelled)
         await self._check_rewrites(scopes, cancelled)
         state = self._node.metadata.state
         may_miss_shards = cancelled.options.outdated_metadata or cancelled.options.unconfirmed_nodes

@@ -42,10 +42,26 @@ def of_selections(selections: Iterable[Selection]) -> TagPredicate:
 
 def of_show(statement: ast_show.SchemaStatement) -> TagPredicate:
     """Return the predicate for the series that a SHOW statement examines."""
-    if isinstance(statement, ast_show.ShowFieldKeys | ast_show.ShowFieldKeyCardinality):
+    if isinstance(statement, ast_show.ShowFieldKeys) or _may_be_invalid(statement.condition):
         return EVERY_SERIES
     # In SHOW MEASUREMENTS, a different series may satisfy each side of AND.
     return of_condition(statement.condition, AnyOf if isinstance(statement, ast_show.ShowMeasurements) else AllOf)
+
+
+def _may_be_invalid(condition: ast.Expr | None) -> bool:
+    """Return True if SHOW may reject a condition, which only the shards that have a selected measurement report."""
+    match condition:
+        case ast.ParenExpr(inner):
+            return _may_be_invalid(inner)
+        case ast.BinaryExpr("AND" | "OR", left, right):
+            return _may_be_invalid(left) or _may_be_invalid(right)
+        case ast.BinaryExpr(
+            "=" | "!=" | "=~" | "!~", ast.VarRef(_, None | "tag"), ast.StringLiteral() | ast.RegexLiteral()
+        ):
+            return False
+        case ast.BinaryExpr(_, ast.VarRef("time")):
+            return False
+    return True
 
 
 def of_condition(condition: ast.Expr | None, conjunction: type[AllOf | AnyOf] = AllOf) -> TagPredicate:
