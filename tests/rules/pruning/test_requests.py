@@ -1,0 +1,100 @@
+"""A query about one host needs at most one request to another node. Deletes still reach every shard."""
+
+from functools import partial
+
+import pytest
+
+from tests.rules.downsampling.history import write
+from tests.rules.pruning import clients, data
+from tests.rules.pruning.clients import Case
+from tests.rules.pruning.data import DAY, START
+
+END = START + 7 * DAY - 1
+WEEK = f"time >= {START}s AND time <= {END}s"
+SQL_WEEK = "time BETWEEN '2024-04-01T00:00:00Z' AND '2024-04-07T23:00:00Z'"
+MATCH = {"match[]": 'cpu{host="a"}', "start": START, "end": END}
+NEIGHBOUR = "b"
+"""A host in the same shard as ``a``."""
+PANELS = [
+    Case(clients.influxql, f"SELECT mean(value) FROM cpu WHERE host = 'a' AND {WEEK} GROUP BY time(1h)"),
+    Case(clients.influxql, f"SELECT value FROM cpu WHERE host =~ /^(a|{NEIGHBOUR})$/ AND {WEEK} GROUP BY host"),
+    Case(clients.influxql, "SHOW TAG VALUES FROM cpu WITH KEY = core WHERE host =~ /^a$/"),
+    Case(clients.influxql, "SHOW TAG KEYS WHERE host = 'a' AND time < now() - 1h"),
+    Case(clients.influxql, "SHOW SERIES WHERE host = 'a' AND core != '1'"),
+    Case(clients.influxql, "SHOW MEASUREMENTS WHERE host = 'a'"),
+    Case(clients.influxql, "SHOW SERIES EXACT CARDINALITY WHERE host = 'a'"),
+    Case(clients.promql, "query_range", {"query": 'sum(cpu{host=~"a"})', "start": START, "end": END, "step": "1h"}),
+    *(Case(clients.promql, path, MATCH) for path in ("series", "labels", "label/core/values")),
+]
+SQL_PANELS = [
+    (f"SELECT time, value FROM cpu WHERE host = 'a' AND {SQL_WEEK} ORDER BY 1, 2", []),
+    (
+        (
+            'SELECT floor(extract(epoch FROM time) / 300) * 300 AS "time", host AS metric, avg(value) FROM cpu '
+            f"WHERE host IN ('a', '{NEIGHBOUR}') AND {SQL_WEEK} GROUP BY 1, 2 ORDER BY 1, metric"
+        ),
+        [],
+    ),
+    ("SELECT count(*) FROM cpu c WHERE c.host = $1", ["a"]),
+    ("SELECT value FROM cpu WHERE host IN ($1, $2) ORDER BY time DESC, value LIMIT 1", ["a", NEIGHBOUR]),
+]
+
+
+def fill(nodes, database, days):
+    data.create(nodes[0], database, [data.BY_HOST] * days, 5)
+    series = [f"cpu,host={host},core={core}" for host in "abcdefghijklmnop" for core in "01"] + ["rare,host=a"]
+    write(nodes[0], [f"{key} value={day} {START + day * DAY}" for key in series for day in range(days)], database)
+    nodes[0].cluster.barrier()
+
+
+@pytest.fixture(scope="module")
+def nodes(shared_cluster):
+    """Five nodes, of which only the last two have the points of host ``a``."""
+    nodes = data.start(shared_cluster, 5)
+    fill(nodes, "d", 7)
+    return sorted(nodes, key=lambda node: data.has_host(node, "d", "a"))
+
+
+def requests(nodes, coordinator, case):
+    """Return the number of requests for a statement, after checking its result and that only owners received them."""
+    is_ok, result, count = case.send(coordinator, "d")
+    assert is_ok, result
+    assert not any(coordinator.cluster.network.count("/internal/read", target=node) for node in nodes[:3])
+    _, unpruned, unpruned_count = case.send(coordinator, "d", prune="false")
+    assert result == unpruned
+    assert count < unpruned_count
+    return count
+
+
+@pytest.mark.parametrize("case", PANELS, ids=lambda case: str(case.text))
+def test_host_query(nodes, case):
+    assert [requests(nodes, node, case) for node in (nodes[0], nodes[-1])] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    "client",
+    [clients.sql, partial(clients.postgresql, dialect="duckdb"), clients.postgresql],
+    ids=["http", "duckdb", "postgresql"],
+)
+def test_sql_host_panel(nodes, client):
+    for text, parameters in SQL_PANELS:
+        assert requests(nodes, nodes[0], Case(client, text, parameters)) == 1, text
+    # The coordinator's own shards lack this measurement, so an owner also has to supply the schema.
+    assert requests(nodes, nodes[0], Case(client, "SELECT sum(value) FROM rare WHERE host = 'a'")) == 2
+
+
+def test_sql_reads_many_rows_of_a_host_in_slices(nodes, monkeypatch):
+    monkeypatch.setattr("dsdbd.coordinator.reads.row_reader.SLICE_ROWS", 4)
+    assert requests(nodes, nodes[0], Case(clients.postgresql, *SQL_PANELS[0])) > 3
+
+
+@pytest.mark.parametrize(
+    "statement", ["DELETE FROM cpu WHERE", "DROP SERIES FROM cpu WHERE", "DELETE FROM cpu WHERE value = 0 AND"]
+)
+def test_deletes_are_not_pruned(nodes, statement):
+    database, network = f"d{len(statement)}", nodes[0].cluster.network
+    fill(nodes, database, 1)
+    network.requests.clear()
+    nodes[0].rows(f"{statement} host = 'a'", db=database)
+    assert all(network.count("/internal/delete", target=node) for node in nodes[1:])
+    assert nodes[1].rows("SELECT count(value) FROM cpu", db=database)[0][1] == 30
