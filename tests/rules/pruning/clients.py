@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
@@ -35,6 +36,9 @@ def influxql(node, database, prune, text, _):
     if "TARGET" in text:
         result = json.loads(json.dumps(result).replace(target.rpartition(".")[2], "TARGET"))
         result["stored"] = node.rows(f"SELECT * FROM {target}; SHOW FIELD KEYS FROM {target}", db="target")
+    for one in result.get("results", ()):
+        if "needs raw points" in one.get("error", ""):  # The first owner that fails decides which measurement is named.
+            one["error"] = re.sub(r'measurement "\w+"', "a measurement", one["error"])
     return "error" not in result.get("results", [result])[0], result
 
 

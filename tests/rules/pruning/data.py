@@ -80,7 +80,7 @@ def _series():
         for dc in "xy"[: 1 + number % 2]:
             yield f"cpu,{tag},dc={dc}{extra_tags}", "value={},n={}i" + _RETYPED + extra_fields
         yield f"mem,{tag}", 'value={}i,rack="r2"' + {"b": ',n="text"', "g": ",Value={}"}.get(host, "")
-        yield f"clash,{tag}", "value={}" + (',host="a"' if host == "c" else "")
+        yield f"clash,{tag}", "value={}" + {"c": ',host="a"', "f": ',host="c"'}.get(host, "")
     yield "cpu,dc=x", "value={}"
     yield "cpu,dc=z,xhost=a", "value={}"
     yield "cpu", "value={}"

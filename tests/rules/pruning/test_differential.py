@@ -27,6 +27,7 @@ SELECT value FROM cpu WHERE host = 'f' OR dc = 'y'
 SELECT value FROM cpu WHERE host != 'f'
 SELECT value FROM cpu WHERE host !~ /^f$/
 SELECT value FROM cpu WHERE host = ''
+SELECT value FROM cpu WHERE host::string = 'f' OR host::field = 'f'
 SELECT value FROM clash WHERE host = 'c' OR host = 'b' GROUP BY dc
 SELECT changed, widened FROM cpu WHERE host = 'a'
 SELECT value + rack FROM cpu WHERE host = 'c'
@@ -35,12 +36,13 @@ SELECT value FROM cpu, mem WHERE host = 'c' AND rack != 'r1'
 SELECT value FROM mem, lone WHERE host = 'c' AND only != 'x'
 SELECT value FROM mem, /lone/ WHERE host = 'c' AND only != 'x'
 SELECT value FROM cpu, clash WHERE host = 'a'
-SELECT value FROM (SELECT value FROM cpu WHERE host = 'c'), lone
-SELECT value FROM (SELECT value FROM cpu WHERE host = 'c'), (SELECT value FROM cpu) GROUP BY host
+SELECT value, rack FROM (SELECT value FROM cpu WHERE host = 'c'), cpu
+SELECT value FROM (SELECT value FROM lone WHERE host = 'e'), (SELECT value FROM lone WHERE host = 'b')
 SELECT value FROM (SELECT value FROM cpu WHERE host = 'f' AND status != 'ok')
 SELECT x FROM (SELECT value + rack AS x FROM cpu WHERE host = 'c')
-SELECT value FROM cpu WHERE (host = 'a' AND time < '2024-04-02') OR (host = 'c' AND time > '2024-04-02')
+SELECT count(*) FROM /cpu/ WHERE (host = 'a' AND time < '2024-04-02') OR (host = 'c' AND time > '2024-04-02')
 SELECT value INTO TARGET FROM cpu, lone WHERE host = 'b' GROUP BY host SLIMIT 1
+SELECT count(n) FROM (SELECT n FROM cpu WHERE host = 'a' AND time < '2024-04-02' OR host = 'c' AND time > '2024-04-02')
 SHOW MEASUREMENTS WHERE host = 'a' AND host = 'e'
 SHOW SERIES FROM lone WHERE host = 'c' AND dc > 'x'
 SHOW FIELD KEY CARDINALITY WHERE host = 'f'
@@ -115,6 +117,7 @@ def test_sql_pitfalls(nodes, client):
         ("old", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'f'")),
         ("old", Case(clients.sql, "SELECT value FROM cpu WHERE host = 'f' ORDER BY time")),
         ("mixed", Case(clients.influxql, "SELECT value FROM /./ WHERE host::tag = 'a'")),
+        ("mixed", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'c'")),
         ("named", Case(clients.influxql, "SHOW SERIES WHERE _name = 'cpu' AND time < '2024-04-02'")),
         (
             "named",
