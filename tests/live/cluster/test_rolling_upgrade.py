@@ -285,6 +285,55 @@ def test_release_can_return_only_until_the_last_node_is_upgraded(cluster: Cluste
     assert re.search(r"node\.json (has|uses) format 4", first.log)
 
 
+def test_only_shard_groups_created_after_the_upgrade_are_partitioned(cluster: Cluster) -> None:
+    nodes = cluster.grow(3, environ=released_environ("0.3.0"))
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 2 SHARD DURATION 1d")
+    hosts, cpus, times = [f"h{number}" for number in range(6)], range(4), []
+    clause = "ALTER RETENTION POLICY autogen ON d PARTITION BY cpu"
+
+    def write_and_read(writer: Daemon, new_day: int) -> None:
+        """Create a shard group, add points to it and to all earlier groups, and read each host on every node."""
+        fresh = [day * 86_400 + new_day for day in range(new_day + 1)]
+        # Repeat the earlier points too: if their placement changed, they would be counted twice.
+        times.extend(fresh)
+        lines = "\n".join(f"m,host={host},cpu={cpu} v=1 {at}" for host in hosts for cpu in cpus for at in times)
+        wait_until(lambda: writer.write(lines, db="d", precision="s", consistency="all").status == 204, "the write")
+        for reader in nodes:
+            counts = reader.rows("; ".join(f"SELECT count(v) FROM m WHERE host = '{host}'" for host in hosts), db="d")
+            assert [count for _, count in counts] == [len(cpus) * len(times)] * len(hosts)
+
+    def layouts() -> list[list[Any]]:
+        text = "SELECT partition_tag, shard_id, owners FROM system.shards WHERE database = 'd' ORDER BY shard_id"
+        return nodes[0].get("/sql", q=text, db="d").json["rows"]
+
+    def upgrade(node: Daemon) -> None:
+        node.stop()
+        node.environ = {}
+        node.start()
+        wait_until(lambda: all(row["state"] == "up" for one in nodes for row in one.status()["nodes"]), "all are up")
+
+    write_and_read(nodes[0], 0)
+    for number, node in enumerate(nodes[:-1]):
+        upgrade(node)
+        assert "DSDB 0.4.0 or later" in str(node.query(clause))
+        write_and_read(node, 2 * number + 1)
+        write_and_read(nodes[-1], 2 * number + 2)
+        assert node.rows("SHOW SHARDS") == nodes[-1].rows("SHOW SHARDS"), "both versions choose the same owners"
+    old = layouts()
+    assert [tag for tag, *_ in old] == [None] * 15
+
+    upgrade(nodes[-1])
+    wait_until(lambda: "error" not in str(nodes[0].query(clause.replace("BY cpu", "AUTO"))), "the level is raised")
+    write_and_read(nodes[0], 5)
+    nodes[1].rows(clause)
+    write_and_read(nodes[2], 6)
+    assert layouts()[: len(old)] == old
+    assert [tag for tag, *_ in layouts()[len(old) :]] == ["host"] * 3 + ["cpu"] * 3
+    assert "partition tag host, 1 of 3 shards" in str(
+        nodes[0].rows("EXPLAIN SELECT v FROM m WHERE host = 'h0' AND time >= 5d", db="d")
+    )
+
+
 def test_time_conditions_work_in_mixed_version_cluster(cluster: Cluster) -> None:
     cluster.grow(2, environ=released_environ())
     upgraded, other = cluster.daemons
