@@ -225,6 +225,14 @@ def _exit_after_pause() -> None:
     threading.Thread(target=watch, daemon=True).start()
 
 
+def _ignore_partition_tag() -> None:
+    """Place series as a coordinator of an earlier release does, where pruned reads do not look for them."""
+    from dsdbd.coordinator.writes import shard_mapper
+    from dsdbd.model.series import series_hash
+
+    replace_part(shard_mapper, "placement_hash", lambda _partition: series_hash)
+
+
 BREAKAGES: dict[str, Callable[[], None]] = {
     "no-fsync": _skip_fsync,
     "handoff-in-memory": _drop_hints_at_start,
@@ -239,6 +247,7 @@ BREAKAGES: dict[str, Callable[[], None]] = {
     "first-wins": _first_write_wins,
     "grudge": _keep_peers_down,
     "no-link-reports": _ignore_link_reports,
+    "misplace": _ignore_partition_tag,
     "leak": _leak_memory_and_files,
     "blind": _report_nothing,
     "watchdog": _exit_after_pause,

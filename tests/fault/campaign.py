@@ -24,6 +24,7 @@ from tests.fault.checks.points import (
     check_lost,
     check_superseded,
 )
+from tests.fault.checks.pruning import check_pruned
 from tests.fault.checks.service import check_alive, check_available, check_bounded, check_counters, check_last
 from tests.fault.checks.verdict import Verdict
 from tests.fault.faults.nemesis import Nemesis
@@ -38,6 +39,8 @@ from tests.fault.workload.points import DAY_NS
 from tests.live.released import released_environ
 
 _COPIES = 3
+_PARTITION_TAGS = ("writer", "node", "writer", "s")
+"""The partition tag of each round. Counts select a ``writer``, reads during a broken link a ``node``, deletes ``s``."""
 _DISK_BYTES = 768 << 20
 _IMAGES_BYTES = 8 << 30
 _MEMORY_BYTES = 1 << 30
@@ -112,9 +115,10 @@ class Campaign:
         cluster, database = self.cluster, f"f{number}"
         base_ns = (time.time_ns() // DAY_NS - 4) * DAY_NS
         copies = min(_COPIES, len(cluster.nodes))
-        cluster.execute(
-            f"CREATE DATABASE {database} WITH DURATION 30d REPLICATION {copies} SHARD DURATION 1d NAME autogen"
-        )
+        is_partitioned = len(cluster.nodes) > copies and self.arguments.scenario != "upgrade"
+        tag = _PARTITION_TAGS[number % len(_PARTITION_TAGS)] if is_partitioned else ""
+        terms = f"DURATION 30d REPLICATION {copies} SHARD DURATION 1d" + (tag and f" PARTITION BY {tag}")
+        cluster.execute(f"CREATE DATABASE {database} WITH {terms} NAME autogen")
         path = self.work / f"history{number}.jsonl"
         history = History(path)
         members = [node.number for node in cluster.nodes]
@@ -156,6 +160,8 @@ class Campaign:
         settled_s = time.monotonic() - healed_s
         observer.stop()
         verdicts = [] if archive is None else [archive.finish()]
+        if tag:
+            verdicts.append(check_pruned([node.query for node in cluster.nodes], database, tag))
         operations = cluster.last_operations(history, database, base_ns)
         owners, databases = cluster.owners(database), cluster.databases()
         cluster.stop(history)

@@ -28,6 +28,11 @@ def test_stale_reads_during_a_broken_link_are_found(tmp_path: Path) -> None:
     assert "silently stale" in failed_checkers(report), render(report, tmp_path, 0.0)
 
 
+def test_points_that_pruned_reads_miss_are_found(tmp_path: Path) -> None:
+    report = run(tmp_path, "--nodes", "4", "--kinds", "reload", "--once", "--most", "1", "--broken", "misplace")
+    assert "pruned" in failed_checkers(report), render(report, tmp_path, 0.0)
+
+
 def test_wrong_versions_values_reads_metadata_counters_and_quorums_are_found(tmp_path: Path) -> None:
     broken = "no-repair,first-wins,merge-by-arrival,invent,no-delete,stale-reads,lost-metadata,counters,wait-for-all"
     report = run(tmp_path, "--scenario", "leaders", "--broken", broken, "--unavailable-s", "2", "--settle-s", "5")

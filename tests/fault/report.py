@@ -75,6 +75,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"longest unavailability with a healthy majority: {worst_s:.1f} s",
         "replicas equal after the heal: " + ", ".join(_settled(one) for one in rounds),
         *(f"archive: {one['verdicts']['archive']}" for one in rounds if "archive" in one["verdicts"]),
+        *(f"pruned reads: {one['verdicts']['pruned']}" for one in rounds if "pruned" in one["verdicts"]),
         *_health(rounds),
         *_requests(work, len(rounds)),
         *(f"PROBLEM {sentence}" for sentence in problems(report)),
