@@ -14,7 +14,7 @@ import msgspec
 from dsdbd import query
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.pruning import predicates
-from dsdbd.coordinator.reads.pruning.schemas import has_columns
+from dsdbd.coordinator.reads.pruning.schemas import has_columns, has_only_raw_points
 from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_downsampled, are_partitioned, pruned_shards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
@@ -106,12 +106,15 @@ class RowReader:
     async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:
         """Return a schema that shows whether a plan's measurement has summaries in the plan's time range."""
         request, times = _schema_request(plan), (plan.min_ns, plan.max_ns)
-        found = await self._cluster.schemas(request, times, cancelled, wanted=_series_of(plan))
-        if self._is_pruned(plan, cancelled) and not any(may_have_summaries(one.fields) for one in found.values()):
+        if self._is_pruned(plan, cancelled):
             policy = lookups.policy(self.metadata.state, request.database, request.policy)
-            if are_downsampled(lookups.groups_overlapping(policy, *times)):
-                return await self._cluster.schemas(request, times, cancelled)
-        return found
+            groups = lookups.groups_overlapping(policy, *times)
+            if has_only_raw_points(policy, groups, request.names[0]):
+                return {}
+            found = await self._cluster.schemas(request, times, cancelled, wanted=_series_of(plan))
+            if not are_downsampled(groups) or any(may_have_summaries(one.fields) for one in found.values()):
+                return found
+        return await self._cluster.schemas(request, times, cancelled)
 
     def _is_pruned(self, plan: SelectPlan, cancelled: Cancellation) -> bool:
         source, times = plan.sources[0], (plan.min_ns, plan.max_ns)

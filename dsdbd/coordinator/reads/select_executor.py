@@ -62,6 +62,7 @@ class _Select(msgspec.Struct, frozen=True):
     now_ns: int
     times: Sequence[TimePart]
     is_small: bool
+    wanted: WantedSeries | None = None
 
 
 class SelectExecutor:
@@ -79,15 +80,19 @@ class SelectExecutor:
         self.rows = RowReader(node, cluster, threads)
 
     async def select(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation
+        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, wanted: WantedSeries | None = None
     ) -> AsyncGenerator[ResultPart, None]:
         """Return a generator that yields the result of a fully qualified SELECT in parts.
 
         Only one part is read ahead, so results do not accumulate for a slow client. Close the generator if you do not
         exhaust it. Both this method and the generator raise RequestError, NotFound, ShardUnavailable or QueryCancelled.
+
+        If the caller ignores empty tags and casts all fields, ``wanted`` may limit the schemas to the selected series.
         """
         await self._threads.wait_for_turn(cancelled)
-        parsed = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
+        parsed = _Select(
+            statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), wanted
+        )
         state = self._node.metadata.state
         schemas, prefetched = await self._schemas(parsed, cancelled)
         if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
@@ -233,7 +238,9 @@ class SelectExecutor:
         await self.cluster.confirm_shards(request, times, cancelled.options)
         lookup = self.cluster.pruned_lookup(request, times, cancelled.options, partial(use_of_select, parsed.statement))
         points = cancelled.points.used
-        found, prefetched = await self._look_up(parsed, request, times, cancelled, lookup.series if lookup else None)
+        found, prefetched = await self._look_up(
+            parsed, request, times, cancelled, lookup.series if lookup else parsed.wanted
+        )
         if lookup is not None and not lookup.suffices(found):
             cancelled.points.used = points
             found, prefetched = await self.cluster.schemas(request, times, cancelled), None

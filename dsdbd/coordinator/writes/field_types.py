@@ -31,7 +31,7 @@ from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, field_of, key_for, type_conflict
 from dsdbd.model.point_sets import columns_of, count_parts, filter_rows
 from dsdbd.model.samples import SampledField, Samples
-from dsdbd.model.summary_fields import is_summary_field
+from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -275,9 +275,12 @@ class FieldTypes:
 def _new_fields(
     policy: RetentionPolicy, requested: dict[str, dict[str, FieldType]]
 ) -> list[dict[str, dict[str, FieldType]]]:
-    """Return the fields to register, in one group per command. Downsampling states are never registered."""
+    """Return the fields to register, in one group per command.
+
+    Downsampling states are never registered. Their row count is, so that reads know where summaries were copied to.
+    """
     unknown = {
-        measurement: {key: kind for key, kind in fields.items() if not is_summary_field(key)}
+        measurement: {key: kind for key, kind in fields.items() if field_of_state(key) is None}
         for measurement, fields in lookups.unknown_fields(policy, requested).items()
     }
     return list(split_fields(unknown))

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
-from dsdbd.coordinator.reads.pruning.shards import are_downsampled
+from dsdbd.coordinator.reads.pruning.schemas import has_only_raw_points
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.errors import Forbidden
 from dsdbd.meta.state import lookups
@@ -104,7 +104,7 @@ class Reads:
         if found is None:
             return {}
         known = lookups.policy(self._rows.metadata.state, database, policy)
-        if are_downsampled(known.shard_groups) or may_have_summaries(known.schema.get(name) or ()):
+        if not has_only_raw_points(known, known.shard_groups, name):
             self._summarized.add((database, policy, name))
         return {name: found}
 

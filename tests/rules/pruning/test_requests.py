@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from dsdbd.model.summary_fields import row_count_field
 from tests.rules.downsampling.history import write
 from tests.rules.pruning import clients, data
 from tests.rules.pruning.clients import Case
@@ -81,6 +82,20 @@ def test_sql_host_panel(nodes, client):
         assert requests(nodes, nodes[0], Case(client, text, parameters)) == 1, text
     # The coordinator's own shards lack this measurement, so an owner also has to supply the schema.
     assert requests(nodes, nodes[0], Case(client, "SELECT sum(value) FROM rare WHERE host = 'a'")) == 2
+
+
+def test_remote_read_asks_only_the_owners(nodes):
+    case = Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", "a")], (START, END))
+    assert requests(nodes, nodes[0], case) <= 2
+
+
+def test_sql_notices_summaries_that_were_copied_to_another_shard(nodes):
+    fill(nodes, "copied", 1)
+    write(nodes[0], [f"cpu,host=a,core=2 value=1,{row_count_field(60 * 10**9)}=6 {START}"], "copied")
+    nodes[0].cluster.barrier()
+    is_ok, result, _ = Case(clients.sql, "SELECT median(value) FROM cpu WHERE host = 'a'").send(nodes[0], "copied")
+    assert not is_ok
+    assert "needs raw points" in str(result)
 
 
 def test_sql_reads_many_rows_of_a_host_in_slices(nodes, monkeypatch):

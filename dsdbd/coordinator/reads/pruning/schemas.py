@@ -95,6 +95,15 @@ def has_columns(schema: MeasurementSchema, known: FieldTypes, names: AbstractSet
     return bool(schema.fields) and not _has_retyped(known, names) and _resolves(schema, known, names, names)
 
 
+def has_only_raw_points(policy: RetentionPolicy, groups: Sequence[ShardGroup], name: str) -> bool:
+    """Return True if the metadata proves that a measurement has no summaries in some shard groups.
+
+    Releases before 0.4.0 did not register copied summaries, but they never wrote to a partitioned group.
+    """
+    are_raw = all(group.partition is not None and not group.downsampled_ns for group in groups)
+    return are_raw and not may_have_summaries(policy.schema.get(name) or ())
+
+
 def _has_retyped(known: FieldTypes, names: AbstractSet[str]) -> bool:
     """Return True if one of the names is a field that has had several types."""
     return has_changed_types(known) and any(key != field_of(key) in names for key in known)

@@ -11,6 +11,7 @@ from aiohttp import web
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.pruning.predicates import of_selections
 from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
@@ -100,7 +101,9 @@ class RemoteReadHandler:
             track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
             client.cancel_when_gone(cancelled),
         ):
-            answer = await reader.select(statement, self._node.clock.now_ns(), cancelled)
+            answer = await reader.select(
+                statement, self._node.clock.now_ns(), cancelled, lambda: of_selections([query])
+            )
             async with contextlib.aclosing(answer) as parts:
                 async for part in parts:
                     hold.grow(await reader.work(_add, found, query, part))
