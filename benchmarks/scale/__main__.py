@@ -16,6 +16,8 @@ cpu     CPU time with default settings, from the kernel's clocks of the daemons 
         usage is measured in every round and subtracted. The sizes take turns while the other clusters are suspended,
         and the report shows medians. Capacity is a projection: it assumes one core per node, and no other limit.
         --quota compares it with a real rate; all quotas together must leave CPU time for the client.
+        Processes that share a core evict each other from the CPU caches, which makes larger clusters look slower.
+        --processes 12 gives every size that handicap, by running twelve single nodes or four clusters of three nodes.
 
 The order of the hosts repeats, so the caches are equally warm at every size. Above 12 nodes, the default workloads are
 only host-panel, week-panel and agent-write, because the heartbeats alone can use most of a small host's CPU time.
@@ -63,13 +65,16 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--length", type=float, default=1.0, help="factor for the number of requests in the cpu pass")
     parser.add_argument("--idle-s", type=float, default=10.0, help="duration of the idle pass for each size")
     parser.add_argument("--quota", type=float, help="also measure the rate with this many cores per node; needs root")
+    parser.add_argument("--processes", type=int, default=1, help="run as many clusters of a size as fit this number")
     parser.add_argument("--top", type=int, default=0, help="list this many functions with the most bytecodes")
     parser.add_argument("--address", default="127.0.0.1", help="loopback address on which the nodes listen")
     parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
     options = parser.parse_args()
     if min(*options.sizes, options.rounds, options.length, options.idle_s) <= 0:
         parser.error("--sizes, --rounds, --length and --idle-s must be positive")
-    if options.quota is not None and not 0 < options.quota * max(options.sizes) < (os.cpu_count() or 1):
+    if options.quota is not None and not 0 < options.quota * max(*options.sizes, options.processes) < (
+        os.cpu_count() or 1
+    ):
         parser.error("--quota must be positive, and the quotas of all nodes must fit into the cores of this host")
     return options
 
@@ -85,8 +90,9 @@ def _time_clusters(root: Path, options: argparse.Namespace, results: Results) ->
         deployments = []
         for size in options.sizes:
             with results.step(f"starting size {size}"):
+                copies = max(options.processes // size, 1)
                 deployment = stack.enter_context(
-                    deploy(root / str(size), size, _workloads(options, size), host=options.address)
+                    deploy(root / str(size), size, _workloads(options, size), copies, host=options.address)
                 )
                 with deployment.running():
                     if "idle" in options.passes:

@@ -26,11 +26,11 @@ _CHECKS = ("leader", "partition", "peers", "shards", "handoff")
 
 
 class Deployment:
-    """The nodes of one cluster, and the connections to them."""
+    """The nodes of one or more independent clusters of ``size`` nodes, which share the requests equally."""
 
-    def __init__(self, nodes: list[Daemon], workloads: Sequence[Workload]) -> None:
+    def __init__(self, nodes: list[Daemon], size: int, workloads: Sequence[Workload]) -> None:
         self.nodes = nodes
-        self.size = len(nodes)
+        self.size = size
         self.pids = [node.process.pid for node in nodes if node.process]
         self.workloads = workloads
         self.balancer = Balancer(nodes)
@@ -58,7 +58,7 @@ class Deployment:
 
     def next_requests(self, workload: Workload, count: int) -> list[bytes]:
         """Return at least ``count`` requests: the same number for each node."""
-        count += -count % self.size
+        count += -count % len(self.nodes)
         start_ms = max(self._next_ms, int(time.time() * 1000))
         self._next_ms = start_ms + count
         return workload.requests(count, start_ms)
@@ -99,17 +99,29 @@ class Deployment:
 
 
 @contextlib.contextmanager
-def deploy(root: Path, size: int, workloads: Sequence[Workload], **options: Any) -> Iterator[Deployment]:
-    """Start and load a cluster, and kill it afterwards. The options are those of ``Daemon``."""
+def deploy(
+    root: Path, size: int, workloads: Sequence[Workload], copies: int = 1, **options: Any
+) -> Iterator[Deployment]:
+    """Start and load ``copies`` clusters, and kill them afterwards. The options are those of ``Daemon``."""
     if "PYTEST_VERSION" not in os.environ:
         options["environ"] = {"PYTHONDONTWRITEBYTECODE": ""}  # Otherwise, every node may compile the source again.
-    with contextlib.closing(Cluster(root)) as cluster:
-        first = cluster.add(**options).start()
-        for node in [cluster.add(join=[first.meta_address], **options).start(wait=False) for _ in range(size - 1)]:
-            node.wait_ready(_TIMEOUT_S)
-        cluster.wait_servers(size, _TIMEOUT_S)
-        deployment = Deployment(cluster.daemons, workloads)
+    with contextlib.ExitStack() as stack:
+        nodes: list[Daemon] = []
+        for copy in range(copies):
+            cluster = stack.enter_context(contextlib.closing(Cluster(root / str(copy))))
+            _start(cluster, size, workloads, options)
+            nodes += cluster.daemons
+        deployment = Deployment(nodes, size, workloads)
         with contextlib.closing(deployment.balancer):
-            deployment.wait_healthy()
-            deployment.load()
             yield deployment
+
+
+def _start(cluster: Cluster, size: int, workloads: Sequence[Workload], options: dict[str, Any]) -> None:
+    first = cluster.add(**options).start()
+    for node in [cluster.add(join=[first.meta_address], **options).start(wait=False) for _ in range(size - 1)]:
+        node.wait_ready(_TIMEOUT_S)
+    cluster.wait_servers(size, _TIMEOUT_S)
+    deployment = Deployment(cluster.daemons, size, workloads)
+    with contextlib.closing(deployment.balancer):
+        deployment.wait_healthy()
+        deployment.load()

@@ -68,15 +68,16 @@ class Round:
     def measure(self, workload: Workload, level: str) -> None:
         """Record the cost of a workload with few or many connections."""
         deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
-        connections = workload.connections(size)[level]
+        connections = workload.connections(len(deployment.nodes))[level]
         count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
         count = max(1, round(count * self.length))
         deployment.warm_up(workload, count, connections)
         nodes = deployment.nodes if workload.name == "skew" else []
         before = [stored_rows(node, workload.database) for node in nodes]
         _, costs_s = self._send(workload, count, connections)
-        self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / max(costs_s))
-        self.results.add(row, size, imbalance=max(costs_s) / mean(costs_s))
+        busiest_s = sum(max(costs_s[at : at + size]) for at in range(0, len(costs_s), size))
+        self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / busiest_s)
+        self.results.add(row, size, imbalance=busiest_s * size / sum(costs_s))
         if rows := [stored_rows(node, workload.database) - old for node, old in zip(nodes, before, strict=True)]:
             self.results.add("skew, stored values", size, imbalance=max(rows) / mean(rows))
         if self.quota:
@@ -84,7 +85,7 @@ class Round:
             projected = min((self.quota - idle) / cost_s for idle, cost_s in usages if cost_s > 0)
             with cpu_quota(deployment.pids, self.quota):
                 rate, _ = self._send(workload, max(2 * connections, round(projected * _QUOTA_S)), connections)
-            self.results.add(row, size, quota_rate=rate, quota_ratio=rate / projected)
+            self.results.add(row, size, quota_rate=rate * size / len(costs_s), quota_ratio=rate / projected)
 
     def _send(self, workload: Workload, count: int, connections: int) -> tuple[float, list[float]]:
         """Return the requests per second, and each node's CPU seconds per request without its idle cost."""

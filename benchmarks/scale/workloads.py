@@ -41,7 +41,8 @@ class Workload:
     def requests(self, count: int, start_ms: int) -> list[bytes]:
         """Return requests that are one millisecond apart. They cycle through the variants in a fixed random order."""
         order = random.Random(0).sample(range(self.variants), self.variants)
-        return [self.build(order[number % self.variants], start_ms + number) for number in range(count)]
+        # Each cycle starts one variant later, so that a host does not always reach the same node.
+        return [self.build(order[(at + at // self.variants) % self.variants], start_ms + at) for at in range(count)]
 
     def connections(self, size: int) -> dict[str, int]:
         """Return the numbers of concurrent requests in a cluster of ``size`` nodes."""
