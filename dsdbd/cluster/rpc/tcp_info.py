@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import struct
 import sys
@@ -26,3 +27,13 @@ def read(sock: socket.socket) -> LinkReading | None:
         return None
     rtt_us, resent, sent, needless = _TCP_INFO.unpack(raw.ljust(_TCP_INFO.size, b"\0"))
     return LinkReading(id(sock), rtt_us / 1e6, resent, sent, needless)
+
+
+def acknowledge_promptly(sock: socket.socket | None) -> None:
+    """Make the kernel acknowledge the next request at once. Call it after each response.
+
+    The kernel would otherwise wait for the response, so the peer would measure a busy process as a slow link.
+    """
+    if sock is not None and sys.platform.startswith("linux"):
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)

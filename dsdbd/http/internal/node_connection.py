@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 import structlog
 
 from dsdbd import limits
-from dsdbd.cluster.rpc import signing
+from dsdbd.cluster.rpc import signing, tcp_info
 from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.cluster.rpc.response_reader import NO_CONTENT
 from dsdbd.errors import TOO_LARGE, DSDBError, MaxBodySizeExceeded
@@ -53,6 +53,8 @@ class NodeRoute(NamedTuple):
     name: str
     begin: Callable[[re.Match[str], Mapping[str, str]], Callable[[bytes], Awaitable[bytes]]]
     is_read: bool = False
+    is_probe: bool = False
+    """Whether the sender measures the round-trip time of the link with these requests."""
 
 
 class NodeConnections:
@@ -176,7 +178,7 @@ class NodeConnection(asyncio.Protocol):
     async def _serve(self) -> None:
         """Process the current request, send its response, and start the next request."""
         assert self._route is not None, "a request is in progress"
-        status, response = 500, b""
+        status, response, is_probe = 500, b"", self._route.is_probe
         if self._route.is_read:
             self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
         try:
@@ -192,6 +194,8 @@ class NodeConnection(asyncio.Protocol):
             early, self._early = self._early, b""
             if self._transport is not None:
                 self._transport.write(response)
+                if is_probe:
+                    tcp_info.acknowledge_promptly(self._transport.get_extra_info("socket"))
                 if self._shared.stopping:
                     self.close()
                 elif early:

@@ -137,7 +137,7 @@ class NodeApi:
         """Return the server that handles other nodes' writes, reads and probes without aiohttp."""
         writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._start_write)
         batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._start_batches)
-        probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._start_probe)
+        probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._start_probe, is_probe=True)
         reads = NodeRoute("POST", _READ, "/internal/read", self._start_read, is_read=True)
         # Read repairs share connections with reads, so they must be served here or the connection would move to
         # aiohttp.
