@@ -26,7 +26,7 @@ class _Pace(NamedTuple):
 
 _QUERIES_PER_TURN = 4
 _SINGLE_NODE = _Pace(2, 0.001)
-_CLUSTER = _Pace(1, 0.003)
+_CLUSTER = _Pace(1, 0.002)
 """A replicated write takes more steps, and each query also occupies the nodes that the write waits for."""
 
 
