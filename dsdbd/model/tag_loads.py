@@ -83,7 +83,9 @@ def _add(tag: TagLoad, value: str, load: float, count: float) -> None:
 def sample_by_load(loads: npt.NDArray[np.float64], size: int) -> tuple[list[int], list[float], list[float]]:
     """Choose about ``size`` series, preferring busy ones. Return their indices, and the arguments of ``add_series``."""
     chances = np.sign(loads) if np.count_nonzero(loads) <= size else np.minimum(loads * size / loads.sum(), 1.0)
-    chosen = np.flatnonzero(np.random.default_rng(len(loads)).random(len(loads)) < chances)
+    # Systematic sampling keeps the total load, and the random order avoids patterns in the series.
+    order = np.random.default_rng(0).permutation(len(loads))
+    chosen = order[np.diff(np.floor(np.cumsum(chances[order]) + 0.5), prepend=0.0) > 0]
     return chosen.tolist(), (loads[chosen] / chances[chosen]).tolist(), (1.0 / chances[chosen]).tolist()
 
 
