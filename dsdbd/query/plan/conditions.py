@@ -87,6 +87,15 @@ def with_field_casts(condition: ast.Expr, names: Collection[str]) -> ast.Expr:
     return _rewrite_comparisons(condition, lambda one: ast.BinaryExpr(one.op, cast(one.lhs), cast(one.rhs)))
 
 
+def without_tag_casts(condition: ast.Expr) -> ast.Expr:
+    """Remove ``::tag`` from the comparisons on a subquery, whose tags are compared as columns."""
+
+    def plain(expr: ast.Expr) -> ast.Expr:
+        return ast.VarRef(expr.name) if type(expr) is ast.VarRef and expr.type == "tag" else expr
+
+    return _rewrite_comparisons(condition, lambda one: ast.BinaryExpr(one.op, plain(one.lhs), plain(one.rhs)))
+
+
 def _rewrite_comparisons(expr: ast.Expr, rewrite: Callable[[ast.BinaryExpr], ast.Expr]) -> ast.Expr:
     match expr:
         case ast.ParenExpr(inner):

@@ -39,7 +39,13 @@ from dsdbd.query.logical_plan import (
     predicate_to_wire,
 )
 from dsdbd.query.plan.calls import add_top_bottom_columns, call_type, check_input_type, plan_aggregate, plan_transform
-from dsdbd.query.plan.conditions import check_condition, constant, split_row_condition, without_absent_fields
+from dsdbd.query.plan.conditions import (
+    check_condition,
+    constant,
+    split_row_condition,
+    without_absent_fields,
+    without_tag_casts,
+)
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import TimeGrouping, check_select, group_by_time
@@ -590,7 +596,8 @@ def _source_plans(
         if plan is None:
             subquery = schema.subquery
             if subquery is not None:
-                rows = split_row_condition(condition, condition_schema(schema, dimensions))
+                on_columns = None if condition is None else without_tag_casts(condition)
+                rows = split_row_condition(on_columns, condition_schema(schema, dimensions))
             elif condition is None or schema is whole:
                 rows = split_row_condition(condition, schema)
             else:
