@@ -16,7 +16,7 @@ from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import DSDBError
 from dsdbd.meta.placement.new_groups import owners_of_new_group
 from dsdbd.meta.state import lookups
-from dsdbd.meta.state.shard_group_times import HOUR_NS
+from dsdbd.meta.state.shard_group_times import HOUR_NS, shard_group_bounds
 from dsdbd.model.tag_loads import LoadCounter, TagLoads, loads_of_points
 
 if TYPE_CHECKING:
@@ -61,7 +61,9 @@ class PartitionAdvisor:
         if history is None and previous is not None:
             return replace(command, partition=previous)
         partition = await asyncio.to_thread(_choose, policy, shard_count, previous, history or [], points)
-        until_ns = _end_of_first_group(policy, self._node.clock.now_ns()) if neighbour is None else None
+        start_ns, _ = shard_group_bounds(time_ns, policy.shard_group_duration_ns)
+        is_first = not lookups.groups_overlapping(policy, start_ns - 1, time_ns)
+        until_ns = _end_of_first_group(policy, self._node.clock.now_ns()) if is_first else None
         return replace(command, partition=partition, until_ns=until_ns)
 
     async def _shared_survey(
@@ -103,6 +105,6 @@ def _choose(
 
 
 def _end_of_first_group(policy: RetentionPolicy, now_ns: int) -> int:
-    """Return an early end for a retention policy's first shard group, whose partition is based on a single write."""
+    """Return an early end for a shard group without a direct predecessor, whose partition is only a guess."""
     step_ns = HOUR_NS if policy.downsampling is None else policy.downsampling.interval_ns
     return -(-(now_ns + HOUR_NS) // step_ns) * step_ns

@@ -33,8 +33,8 @@ def choose_partition(
 ) -> Partition | None:
     """Return the partition of a new shard group. ``named`` is the tag that the retention policy requires, if any.
 
-    The result is the first suitable tag that keeps most of the load together. If one collector sends everything, that
-    is the tag of the collected devices rather than the collector's ``host``.
+    The result is the first suitable tag that keeps most of its values or load together. If one collector sends
+    everything, that is the tag of the collected devices rather than the collector's ``host``.
     """
     if not loads.total:
         return previous
@@ -42,7 +42,7 @@ def choose_partition(
     partitions = [Partition(tag, _busy_values(loads, tag, shard_count)) for tag in tags]
     for partition in () if named else partitions:
         tag = loads.tags[partition.tag]
-        is_diverse = len(tag.values) - len(partition.spread) >= _VALUES_PER_SHARD * shard_count
+        is_diverse = 2 * len(partition.spread) < len(tag.values)
         if is_diverse or 2 * sum(tag.values[value] for value in partition.spread) < tag.total:
             return partition
     return partitions[0] if partitions else None

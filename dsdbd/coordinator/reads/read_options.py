@@ -38,7 +38,7 @@ _LEVELS = {
     "quorum": ReadLevel.QUORUM,
     "all": ReadLevel.QUORUM,  # Only deletes and other changes accept this level. Their lookups use a quorum.
 }
-_ALLOWS_STALE = {"": None, "true": True, "false": False}
+_BOOLEANS = {"": None, "true": True, "false": False}
 
 
 class StaleRead(ShardUnavailable):
@@ -221,9 +221,11 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         raise RequestError(
             f'invalid consistency level "{params["consistency"]}" for a query (use one, quorum or linearizable)'
         )
-    if stale not in _ALLOWS_STALE:
+    if stale not in _BOOLEANS:
         raise RequestError(f'invalid allow_stale "{params["allow_stale"]}" (use true or false)')
-    level, allows_stale, is_partial = _LEVELS[consistency], _ALLOWS_STALE[stale], params.get("partial") == "true"
+    if (prune := params.get("prune", "").lower()) not in _BOOLEANS:
+        raise RequestError(f'invalid prune "{params["prune"]}" (use true or false)')
+    level, allows_stale, is_partial = _LEVELS[consistency], _BOOLEANS[stale], params.get("partial") == "true"
     if allows_stale:
         if level is ReadLevel.QUORUM:
             raise RequestError(f"allow_stale contradicts the consistency level {consistency}; remove one of them")
@@ -237,5 +239,5 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         allows_stale=allows_stale,
         consistency=consistency,
         watches_rewrites=True,
-        prunes=params.get("prune") != "false",
+        prunes=prune != "false",
     )

@@ -76,6 +76,11 @@ def test_no_shard_is_overloaded_by_hosts_of_random_sizes(seed):
     assert max(by_shard.values()) <= 1.5 * by_shard.total() / shards
 
 
+def test_busy_host_in_a_small_fleet_does_not_change_the_tag():
+    keys = [f"cpu,cpu={n},host=h{host}" for host in [*range(20), *[7] * 20] for n in range(21)]
+    assert choose_partition(loads(keys), 5, None) == Partition("host", ("h7",))
+
+
 def test_spread_values_fit_into_the_metadata():
     keys = [f"m{n},host={host}{'x' * (MAX_SPREAD_BYTES // 2)}" for host in "ab" for n in range(200)]
     assert len(choose_partition(loads(keys), 12, None).spread) == 1

@@ -79,12 +79,18 @@ def test_write_keeps_the_previous_partition_if_the_load_cannot_be_read(shared_cl
     assert [group.partition for group in groups(nodes[0], db)] == [Partition("host")] * 2
 
 
-def test_first_group_ends_early_so_that_a_wrong_guess_is_corrected(shared_cluster, nodes, db):
+@pytest.mark.parametrize("stray", [0, 1])
+def test_first_group_ends_early_so_that_a_wrong_guess_is_corrected(shared_cluster, nodes, db, stray):
+    assert not stray or nodes[0].write("old v=1 1", db=db).status == 204
     shared_cluster.shift_wall_clocks(-time.time() % 86_400 + 1_800)
     shared_cluster.advance(2)
     assert nodes[0].write("hello v=1", db=db).status == 204
     report(nodes[1], db, ["a", "b"], time.time_ns())
     shared_cluster.shift_wall_clocks(4_000)
-    wait_until(lambda: len(groups(nodes[0], db)) == 2, "the next group is created", pause_s=0.5)
+    wait_until(lambda: len(groups(nodes[0], db)) == stray + 2, "the next group is created", pause_s=0.5)
     found = [(group.partition, (group.end_ns - group.start_ns) / HOUR_NS) for group in groups(nodes[0], db)]
-    assert found == [(None, 2), (Partition("host"), 22)]
+    assert found[stray:] == [(None, 2), (Partition("host"), 22)]
+
+
+def test_invalid_prune_parameter_is_rejected(nodes, db):
+    assert "invalid prune" in nodes[0].get("/query", db=db, q="SELECT a FROM m0", prune="maybe").json["error"]
