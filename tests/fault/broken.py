@@ -231,6 +231,7 @@ def _ignore_partition_tag() -> None:
     from dsdbd.model.series import series_hash
 
     replace_part(shard_mapper, "placement_hash", lambda _partition: series_hash)
+    replace_part(shard_mapper, "placement_by_value", lambda _partition: (b",", lambda _value: None))
 
 
 BREAKAGES: dict[str, Callable[[], None]] = {

@@ -25,6 +25,7 @@ def test_verdicts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
         assert problems("good", "BY writer") == ""
         assert "no query" in problems("unpruned", "OFF")
-        monkeypatch.setattr(shard_mapper, "placement_hash", shard_mapper.placement_hash)  # undoes the breakage later
+        for name in ("placement_hash", "placement_by_value"):
+            monkeypatch.setattr(shard_mapper, name, getattr(shard_mapper, name))  # undoes the breakage later
         BREAKAGES["misplace"]()
         assert "but 30 without pruning" in problems("broken", "BY writer")

@@ -19,12 +19,12 @@ from tests.rules.replication.test_corrupt_files import segments, wait_for_health
 from tests.rules.replication.test_repair_service import crash, is_all_clean, lost_requests, settled_version, wait_stored
 
 
-def serving_owner(replicas):
+def serving_owners(replicas):
     network = replicas.cluster.network
     network.requests.clear()
-    assert not select(replicas.meta)[1]
-    (owner,) = (one for one in replicas.owners if network.count(READ_PATH, target=one))
-    return owner
+    for _ in range(30):
+        assert not select(replicas.meta)[1]
+    return [one for one in replicas.owners if network.count(READ_PATH, target=one)]
 
 
 def corrupt(node):
@@ -35,15 +35,15 @@ def corrupt(node):
 
 def test_reads_avoid_a_paused_owner_and_an_owner_with_pending_hints(cluster):
     replicas = Replicas(cluster, 2, separate_meta=True)
-    usual = serving_owner(replicas)
+    usual, other = serving_owners(replicas)
     done(replicas.meta, "pause", data_id(usual), "-for", "2s")
-    assert serving_owner(replicas) is not usual
+    assert serving_owners(replicas) == [other]
     cluster.advance(2.5)
-    assert serving_owner(replicas) is usual
+    assert serving_owners(replicas) == [usual, other]
     lost_requests(usual)
     assert replicas.meta.write("m v=1 1", db="d", consistency="one").status == 204
     cluster.advance(1.5)
-    assert serving_owner(replicas) is not usual
+    assert serving_owners(replicas) == [other]
 
 
 def test_repair_waits_for_hints_until_they_stall(cluster):
