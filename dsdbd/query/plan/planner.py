@@ -67,6 +67,8 @@ _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
 """The estimated memory use of a plan or syntax tree per byte of its MessagePack encoding."""
 _NO_SCHEMA = MeasurementSchema({}, frozenset())
+_ARITHMETIC = ("sum", "mean", "median", "stddev", "spread", "min", "max", "percentile", "integral")
+"""The functions that have no value for a tag."""
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
 
@@ -494,7 +496,10 @@ class Planner:
         elif isinstance(first, ast.Call):
             name, first = "count_distinct", first.args[0]
         assert isinstance(first, ast.VarRef)
-        planned = plan_aggregate(name, self._ref(first), call, transforms, self._partition_ref, self._now_ns)
+        ref = self._ref(first)
+        if ref.is_tag and name in _ARITHMETIC:
+            ref = Ref(ref.name, "unknown")
+        planned = plan_aggregate(name, ref, call, transforms, self._partition_ref, self._now_ns)
         if (
             name == "count"
             and first.name in self.source_schema.mixed_fields
