@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 _HEAVY_REQUESTS = 24
 _DRAIN_S = 0.03
 _BASELINE_WINDOW_S = 0.5
+_QUIET_CORES, _QUIET_WINDOWS, _MAX_BASELINE_WINDOWS = 0.1, 5, 40
 _QUOTA_S = 4.0
 
 
@@ -45,14 +46,19 @@ def measure_idle(deployment: Deployment, seconds: float, results: Results) -> No
 
 
 def idle_cores(deployment: Deployment) -> list[float]:
-    """Return each node's CPU usage without requests: the median of three heartbeat periods."""
+    """Return each node's CPU usage without requests: the median of several heartbeat periods.
+
+    Resumed nodes first compare their replicas. That work must be over, or it would be subtracted from the requests.
+    """
     windows = []
-    for _ in range(3):
+    for _ in range(_MAX_BASELINE_WINDOWS):
         meter = CpuMeter(deployment.pids)
         time.sleep(_BASELINE_WINDOW_S)
         elapsed_s, used_s = meter.read()
         windows.append([cpu_s / elapsed_s for cpu_s in used_s])
-    return [median(node) for node in zip(*windows, strict=True)]
+        if len(windows) >= _QUIET_WINDOWS and max(map(max, windows[-_QUIET_WINDOWS:])) < _QUIET_CORES:
+            break
+    return [median(node) for node in zip(*windows[-_QUIET_WINDOWS:], strict=True)]
 
 
 @dataclass(frozen=True)
