@@ -81,8 +81,8 @@ class RowReader:
     ) -> MeasurementSchema | None:
         """Return a schema that has the given columns, without asking every shard; or None if that is not possible.
 
-        Any shard can prove that a column exists. This node's shards are tried first, and then those of the ``likely``
-        series. The result has no marker fields, and its extents must not be used.
+        Any shard can prove that a column exists. This node's newest shards are tried first, and then those of the
+        ``likely`` series. The result has no marker fields, and its extents must not be used.
         """
         options, known = cancelled.options, lookups.policy(self.metadata.state, database, policy)
         if not options.prunes or options.outdated_metadata or not are_partitioned(known.shard_groups):
@@ -97,8 +97,9 @@ class RowReader:
             fields = lookups.policy(self.metadata.state, database, policy).schema.get(name) or {}
             return schema if has_columns(schema, fields, columns) else None
 
+        recent = known.shard_groups[-2:][0].start_ns, MAX_TIME_NS  # The newest group may still be empty.
         # A quorum read of this node's shards would involve their other owners.
-        own = () if options.needs_quorum(known) else self._cluster.own_places(request, _ALL_TIMES)
+        own = () if options.needs_quorum(known) else self._cluster.own_places(request, recent)
         return await sample(own) or await sample(
             pruned_shards(self.metadata.state, database, policy, _ALL_TIMES, lambda: likely)
         )
