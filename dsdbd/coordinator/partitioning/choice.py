@@ -38,9 +38,11 @@ def choose_partition(
     """
     if not loads.total:
         return previous
-    tags = [named] if named else _suitable_tags(loads, shard_count, previous)
+    if named:
+        return Partition(named, _busy_values(loads, named, shard_count))
+    tags = _suitable_tags(loads, shard_count, previous)
     partitions = [Partition(tag, _busy_values(loads, tag, shard_count)) for tag in tags]
-    for partition in () if named else partitions:
+    for partition in partitions:
         tag = loads.tags[partition.tag]
         is_diverse = 2 * len(partition.spread) < len(tag.values)
         if is_diverse or 2 * sum(tag.values[value] for value in partition.spread) < tag.total:

@@ -146,7 +146,7 @@ class ClusterReader:
         wanted: WantedSeries | None,
     ) -> list[OwnerResponse]:
         if places is None:
-            places = self._pruned(request, plan, times, cancelled.options, wanted)
+            places = self.pruned(request, plan, times, cancelled.options, wanted)
             if (shards := self._all_local(request, times, cancelled, places)) is not None:
                 points = cancelled.points.used
                 try:
@@ -156,7 +156,7 @@ class ClusterReader:
             places = places or shards_between(self._node.metadata.state, request.database, request.policy, *times)
         return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
 
-    def _pruned(
+    def pruned(
         self,
         request: ReadRequest,
         plan: SelectPlan | None,
@@ -175,7 +175,7 @@ class ClusterReader:
         self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, wanted: WantedSeries | None
     ) -> tuple[ShardPlace, ...]:
         """Return the shards in a time range that can hold the wanted series."""
-        pruned = self._pruned(request, None, times, options, wanted)
+        pruned = self.pruned(request, None, times, options, wanted)
         return pruned or shards_between(self._node.metadata.state, request.database, request.policy, *times)
 
     def pruned_lookup(
@@ -210,7 +210,7 @@ class ClusterReader:
         await self.confirm_shards(request, times, cancelled.options)
         if self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, None, times), cancelled)
-        places = self._pruned(request, None, times, cancelled.options, wanted)
+        places = self.pruned(request, None, times, cancelled.options, wanted)
         if (shards := self._all_local(request, times, cancelled, places)) is None:
             return None
         read = partial(self._executor.schema, request, shards)
@@ -225,7 +225,7 @@ class ClusterReader:
     def own_places(self, request: ReadRequest, times: tuple[int, int]) -> tuple[ShardPlace, ...]:
         """Return the shards in a time range of which this node has an up-to-date replica."""
         places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
-        return () if self._storage.opened is None else tuple(filter(self._health.is_read_locally, places))
+        return tuple(filter(self._health.is_read_locally, places))
 
     def scan(
         self,
@@ -241,7 +241,7 @@ class ClusterReader:
         if self._must_confirm(request, (plan.min_ns, plan.max_ns), cancelled.options):
             return None
         if places is None:
-            places = self._pruned(request, plan, (plan.min_ns, plan.max_ns), cancelled.options)
+            places = self.pruned(request, plan, (plan.min_ns, plan.max_ns), cancelled.options)
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
         return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.metadata_relay import MetadataRelay
 from dsdbd.errors import ReplicaBehind
+from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.meta.state import DataNode
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
@@ -44,7 +44,6 @@ class ReplicaHealth:
         self._repair = repair
         self._takeovers = takeovers
         self.metadata = MetadataRelay(node, detector)
-        self._by_id: tuple[tuple[DataNode, ...], dict[int, DataNode]] = ((), {})
 
     def preferred_owners(self, place: ShardPlace, owners: Sequence[int]) -> Sequence[int]:
         """Return the owners of a shard that are best suited for a read."""
@@ -124,15 +123,6 @@ class ReplicaHealth:
             return self.is_clean_locally(place)
         return not self._handoff.may_miss_points(owner, place.shard.id) and self._detector.is_clean(owner)
 
-    def _peer(self, owner: int) -> DataNode | None:
-        """Return the data node with the given ID. Cached, because a query looks up every owner of every shard."""
-        nodes = self._node.metadata.state.data_nodes
-        known, found = self._by_id
-        if known is not nodes:
-            found = {node.id: node for node in nodes}
-            self._by_id = nodes, found
-        return found.get(owner)
-
     def _distance(self, owner: int) -> int:
         """Rank an owner by distance: 0 for this node, 1 for the same zone, 2 for other zones.
 
@@ -140,7 +130,7 @@ class ReplicaHealth:
         """
         if owner == self._node.data_id:
             return 0
-        peer = self._peer(owner)
+        peer = lookups.data_node(self._node.metadata.state, owner)
         if peer is None or (peer.paused_until_ns and peer.paused_until_ns > self._node.clock.now_ns()):
             return 3
         zone = self._node.config.cluster.zone
@@ -152,7 +142,7 @@ class ReplicaHealth:
             shard = None if store is None else store.shard(place.shard.id)
             # If local files are corrupt, prefer any other owner, even one whose state is unknown.
             return store is None or (shard is not None and shard.damages > 0 and not self.is_clean_locally(place))
-        peer = self._peer(owner)
+        peer = lookups.data_node(self._node.metadata.state, owner)
         return peer is None or self._node.peers.recently_unreachable(peer.tcp_addr)
 
 

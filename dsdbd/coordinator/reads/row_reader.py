@@ -107,7 +107,7 @@ class RowReader:
     async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:
         """Return a schema that shows whether a plan's measurement has summaries in the plan's time range."""
         request, times = _schema_request(plan), (plan.min_ns, plan.max_ns)
-        if self._is_pruned(plan, cancelled):
+        if self._cluster.pruned(request, plan, times, cancelled.options):
             policy = lookups.policy(self.metadata.state, request.database, request.policy)
             groups = lookups.groups_overlapping(policy, *times)
             if has_only_raw_points(policy, groups, request.names[0]):
@@ -116,12 +116,6 @@ class RowReader:
             if not are_downsampled(groups) or any(may_have_summaries(one.fields) for one in found.values()):
                 return found
         return await self._cluster.schemas(request, times, cancelled)
-
-    def _is_pruned(self, plan: SelectPlan, cancelled: Cancellation) -> bool:
-        source, times = plan.sources[0], (plan.min_ns, plan.max_ns)
-        return cancelled.options.prunes and bool(
-            pruned_shards(self.metadata.state, source.database, source.policy, times, _series_of(plan))
-        )
 
     async def scan(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
@@ -190,12 +184,11 @@ class RowReader:
         self._counters["limitedScans" if plan.limit else "scans"] += 1
         goal_rows = max(min(SLICE_ROWS, slice_values // (len(plan.refs) + 1)), 1)
         if extents is None:
-            times = plan.min_ns, plan.max_ns
-            if self._is_pruned(plan, cancelled):  # The rows of a few hosts usually fit in one response.
+            request, times = _request("rows", plan, goal_rows), (plan.min_ns, plan.max_ns)
+            # The rows of a few hosts usually fit in one response.
+            if self._cluster.pruned(request, plan, times, cancelled.options):
                 points = cancelled.points.used
-                responses = await self._cluster.gather(
-                    _request("rows", plan, goal_rows), plan, times, cancelled, places_of(plan)
-                )
+                responses = await self._cluster.gather(request, plan, times, cancelled, places_of(plan))
                 if not lacks_result(responses):
                     yield await cancelled.guard(self._threads.run(_batches, responses))
                     return
