@@ -112,6 +112,7 @@ def test_stalls_block_the_event_loop(tmp_path: Path) -> None:
     try:
         node = cluster.add(environ={STALLS_VARIABLE: "1"}).start()
         node.rows("CREATE DATABASE d")
-        wait_until(lambda: node.metric("dsdb_loop_lag_seconds") > 0.1, "a stall", 60, 0.2)
+        # The lag is sampled every 0.2 s, so the metric shows only the end of some stalls.
+        wait_until(lambda: node.metric("dsdb_loop_lag_seconds") > 0.04, "a stall", 60, 0.2)
     finally:
         cluster.close()
