@@ -113,9 +113,9 @@ MAX_SHARDS_PER_GROUP = 1_024
 MAX_SPREAD_BYTES = 8 << 10
 """Maximum total length of the busy partition tag values that one shard group spreads over all of its shards."""
 MAX_SHARDS_PER_WRITE = 32_768
-"""Maximum shards in the shard groups that one write request creates. A write that would need more is rejected."""
-MAX_SPREAD_BYTES_PER_WRITE = 512 << 10
-"""Maximum total length of the spread values in the shard groups that one write request creates."""
+"""Maximum shards that one write request may create in a retention policy with a SHARDS clause."""
+MAX_SHARD_GROUPS_PER_COMMAND = 64
+"""Maximum shard groups that a write creates with one metadata command. More groups take several commands."""
 RESTORES_PER_NODE = 4
 """Limit on concurrent shard transfers for automatic re-replication, per data node that is up and not draining."""
 SMALL_RESTORE_BYTES = 16 << 20

@@ -217,8 +217,8 @@ class Importer:
     def _requests(self, shard: SourceShard, policy: Policy) -> Iterator[tuple[int, bytes]]:
         """Yield the row count and the body of each HTTP request that imports a shard's rows."""
         max_rows = self._options.copy.points_per_second or shard.rows
-        # A write may create only a limited number of shards, and each group may have many.
-        max_span_ns = policy.shard_group_duration_ns * (limits.MAX_SHARDS_PER_WRITE // limits.MAX_SHARDS_PER_GROUP // 2)
+        # A write may create only a limited number of shard groups.
+        max_span_ns = policy.shard_group_duration_ns * (lookups.max_new_groups(policy.shard_count) // 2)
         is_long = shard.max_ns - shard.min_ns > max_span_ns
         small: list[Points] = []
         for exported in shard.reader.rows(shard.min_ns, shard.max_ns):

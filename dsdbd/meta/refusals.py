@@ -113,8 +113,7 @@ def too_many_groups(allowed: int) -> Refusal:
     """Return the error for a write that would create more shard groups than allowed."""
     return Refusal(
         "too_many_shard_groups",
-        f"partial write: nothing was stored because the points require more than {allowed} new shard groups; sort the "
-        "points by time and send them in several requests, or use a longer shard duration or fewer shards",
+        f"the points need more than {allowed} new shard groups: split the write by time",
     )
 
 

@@ -338,11 +338,10 @@ class PointsWriter:
     ) -> RetentionPolicy:
         """Create any missing shard groups for the points, and return the updated retention policy.
 
-        The groups are created in one command. More rounds may be needed if adjacent groups with a different duration
-        split an interval.
+        More than one round may be needed if adjacent groups with a different duration split an interval.
         """
         for _ in range(3):
-            most = limits.MAX_SHARD_GROUPS_PER_WRITE
+            most = lookups.max_new_groups(policy.shard_count)
             times = await run_or_offload(count_rows(points), uncovered_times, points, policy, most + 1)
             if not times:
                 return policy
@@ -351,12 +350,15 @@ class PointsWriter:
                 raise RequestError(
                     f"partial write: nothing was stored because the points require more than {most} new shard "
                     "groups; sort the points by time and send them in several requests, or use a retention "
-                    "policy with a longer shard duration"
+                    f"policy with a longer shard duration{' or fewer shards' if policy.shard_count else ''}"
                 )
             if not self._node.metadata.state.data_nodes:
                 raise Unavailable("no data node has joined the cluster yet; start one")
             command = CreateShardGroups(database, policy.name, wanted, closed_nodes(self._node, self._detector))
-            await self._node.metadata.propose(await self.partitions.complete(command, points))
+            command = await self.partitions.complete(command, points)
+            for start in range(0, len(wanted), limits.MAX_SHARD_GROUPS_PER_COMMAND):
+                batch = wanted[start : start + limits.MAX_SHARD_GROUPS_PER_COMMAND]
+                await self._node.metadata.propose(msgspec.structs.replace(command, times_ns=batch))
             policy = self._policy(database, policy.name)
         raise Unavailable("shard groups for the points could not be created; check that a data node is registered")
 

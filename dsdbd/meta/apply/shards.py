@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE, MAX_SHARDS_PER_WRITE, MAX_SPREAD_BYTES_PER_WRITE
+from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE
 from dsdbd.meta.apply.dropped import is_retained, retain_group, retain_shard
 from dsdbd.meta.apply.handler import change_shard, require_policy
 from dsdbd.meta.apply.raw_points import without_raw_shard
@@ -45,14 +45,15 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
     covering: dict[int, ShardGroup] = {}
     groups: Sequence[ShardGroup] = policy.shard_groups
     changed: list[ShardGroup] | None = None  # The list of shard groups is copied only when the first group is added.
+    most = len(groups) + MAX_SHARD_GROUPS_PER_WRITE
     for time_ns in sorted(set(command.times_ns)):
         group = lookups.group_at(groups, time_ns)
         if group is None:
             if changed is None:
                 groups = changed = list(groups)
+            if len(changed) == most:
+                raise too_many_groups(MAX_SHARD_GROUPS_PER_WRITE)
             group = new_group(state, database, policy, changed, time_ns, command.avoid, command.partition)
-            if len(changed) - len(policy.shard_groups) >= (most := _max_new_groups(state, group)):
-                raise too_many_groups(most)
             if state.feature_level >= 5 and command.until_ns is not None and time_ns < command.until_ns < group.end_ns:
                 group = replace(group, end_ns=command.until_ns)
             changed.insert(bisect_left(changed, group.start_ns, key=_start), group)
@@ -61,18 +62,6 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
     if changed is not None:
         state = with_database(state, with_policy(database, replace(policy, shard_groups=tuple(changed))))
     return state, CoveringShardGroups(tuple(covering.values()))
-
-
-def _max_new_groups(state: MetaState, group: ShardGroup) -> int:
-    """Return how many groups like ``group`` one command may create, which bounds the metadata and result it adds."""
-    if state.feature_level < 5:
-        return MAX_SHARD_GROUPS_PER_WRITE
-    spread_bytes = 0 if group.partition is None else len("".join(group.partition.spread).encode())
-    return min(
-        MAX_SHARD_GROUPS_PER_WRITE,
-        MAX_SHARDS_PER_WRITE // len(group.shards),
-        MAX_SPREAD_BYTES_PER_WRITE // max(spread_bytes, 1),
-    )
 
 
 def new_group(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from dsdbd.errors import NotFound, ShardUnavailable
+from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE, MAX_SHARDS_PER_WRITE
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 
@@ -117,6 +118,11 @@ def shards_overlapping(owner: Database, chosen: RetentionPolicy, min_ns: int, ma
     """Return the shards of all live shard groups that overlap ``min_ns`` <= t <= ``max_ns``."""
     groups = groups_overlapping(chosen, min_ns, max_ns)
     return tuple(ShardPlace(owner, chosen, group, shard) for group in groups for shard in group.shards)
+
+
+def max_new_groups(shard_count: int) -> int:
+    """Return how many shard groups one write may create, given the policy's SHARDS clause (0 if it has none)."""
+    return min(MAX_SHARD_GROUPS_PER_WRITE, MAX_SHARDS_PER_WRITE // max(shard_count, 1))
 
 
 def missing_groups(chosen: RetentionPolicy, times_ns: Iterable[int]) -> tuple[int, ...]:

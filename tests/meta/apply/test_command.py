@@ -15,7 +15,6 @@ from dsdbd.meta.apply.command import HANDLERS, apply, with_result
 from dsdbd.meta.envelope import Envelope, encode_envelope
 from dsdbd.meta.state import (
     MetaState,
-    Partition,
     Privilege,
     RecentResults,
     SubscriptionMode,
@@ -301,22 +300,19 @@ def test_command_with_too_many_groups_is_rejected_atomically():
     machine.submit(c.CreateDataNode("n", "n", "n"))
     machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
     many = tuple(hour * HOUR for hour in range(1001))
-    assert machine.submit(c.CreateShardGroups("d", "autogen", many)).error.code == "too_many_shard_groups"
+    error = machine.submit(c.CreateShardGroups("d", "autogen", many)).error
+    assert error.code == "too_many_shard_groups"
+    # Results are replicated state, so every release must produce this text.
+    assert error.message == "the points need more than 1000 new shard groups: split the write by time"
     assert not live_groups(machine.state)
     assert len(machine.submit(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000
 
 
-@pytest.mark.parametrize(("shards", "spread", "allowed"), [(32, (), 1000), (1024, (), 32), (2, ("x" * 8192,), 64)])
-def test_command_creates_fewer_groups_if_they_are_large(shards, spread, allowed):
+def test_group_limit_does_not_depend_on_the_cluster_size():
     machine = Machine()
     machine.submit(c.RaiseFeatureLevel(5))
-    machine.submit(c.CreateDataNode("n", "n", "n"))
-    machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR, shard_count=shards)))
-    times, partition = tuple(hour * HOUR for hour in range(allowed + 1)), Partition("host", spread)
-    assert (
-        machine.submit(c.CreateShardGroups("d", "autogen", times, (), partition)).error.code == "too_many_shard_groups"
-    )
-    assert not live_groups(machine.state)
-    result = machine.submit(c.CreateShardGroups("d", "autogen", times[1:], (), partition))
-    assert len(result.value.groups) == allowed
-    assert len(msgspec.msgpack.encode(result)) < 1 << 20
+    for number in range(37):
+        machine.submit(c.CreateDataNode(*[f"n{number}"] * 3))
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(shard_group_duration_ns=HOUR)))
+    result = machine.submit(c.CreateShardGroups("d", "autogen", tuple(hour * HOUR for hour in range(1000))))
+    assert [len(group.shards) for group in result.value.groups] == [37] * 1000

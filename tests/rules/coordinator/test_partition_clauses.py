@@ -97,6 +97,13 @@ def test_write_that_needs_too_many_shards_is_rejected(node):
     assert layouts(node, "wide") == []
 
 
+def test_write_creates_more_groups_than_fit_in_one_command(node):
+    node.rows("CREATE DATABASE long WITH REPLICATION 1")
+    lines = "\n".join(f"m,host=a v=1 {week * WEEK_S}" for week in range(200))
+    assert node.write(lines, db="long", precision="s").status == 204
+    assert node.rows("SELECT count(v) FROM m", db="long", epoch="s") == [[0, 200]]
+
+
 def test_backup_omits_the_defaults_for_earlier_releases(node):
     node.rows("CREATE DATABASE plain WITH PARTITION AUTO SHARDS AUTO")
     (database,) = (one for one in node.get("/cluster/backup").json["databases"] if one["name"] == "plain")
