@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -39,7 +40,10 @@ def owners_of_new_group(
     return planned
 
 
-def _distribution(owner_lists: OwnerLists, places: Mapping[int, str]) -> tuple[list[int], list[tuple[int, int]]]:
-    """Return the node of each replica, and the number of replicas and zones of each shard, regardless of order."""
+def _distribution(
+    owner_lists: OwnerLists, places: Mapping[int, str]
+) -> tuple[set[int], list[int], list[tuple[int, int]]]:
+    """Return the nodes, their sorted replica counts, and the sorted numbers of replicas and zones of the shards."""
     spans = [(len(owners), len({places.get(owner) for owner in owners})) for owners in owner_lists]
-    return sorted(chain.from_iterable(owner_lists)), sorted(spans)
+    counts = Counter(chain.from_iterable(owner_lists))
+    return set(counts), sorted(counts.values()), sorted(spans)
