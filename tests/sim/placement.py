@@ -338,7 +338,7 @@ class PlacementSimulation:
     def plan(self, planner, *arguments) -> move_plans.MovePlan:
         """Create a plan for the current cluster, and measure the planning time."""
         start_s = time.perf_counter()
-        plan = planner(self.state, self.sizes, self.down, *arguments)
+        plan = planner(self.state, self.sizes, self.down, *arguments, now_ns=self.now_ns)
         self.figures.plan_s = max(self.figures.plan_s, time.perf_counter() - start_s)
         return plan
 

@@ -41,7 +41,7 @@ def lose(simulation):
 
 def test_the_simulation_detects_missing_restores(monkeypatch):
     simulation = small(monkeypatch)
-    monkeypatch.setattr(move_plans, "plan_restore", lambda *_arguments: move_plans.MovePlan())
+    monkeypatch.setattr(move_plans, "plan_restore", lambda *_arguments, **_options: move_plans.MovePlan())
     with pytest.raises(placement.InvariantError, match="has no copy that is up"):
         for _ in range(3):
             lose(simulation)
@@ -59,7 +59,7 @@ def test_the_simulation_detects_uneven_load(monkeypatch):
     simulation = small(monkeypatch)
     for _ in range(4):
         simulation.join()
-    monkeypatch.setattr(move_plans, "plan_rebalance", lambda *_arguments: move_plans.MovePlan())
+    monkeypatch.setattr(move_plans, "plan_rebalance", lambda *_arguments, **_options: move_plans.MovePlan())
     with pytest.raises(placement.InvariantError, match="from the mean"):
         simulation.rebalance()
 

@@ -5,12 +5,15 @@ This module performs no I/O.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
+from functools import cached_property
+from itertools import groupby
 from typing import TYPE_CHECKING
 
 from dsdbd.limits import RESTORES_PER_NODE
 from dsdbd.meta.commands import ShardMove
 from dsdbd.meta.placement import zones
+from dsdbd.meta.placement.histories import History, choose_anchors
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
@@ -21,6 +24,8 @@ if TYPE_CHECKING:
 BYTES, COPIES = 0, 1
 MEASURES = (BYTES, COPIES)
 """The two measures of a node's load, bytes and replica count, as indexes into a (bytes, replicas) pair."""
+_HISTORY_MARGIN = 0.05
+"""The extra load (5%) up to which a node with more of a shard's history is preferred to the least loaded node."""
 
 
 class PlannedShard:
@@ -29,12 +34,24 @@ class PlannedShard:
     For a dropped shard, only the last replica is moved, and only when its node leaves the cluster.
     """
 
-    def __init__(self, place: lookups.ShardPlace, size_bytes: int, *, dropped: bool = False) -> None:
+    def __init__(
+        self,
+        place: lookups.ShardPlace,
+        size_bytes: int,
+        position: int = -1,
+        *,
+        active: bool = False,
+        dropped: bool = False,
+    ) -> None:
         shard = place.shard
         replaced = {copy.replaces for copy in shard.incoming}
         self.id = shard.id
         self.group_id = place.group.id
         self.policy = f"{place.database.name}.{place.policy.name}"
+        self.history = History(self.policy, len(place.group.shards), position)
+        self.start_ns = place.group.start_ns
+        self.active = active
+        """Whether the shard's group covers the present or the future, and so receives the live writes."""
         self.dropped = dropped
         self.replica_n = 1 if dropped else place.policy.replica_n
         self.size_bytes = size_bytes
@@ -61,11 +78,17 @@ class ClusterLoad:
     """The load on every data node once all known transfers complete; a planner adds moves to it one by one.
 
     ``sizes`` maps each shard ID to the bytes of one replica. ``down`` holds the unreachable data nodes. ``closed``
-    holds the reachable data nodes that accept no replicas because they are paused or their disk is full.
+    holds the reachable data nodes that accept no replicas because they are paused or their disk is full. Shard groups
+    that end after ``now_ns`` are active; without it, none is.
     """
 
     def __init__(
-        self, state: MetaState, sizes: Mapping[int, int], down: Collection[int], closed: Collection[int] = ()
+        self,
+        state: MetaState,
+        sizes: Mapping[int, int],
+        down: Collection[int],
+        closed: Collection[int] = (),
+        now_ns: int | None = None,
     ) -> None:
         self.nodes = {node.id for node in state.data_nodes}
         self.draining = {node.id for node in state.data_nodes if node.draining}
@@ -74,9 +97,11 @@ class ClusterLoad:
         """The data nodes across which replicas are balanced: all that are neither draining nor down."""
         self.receivers = [node_id for node_id in self.serving if node_id not in closed]
         """The nodes that may receive replicas."""
-        self.shards = {
-            place.shard.id: PlannedShard(place, sizes.get(place.shard.id, 0)) for place in lookups.all_shards(state)
-        }
+        self.shards: dict[int, PlannedShard] = {}
+        for _, places in groupby(lookups.all_shards(state), key=lambda place: place.group.id):
+            for position, place in enumerate(places):
+                active = now_ns is not None and place.group.end_ns > now_ns
+                self.shards[place.shard.id] = PlannedShard(place, sizes.get(place.shard.id, 0), position, active=active)
         for place in lookups.dropped_shards(state):
             self.shards[place.shard.id] = PlannedShard(place, sizes.get(place.shard.id, 0), dropped=True)
         self._relative: dict[int, float] = {}
@@ -86,6 +111,8 @@ class ClusterLoad:
         """The replicas that a plan may move, keyed by node ID and then by shard ID."""
         self.in_group: Counter[tuple[int, int]] = Counter()
         """The replica count for each pair of node and shard group."""
+        self.in_history: defaultdict[History, Counter[int]] = defaultdict(Counter)
+        """The replica count for each history and node."""
         self.arriving: Counter[int] = Counter()
         """The number of replicas that each node is receiving."""
         for shard in self.shards.values():
@@ -128,6 +155,28 @@ class ClusterLoad:
             found[measure].update((node_id, max(1e-9, load * scale)) for node_id, load in wanted.items())
         return found
 
+    @cached_property
+    def _anchors(self) -> dict[History, int]:
+        owners: defaultdict[History, list[list[int]]] = defaultdict(list)
+        for shard in newest_first(self.shards.values()):
+            if not shard.dropped:
+                owners[shard.history].append(shard.staying + shard.arriving)
+        return choose_anchors(owners, {*self.serving})
+
+    def is_anchor(self, shard: PlannedShard, node_id: int) -> bool:
+        """Return True if the node keeps the shard's history together (see ``histories``)."""
+        return self._anchors.get(shard.history) == node_id
+
+    def active_copies(self, shard: PlannedShard, node_id: int) -> int:
+        """Return a node's number of replicas in the shard's group, or 0 if the group is not active."""
+        return self.in_group[node_id, shard.group_id] if shard.active else 0
+
+    def can_move(self, shard: PlannedShard, donor: int, receiver: int) -> bool:
+        """Return True if a replica can move for the sake of balance, which must not crowd a zone."""
+        if shard.dropped or receiver in shard.occupied or self.all_owners_down(shard):
+            return False
+        return self.crowding(shard, receiver, donor) <= self.crowding(shard, donor)
+
     def crowding(self, shard: PlannedShard, node_id: int, leaving: int = 0) -> int:
         """Return how many other replicas of a shard are in the same zone as the node ``node_id``.
 
@@ -144,6 +193,7 @@ class ClusterLoad:
             load[node_id] += sign * amount
         self._relative.pop(node_id, None)
         self.in_group[node_id, shard.group_id] += sign
+        self.in_history[shard.history][node_id] += sign
 
     def relative_load(self, node_id: int) -> float:
         """Return a node's load score: its bytes plus its replica count, each as a fraction of its fair share."""
@@ -175,6 +225,17 @@ class ClusterLoad:
         self._count(receiver, shard, 1)
         self.moves.append(ShardMove(shard.id, receiver, replaces))
 
+    def complete_moves(self) -> list[ShardMove]:
+        """Remove and return the planned moves, and treat them as complete, so that their replicas can move again."""
+        moves, self.moves = self.moves, []
+        for move in moves:
+            shard = self.copies_on[move.node_id][move.shard_id] = self.shards[move.shard_id]
+            shard.arriving.remove(move.node_id)
+            shard.staying.append(move.node_id)
+            shard.occupied.discard(move.replaces)
+            self.arriving[move.node_id] -= 1
+        return moves
+
     def remove(self, shard: PlannedShard, owner: int) -> None:
         """Add the removal of an owner's replica to the plan."""
         self._take_copy(shard, owner)
@@ -196,7 +257,8 @@ class ClusterLoad:
     ) -> int | None:
         """Return the best node to receive a replica of the shard, or None if no node can.
 
-        Nodes are ranked by fewest replicas in their zone, then lowest load, then fewest shards of the group.
+        Nodes are ranked by fewest replicas in their zone, then fewest shards of an active group, then most shards of
+        the history (among the less loaded nodes), then lowest load, then fewest shards of the group.
         ``leaving`` is the owner being replaced. ``preferred`` nodes win unless another zone has fewer replicas.
         ``in_rounds`` spreads incoming transfers evenly, so that an empty node does not receive all of them
         sequentially.
@@ -207,17 +269,26 @@ class ClusterLoad:
             copies = Counter(place[other] for other in (*shard.staying, *shard.arriving) if other != leaving)
             fewest = min(copies.get(place[node_id], 0) for node_id in able)
             able = [node_id for node_id in able if copies.get(place[node_id], 0) == fewest]
+        held = self.in_history[shard.history]
+        max_load = min(map(self.relative_load, able), default=0.0) * (1 + _HISTORY_MARGIN)
         return min(
             able,
             key=lambda node_id: (
                 node_id not in preferred,
+                self.active_copies(shard, node_id),
                 self.arriving[node_id] // RESTORES_PER_NODE if in_rounds else 0,
+                -held[node_id] if self.relative_load(node_id) <= max_load else 0,
                 self.relative_load(node_id),
                 self.in_group[node_id, shard.group_id],
                 node_id,
             ),
             default=None,
         )
+
+
+def newest_first(shards: Iterable[PlannedShard]) -> list[PlannedShard]:
+    """Return the shards sorted by descending start time, then by ID."""
+    return sorted(shards, key=lambda shard: (-shard.start_ns, shard.id))
 
 
 def largest_first(shards: Iterable[PlannedShard]) -> list[PlannedShard]:

@@ -8,16 +8,20 @@ shard on one node, and never moves a replica to a node that is down or draining.
 Two measures are balanced: bytes and shard count. Every move lowers the sum, over all nodes and measures, of (load /
 mean load) squared. A move may therefore worsen one measure, but only by less than it improves the other, and the greedy
 search terminates.
+
+Active shard groups receive the live writes, which their sizes do not reflect yet. Each is therefore distributed evenly
+first, and balancing never makes it less even. The replicas of anchors (see ``histories``) move last, oldest first.
 """
 
 from __future__ import annotations
 
+import math
 from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.limits import MAX_MOVES_PER_COMMAND
 from dsdbd.meta.commands import BeginMoves, ShardMove
-from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad, largest_first
+from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad, largest_first, newest_first
 from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
 from dsdbd.text.counts import quantity
@@ -25,6 +29,7 @@ from dsdbd.text.counts import quantity
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
+    from dsdbd.meta.placement.cluster_load import PlannedShard
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
 
@@ -41,7 +46,7 @@ class MovePlan(NamedTuple):
     """
 
     moves: tuple[ShardMove, ...] = ()
-    """The transfers to start with BeginMoves, largest first for each receiver."""
+    """The transfers to start with BeginMoves, in the order in which they were planned."""
     sizes: tuple[int, ...] = ()
     """The estimated size of each transfer in bytes."""
     removals: tuple[tuple[int, int], ...] = ()
@@ -86,31 +91,44 @@ def safe_removals(
 
 
 def plan_add(
-    state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
+    state: MetaState,
+    sizes: Mapping[int, int],
+    down: Collection[int],
+    node_id: int,
+    *,
+    closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan moves from the most loaded nodes to a new node until the new node has its share of the load.
 
     In all planners, ``sizes`` maps shard IDs to replica sizes in bytes, ``down`` holds the unreachable data nodes, and
-    ``closed`` holds the nodes that are paused or full.
+    ``closed`` holds the nodes that are paused or full. Shard groups that end after ``now_ns`` are active.
     """
-    cluster = ClusterLoad(state, sizes, down, closed)
+    cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if refusal := _cannot_receive(cluster, node_id):
         return MovePlan(refusals=(refusal,))
     _spread(cluster, [node_id])
+    _even_active_groups(cluster, [node_id])
     for measure in MEASURES:
         while cluster.excess(measure, node_id) < 0:
             donors = [other for other in cluster.serving if cluster.excess(measure, other) > 0]
             donors.sort(key=lambda other: -cluster.excess(measure, other))
-            if not any(_move_best_copy(cluster, measure, donor, node_id) for donor in donors):
+            if not any(_move_best_copy(cluster, measure, donor, node_id, anchors=True) for donor in donors):
                 break
     return _plan(cluster)
 
 
 def plan_drain(
-    state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
+    state: MetaState,
+    sizes: Mapping[int, int],
+    down: Collection[int],
+    node_id: int,
+    *,
+    closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan moves that take all replicas off a node so that it can be removed. The node need not be draining."""
-    cluster = ClusterLoad(state, sizes, down, closed)
+    cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if node_id not in cluster.nodes:
         return MovePlan(refusals=(_unknown(node_id),))
     receivers = [other for other in cluster.receivers if other != node_id]
@@ -125,12 +143,13 @@ def plan_replace(
     new: int,
     *,
     closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan the transfer of all replicas from the node ``old``, which may be down, to the node ``new``.
 
     Shards that ``new`` already has go to other nodes.
     """
-    cluster = ClusterLoad(state, sizes, down, closed)
+    cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if old not in cluster.nodes:
         return MovePlan(refusals=(_unknown(old),))
     if old == new:
@@ -141,21 +160,39 @@ def plan_replace(
 
 
 def plan_rebalance(
-    state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
+    state: MetaState,
+    sizes: Mapping[int, int],
+    down: Collection[int],
+    *,
+    closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan moves that spread replicas across zones and then balance the load to within ``TOLERANCE``."""
-    cluster = ClusterLoad(state, sizes, down, closed)
-    _spread(cluster, cluster.receivers)
-    while any(_balance(cluster, measure) for measure in MEASURES):
-        pass
+    cluster = ClusterLoad(state, sizes, down, closed, now_ns)
+    moves: list[ShardMove] = []
+    while True:
+        _spread(cluster, cluster.receivers)
+        _even_active_groups(cluster, cluster.receivers)
+        for anchors, measure in product((False, True), MEASURES):
+            if _balance(cluster, measure, anchors=anchors):
+                break
+        if not cluster.moves:
+            break
+        moves += cluster.complete_moves()
+    cluster.moves = _direct_moves(moves)
     return _plan(cluster)
 
 
 def plan_spread(
-    state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
+    state: MetaState,
+    sizes: Mapping[int, int],
+    down: Collection[int],
+    *,
+    closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan moves that separate replicas of a shard that are unnecessarily in the same zone."""
-    cluster = ClusterLoad(state, sizes, down, closed)
+    cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     _spread(cluster, cluster.receivers)
     return _plan(cluster)
 
@@ -167,6 +204,7 @@ def plan_restore(
     gone: Collection[int] = (),
     *,
     closed: Collection[int] = (),
+    now_ns: int | None = None,
 ) -> MovePlan:
     """Plan transfers that restore every shard's replication factor, using only nodes that remain in the cluster.
 
@@ -175,7 +213,7 @@ def plan_restore(
     many transfers as possible are planned. ``refusals`` lists the shards that are skipped because all their owners are
     down; all other shards are planned.
     """
-    cluster = ClusterLoad(state, sizes, {*down, *gone}, closed)
+    cluster = ClusterLoad(state, sizes, {*down, *gone}, closed, now_ns)
     leaving = cluster.draining | (cluster.nodes & {*gone})
     lost: list[int] = []
     for shard in largest_first(cluster.shards.values()):
@@ -204,17 +242,46 @@ def plan_restore(
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
     """Plan the removal of surplus replicas, first from zones with several, then from the most loaded nodes.
 
+    Anchors keep their newest replicas, up to their share of the remaining load.
     ``whole`` holds the data nodes that are reachable, consistent with the other owners and not draining. The
     replication factor is always met by these nodes alone, and an unreachable node keeps its replicas until it returns.
     """
     cluster = ClusterLoad(state, sizes, ())
-    for shard in largest_first(cluster.shards.values()):
+    # Replicas that stay in any case are counted first.
+    shards = sorted(newest_first(cluster.shards.values()), key=lambda shard: shard.copies > shard.replica_n)
+    final_load = sum(
+        sum(shard.amounts[measure] * min(shard.copies, shard.replica_n) for shard in shards)
+        / max(1, sum(cluster.load[measure].values()))
+        for measure in MEASURES
+    )
+
+    kept = dict.fromkeys(cluster.nodes, 0.0)
+
+    def rank(shard: PlannedShard, owner: int) -> tuple[int, bool, float, int]:
+        stays = cluster.is_anchor(shard, owner) and kept[owner] + _MIN_GAIN < final_load
+        return cluster.crowding(shard, owner), not stays, cluster.relative_load(owner), owner
+
+    for shard in shards:
         able = [] if shard.arriving or shard.dropped else [owner for owner in shard.staying if owner in whole]
         while len(able) > shard.replica_n:
-            owner = max(able, key=lambda one: (cluster.crowding(shard, one), cluster.relative_load(one), one))
+            owner = max(rank(shard, one) for one in able)[-1]
             able.remove(owner)
             cluster.remove(shard, owner)
+        for owner, measure in product(shard.staying, MEASURES):
+            kept[owner] += shard.amounts[measure] / cluster.target[measure].get(owner, 1.0)
     return _plan(cluster)
+
+
+def _direct_moves(moves: Iterable[ShardMove]) -> list[ShardMove]:
+    """Return moves with the same result in which no node both receives and gives up the same shard."""
+    by_shard: dict[int, dict[int, int]] = {}
+    for move in moves:
+        donors = by_shard.setdefault(move.shard_id, {})
+        donor = donors.pop(move.replaces, move.replaces)
+        receiver = next((new for new, old in donors.items() if old == move.node_id), move.node_id)
+        if receiver != donor:
+            donors[receiver] = donor
+    return [ShardMove(shard_id, *pair) for shard_id, donors in by_shard.items() for pair in donors.items()]
 
 
 def _plan(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
@@ -230,7 +297,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
     """Plan the transfer of a node's replicas to ``receivers``, favouring ``preferred`` nodes if zones allow."""
     lost: list[int] = []
     unplaced: dict[str, list[int]] = {}
-    for shard in largest_first(cluster.copies_on[node_id].values()):
+    for shard in sorted(largest_first(cluster.copies_on[node_id].values()), key=lambda shard: not shard.active):
         if cluster.all_owners_down(shard):
             lost.append(shard.id)
         elif shard.copies > shard.replica_n and cluster.can_spare(shard, node_id):
@@ -282,8 +349,14 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
     for shard in largest_first(cluster.shards.values()):
         # Do not move a shard while one of its owners is down, because that owner may come back.
         while shard.staying and not shard.dropped and cluster.down.isdisjoint(shard.staying):
-            crowding, _, donor = max(
-                (cluster.crowding(shard, owner), cluster.relative_load(owner), owner) for owner in shard.staying
+            crowding, _, _, donor = max(
+                (
+                    cluster.crowding(shard, owner),
+                    not cluster.is_anchor(shard, owner),
+                    cluster.relative_load(owner),
+                    owner,
+                )
+                for owner in shard.staying
             )
             receiver = cluster.best_receiver(shard, receivers, donor) if crowding else None
             if receiver is None or cluster.crowding(shard, receiver, donor) >= crowding:
@@ -291,10 +364,47 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
             cluster.move(shard, receiver, donor)
 
 
-def _balance(cluster: ClusterLoad, measure: int) -> bool:
+def _even_active_groups(cluster: ClusterLoad, receivers: list[int]) -> None:
+    """Give ``receivers`` their share of each active shard group."""
+    groups: dict[int, list[PlannedShard]] = {}
+    for shard in cluster.shards.values():
+        if shard.active:
+            groups.setdefault(shard.group_id, []).append(shard)
+    for shards in groups.values():
+        while _move_active_copy(cluster, shards, receivers):
+            pass
+
+
+def _move_active_copy(cluster: ClusterLoad, shards: list[PlannedShard], receivers: list[int]) -> bool:
+    """Plan a move to a node that has at least two replicas of a group fewer than the donor, or return False."""
+    counts = {node_id: cluster.active_copies(shards[0], node_id) for node_id in cluster.serving}
+    for receiver in sorted(receivers, key=lambda node_id: (counts[node_id], cluster.relative_load(node_id))):
+        if not (donors := {node_id for node_id, count in counts.items() if count > counts[receiver] + 1}):
+            break
+        ranks = [
+            (
+                -counts[donor],
+                cluster.is_anchor(shard, donor),
+                -cluster.in_history[shard.history][receiver],
+                -cluster.relative_load(donor),
+                shard.id,
+                donor,
+            )
+            for shard in shards
+            for donor in shard.staying
+            if donor in donors and cluster.can_move(shard, donor, receiver)
+        ]
+        if ranks:
+            shard_id, donor = min(ranks)[-2:]
+            cluster.move(cluster.shards[shard_id], receiver, donor)
+            return True
+    return False
+
+
+def _balance(cluster: ClusterLoad, measure: int, *, anchors: bool) -> bool:
     """Move replicas until one load measure (bytes or replica count) is balanced or cannot be improved.
 
-    Returns True if any replica was moved.
+    The replicas of anchors move only if ``anchors`` is true. Returns True if any replica was moved.
     """
     target = cluster.target[measure]
     moved = False
@@ -310,7 +420,7 @@ def _balance(cluster: ClusterLoad, measure: int) -> bool:
                 return moved
             if pair in useless or uneven.isdisjoint(pair):
                 continue
-            if _move_best_copy(cluster, measure, *pair):
+            if _move_best_copy(cluster, measure, *pair, anchors=anchors):
                 useless = {other for other in useless if set(pair).isdisjoint(other)}
                 break
             useless.add(pair)
@@ -319,7 +429,7 @@ def _balance(cluster: ClusterLoad, measure: int) -> bool:
         moved = True
 
 
-def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int) -> bool:
+def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int, *, anchors: bool) -> bool:
     """Plan the replica move that best balances two nodes; return False if no move improves the balance."""
     fitting = min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
@@ -328,13 +438,15 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
     # If the receiver is below both its byte and replica targets, prefer the replica size that reaches both together.
     fair_bytes = missing_bytes / missing_copies if measure == BYTES and missing_copies >= 1 else None
     copies_gain = (apart_copies - 1) / mean_copies / mean_copies
-    best: tuple[bool, float, int, int] | None = None
+    best: tuple[float, bool, int, float, int, int] | None = None
     for shard in cluster.copies_on[donor].values():
-        if shard.dropped or receiver in shard.occupied or cluster.all_owners_down(shard):
+        if shard.active and cluster.active_copies(shard, donor) <= cluster.active_copies(shard, receiver):
             continue
         # The gain is half the amount by which the move lowers the sum of squared deviations.
         size_bytes = shard.size_bytes
         if size_bytes / mean_bytes * ((apart_bytes - size_bytes) / mean_bytes) + copies_gain < _MIN_GAIN:
+            continue
+        if (is_anchor := cluster.is_anchor(shard, donor)) and not anchors:
             continue
         # When balancing bytes, prefer the largest replica that takes neither node past its target. Otherwise prefer the
         # smallest replica.
@@ -342,8 +454,15 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
         wanted: float = -size_bytes if large else size_bytes
         if large and fair_bytes is not None:
             wanted = abs(size_bytes - fair_bytes)
-        rank = (not large, wanted, cluster.in_group[receiver, shard.group_id], shard.id)
-        if (best is None or rank < best) and cluster.crowding(shard, receiver, donor) <= cluster.crowding(shard, donor):
+        rank = (
+            shard.start_ns if is_anchor else -math.inf,
+            not large,
+            -cluster.in_history[shard.history][receiver],
+            wanted,
+            cluster.in_group[receiver, shard.group_id],
+            shard.id,
+        )
+        if (best is None or rank < best) and cluster.can_move(shard, donor, receiver):
             best = rank
     if best is None:
         return False

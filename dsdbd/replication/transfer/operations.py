@@ -222,8 +222,9 @@ class ShardOperations:
             raise RequestError(f'unknown operation "{request.op}"; must be one of {", ".join(OPERATIONS)}')
         state, sizes, down = self._node.metadata.state, stored.shard_bytes(), stored.down
         closed = closed_nodes(self._node, self._detector)
+        now_ns = self._node.clock.now_ns()
         if request.op == "rebalance":
-            return move_plans.plan_rebalance(state, sizes, down, closed=closed)
+            return move_plans.plan_rebalance(state, sizes, down, closed=closed, now_ns=now_ns)
         registrations = self._registrations(request.node)
         refusals = tuple(self._quorum_blockers(registrations, down)) if request.op in ("remove", "replace") else ()
         if request.op in ("pause", "resume"):
@@ -236,11 +237,13 @@ class ShardOperations:
         data_id = registrations.data.id
         match request.op:
             case "add":
-                return _plan_add(_serving(state, data_id), sizes, down, data_id, closed)
+                return _plan_add(_serving(state, data_id), sizes, down, data_id, closed, now_ns)
             case "replace":
-                plan = move_plans.plan_replace(state, sizes, down, data_id, self._data_id(request.to), closed=closed)
+                plan = move_plans.plan_replace(
+                    state, sizes, down, data_id, self._data_id(request.to), closed=closed, now_ns=now_ns
+                )
             case "drain" | "remove":
-                plan = move_plans.plan_drain(state, sizes, down, data_id, closed=closed)
+                plan = move_plans.plan_drain(state, sizes, down, data_id, closed=closed, now_ns=now_ns)
                 if len(state.data_nodes) == 1:
                     refusals = (
                         f"data node {data_id} is the only data node, so its shards cannot be moved elsewhere",
@@ -466,10 +469,10 @@ def _serving(state: MetaState, data_id: int) -> MetaState:
 
 
 def _plan_add(
-    state: MetaState, sizes: dict[int, int], down: frozenset[int], data_id: int, closed: tuple[int, ...]
+    state: MetaState, sizes: dict[int, int], down: frozenset[int], data_id: int, closed: tuple[int, ...], now_ns: int
 ) -> move_plans.MovePlan:
     """Plan the shard moves to a new node: first any missing replicas it can host, then its share of the rest."""
-    missing = move_plans.plan_restore(state, sizes, down, closed=closed)
+    missing = move_plans.plan_restore(state, sizes, down, closed=closed, now_ns=now_ns)
     wanted = [
         (move, size)
         for move, size in zip(missing.moves, missing.sizes, strict=True)
@@ -478,7 +481,7 @@ def _plan_add(
     moves = tuple(move for move, _ in wanted)
     for command in move_plans.MovePlan(moves).commands():
         state = begin_moves(state, command, Context(0, 0))[0]
-    share = move_plans.plan_add(state, sizes, down, data_id, closed=closed)
+    share = move_plans.plan_add(state, sizes, down, data_id, closed=closed, now_ns=now_ns)
     if share.refusals:
         return share
     return share._replace(moves=(*moves, *share.moves), sizes=(*(size for _, size in wanted), *share.sizes))

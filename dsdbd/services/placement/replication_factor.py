@@ -119,7 +119,15 @@ class ReplicationFactor(LeaderJob):
         sizes = await self._sizes()
         state, down, gone = self._node.metadata.state, self._detector.down(), self._lost_nodes()
         room = replica_counts.free_transfer_slots(state, down)
-        plan = await asyncio.to_thread(move_plans.plan_restore, state, sizes, down, gone, closed=self._closed_nodes())
+        plan = await asyncio.to_thread(
+            move_plans.plan_restore,
+            state,
+            sizes,
+            down,
+            gone,
+            closed=self._closed_nodes(),
+            now_ns=self._node.clock.now_ns(),
+        )
         if plan.refusals and plan.refusals != self._logged_reasons:
             log.error("missing replicas cannot be restored", reason="; ".join(plan.refusals))
         self._logged_reasons = plan.refusals
@@ -143,7 +151,12 @@ class ReplicationFactor(LeaderJob):
         if not (room := replica_counts.free_transfer_slots(state, down, per_node=1)):
             return
         plan = await asyncio.to_thread(
-            move_plans.plan_spread, state, await self._sizes(), down, closed=self._closed_nodes()
+            move_plans.plan_spread,
+            state,
+            await self._sizes(),
+            down,
+            closed=self._closed_nodes(),
+            now_ns=self._node.clock.now_ns(),
         )
         ordered = plan.first(room)
         for command in ordered.commands():

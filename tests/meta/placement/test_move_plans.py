@@ -228,10 +228,7 @@ def test_rebalance_evens_load_and_converges(shape, joining, kind, seed):
     complete(machine)
     check_copies(before, owners(machine.state))
     if kind != "any":
-        assert move_plans.plan_rebalance(machine.state, sizes, ()).moves == ()
         check_even(machine.state, dict.fromkeys(sizes, 1))
-    for _ in range(4):  # a replica that has just arrived may move again, but the process converges
-        carry_out(machine, move_plans.plan_rebalance(machine.state, sizes, ()))
     assert move_plans.plan_rebalance(machine.state, sizes, ()).moves == ()
 
 
