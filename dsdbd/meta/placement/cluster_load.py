@@ -6,7 +6,6 @@ This module performs no I/O.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from functools import cached_property
 from itertools import groupby
 from typing import TYPE_CHECKING
 
@@ -104,6 +103,7 @@ class ClusterLoad:
                 self.shards[place.shard.id] = PlannedShard(place, sizes.get(place.shard.id, 0), position, active=active)
         for place in lookups.dropped_shards(state):
             self.shards[place.shard.id] = PlannedShard(place, sizes.get(place.shard.id, 0), dropped=True)
+        self._anchors: dict[History, int] | None = None
         self._relative: dict[int, float] = {}
         self.load = (dict.fromkeys(self.nodes, 0), dict.fromkeys(self.nodes, 0))
         """The bytes per node and the replica count per node."""
@@ -155,8 +155,7 @@ class ClusterLoad:
             found[measure].update((node_id, max(1e-9, load * scale)) for node_id, load in wanted.items())
         return found
 
-    @cached_property
-    def _anchors(self) -> dict[History, int]:
+    def _choose_anchors(self) -> dict[History, int]:
         owners: defaultdict[History, list[list[int]]] = defaultdict(list)
         for shard in newest_first(self.shards.values()):
             if not shard.dropped:
@@ -165,6 +164,8 @@ class ClusterLoad:
 
     def is_anchor(self, shard: PlannedShard, node_id: int) -> bool:
         """Return True if the node keeps the shard's history together (see ``histories``)."""
+        if self._anchors is None:
+            self._anchors = self._choose_anchors()
         return self._anchors.get(shard.history) == node_id
 
     def active_copies(self, shard: PlannedShard, node_id: int) -> int:
@@ -228,6 +229,7 @@ class ClusterLoad:
     def complete_moves(self) -> list[ShardMove]:
         """Remove and return the planned moves, and treat them as complete, so that their replicas can move again."""
         moves, self.moves = self.moves, []
+        self._anchors = None
         for move in moves:
             shard = self.copies_on[move.node_id][move.shard_id] = self.shards[move.shard_id]
             shard.arriving.remove(move.node_id)

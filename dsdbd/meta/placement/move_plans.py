@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 
 TOLERANCE = 0.05
 """The deviation from the target load (5%) within which a node is balanced. Closer balancing is not worthwhile."""
+_ANCHOR_TOLERANCE = 0.1
+"""The deviation (10%) that a rebalance accepts rather than split a history."""
 _MIN_GAIN = 1e-9
 """The minimum improvement in balance for a move, so that rounding errors cannot move a replica back and forth."""
 
@@ -167,7 +169,7 @@ def plan_rebalance(
     closed: Collection[int] = (),
     now_ns: int | None = None,
 ) -> MovePlan:
-    """Plan moves that spread replicas across zones and then balance the load to within ``TOLERANCE``."""
+    """Plan moves that spread replicas across zones and then balance the load to within the tolerances."""
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     moves: list[ShardMove] = []
     while True:
@@ -407,12 +409,13 @@ def _balance(cluster: ClusterLoad, measure: int, *, anchors: bool) -> bool:
     The replicas of anchors move only if ``anchors`` is true. Returns True if any replica was moved.
     """
     target = cluster.target[measure]
+    tolerance = _ANCHOR_TOLERANCE if anchors else TOLERANCE
     moved = False
     useless: set[tuple[int, int]] = set()
     """The (source, target) node pairs for which no move improves the balance until either node's load changes."""
     while True:
         excess = {node_id: cluster.excess(measure, node_id) for node_id in cluster.serving}
-        uneven = {node_id for node_id, load in excess.items() if abs(load) > TOLERANCE * target[node_id]}
+        uneven = {node_id for node_id, load in excess.items() if abs(load) > tolerance * target[node_id]}
         ordered = sorted(cluster.serving, key=lambda node_id: (excess[node_id], node_id))
         takers = [node_id for node_id in ordered if excess[node_id] < 0 and node_id in cluster.receivers]
         for pair in product(reversed(ordered), takers):
