@@ -12,12 +12,13 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.limits import MAX_PROMQL_LISTED
 from dsdbd.model.columns import Int64s
+from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, stored_name
-from dsdbd.model.scan import Edge, ScanRequest, SeriesSet
+from dsdbd.model.scan import Edge, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.metric_names import Metric, Source, numeric_fields, sources
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, sample_values
 from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
 from dsdbd.promql.reading.series_labels import series_labels
@@ -120,7 +121,7 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
     """
     predicate, (min_ns, max_ns) = source_predicate(source, with_infinite_bound=False), selection.times_ns()
     shared = None
-    if not selection.matchers or len(numeric_fields(source.summary)) <= 1:
+    if not selection.matchers or _has_one_metric(source.summary):
         shared = SeriesInTime(reader, min_ns, max_ns).series(source.measurement, predicate)
     for metric in source.metrics:
         if shared is not None:
@@ -134,11 +135,23 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
                 fields=stored_fields(source, [metric]),
                 edge=Edge(1, newest=True),
             )
-            found = [take_series(one.series, np.unique(one.run_series)) for one in reader.scan(request)]
+            found = [_series_with_samples(chunk, metric.field) for chunk in reader.scan(request)]
         for series in found:
             rows = _selected_rows(series, metric, source)
             if len(rows):
                 yield metric, series if len(rows) == len(series) else take_series(series, rows)
+
+
+def _has_one_metric(summary: MeasurementSummary) -> bool:
+    """Return True if every point of a measurement is a sample of the same field."""
+    return len(numeric_fields(summary)) <= 1 and not summary.changed and FieldType.STRING not in summary.fields.values()
+
+
+def _series_with_samples(chunk: ScanChunk, field: str) -> SeriesSet:
+    """Return the series of a chunk, except for those that have only strings in a field."""
+    _, valid = sample_values(chunk.fields, field, len(chunk))
+    rows = chunk.run_series if valid is None else np.repeat(chunk.run_series, chunk.run_lengths())[valid]
+    return take_series(chunk.series, np.unique(rows))
 
 
 def _selected_rows(series: SeriesSet, metric: Metric, source: Source) -> Int64s:

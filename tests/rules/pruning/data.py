@@ -64,6 +64,8 @@ def load(cluster, seed):
             history.write(nodes[1], lines[8:], database)
             history.write(nodes[2], lines[:8], database)
             history.write(nodes[0], [f'cpu,host=c changed="text",widened=0.5 {START + DAY + 1}'], database)
+            history.write(nodes[0], [f"retyped,host=a value=1 {START}"], database)
+            history.write(nodes[0], [f'retyped,host=c value="text" {START + DAY}'], database)
     for database in ("old", "old_one"):
         nodes[0].rows(f"ALTER RETENTION POLICY autogen ON {database} {history.clause()}")
     wait_until(lambda: [one["pending"] for one in nodes[0].status()["downsampling"]] == [0, 0], "downsampling", 90, 0.5)
@@ -87,6 +89,8 @@ def _series():
     yield "clash,dc=x", 'value={},host="b"'
     yield "lone,host=b", "value={},only={}"
     yield "lone,host=e", 'value={},n="text"'
+    yield "level,host=a", "value={}"
+    yield "level,host=c", 'state="off"'
     for host in "abcd":
         yield f"latency,host={host}", "count=9,sum={},1=3,2=5,+Inf=9"
 

@@ -104,7 +104,7 @@ class Statements(random.Random):
         return Case(clients.influxql, text + self._mostly("", ending))
 
     def _matchers(self):
-        names = ("cpu_n", "cpu_rare", "cpu_changed", "mem", "clash", "lone", "latency_bucket")
+        names = ("cpu_n", "cpu_rare", "cpu_changed", "mem", "clash", "lone", "level", "latency_bucket")
         name = self._mostly(("=", self._any("cpu", self.choice(names))), ("=~", "cpu|mem"), ("=~", "l.*"))
         regex = self._alternatives()
         usual = self._any(("=", self._host()), ("=~", regex), ("=~", f"({regex})"))

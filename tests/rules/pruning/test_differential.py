@@ -129,3 +129,12 @@ def test_sql_pitfalls(nodes, client):
 def test_other_pitfall(nodes, database, case):
     is_ok, _ = compare(case, nodes[0], database)
     assert is_ok
+
+
+@pytest.mark.parametrize(("metric", "day"), [("cpu_changed", 1), ("level", 0), ("retyped", 0)])
+def test_strings_are_not_listed_as_metrics(nodes, metric, day):
+    arguments = {"match[]": f'{metric}{{host="c"}}', "start": data.START + day * data.DAY}
+    for path in ("series", "label/__name__/values"):
+        case = Case(clients.promql, path, arguments)
+        compare(case, nodes[0], "plain")
+        assert case.send(nodes[0], "plain")[1]["data"] == []
