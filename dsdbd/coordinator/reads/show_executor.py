@@ -75,7 +75,8 @@ class ShowExecutor:
             or may_miss_shards
             or cancelled.options.needs_quorum(found)
         ]
-        times, wanted = (MIN_TIME_NS, MAX_TIME_NS), partial(predicates.of_show, statement)
+        times = predicates.times_of_show(statement, now_ns) if cancelled.options.prunes else (MIN_TIME_NS, MAX_TIME_NS)
+        wanted = partial(predicates.of_show, statement)
         reads = [self._cluster.gather(request, None, times, cancelled, wanted=wanted) for request in requests]
         results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)
         parts: list[Listing | bytes] = []

@@ -45,6 +45,11 @@ SELECT value INTO TARGET FROM cpu, lone WHERE host = 'b' GROUP BY host SLIMIT 1
 SELECT count(n) FROM (SELECT n FROM cpu WHERE host = 'a' AND time < '2024-04-02' OR host = 'c' AND time > '2024-04-02')
 SHOW MEASUREMENTS WHERE host = 'a' AND host = 'e'
 SHOW SERIES FROM lone WHERE host = 'c' AND dc > 'x'
+SHOW SERIES WHERE host = 'a' AND time < '2024-04-02' OR host = 'c' AND time > '2024-04-02'
+SHOW SERIES WHERE dc > 'x' AND time > '2024-04-02T02:00:00Z' AND time < '2024-04-02T01:00:00Z'
+SHOW TAG KEYS WHERE time > '2024-04-02T12:00:00Z'
+SHOW TAG KEYS WHERE host = 'a' AND time > 'never'
+SHOW TAG VALUES WITH KEY = dc WHERE host = 'a' AND time < '2020-01-01'
 SHOW FIELD KEY CARDINALITY WHERE host = 'f'
 """.strip().splitlines()
 """Statements that need a guard in ``coordinator/reads/pruning``. Hosts c, e, f and a are in different shards."""

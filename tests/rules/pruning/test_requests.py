@@ -84,6 +84,15 @@ def test_sql_host_panel(nodes, client):
     assert requests(nodes, nodes[0], Case(client, "SELECT sum(value) FROM rare WHERE host = 'a'")) == 2
 
 
+def test_show_skips_older_groups_without_a_partition_tag(nodes):
+    data.create(nodes[0], "upgraded", [None, data.BY_HOST], 5)
+    write(nodes[0], [f"cpu,host=a,core={day} value=1 {START + day * DAY}" for day in (0, 1)], "upgraded")
+    nodes[0].cluster.barrier()
+    for subject in ("SERIES", "TAG KEYS", "TAG VALUES WITH KEY = core"):
+        case = Case(clients.influxql, f"SHOW {subject} WHERE host = 'a' AND time >= {START + DAY}s")
+        assert sorted(case.send(node, "upgraded")[2] for node in nodes) == [0, 0, 1, 1, 1]
+
+
 def test_remote_read_asks_only_the_owners(nodes):
     case = Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", "a")], (START, END))
     assert requests(nodes, nodes[0], case) <= 2

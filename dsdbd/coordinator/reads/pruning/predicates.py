@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
+from dsdbd.coordinator.reads.queried_shards import time_range
+from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, ast_show
+from dsdbd.influxql.where import split_by_time
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.selection import tag_predicate
 from dsdbd.query.logical_plan import predicate_from_wire
@@ -46,6 +51,16 @@ def of_show(statement: ast_show.SchemaStatement) -> TagPredicate:
         return EVERY_SERIES
     # In SHOW MEASUREMENTS, a different series may satisfy each side of AND.
     return of_condition(statement.condition, AnyOf if isinstance(statement, ast_show.ShowMeasurements) else AllOf)
+
+
+def times_of_show(statement: ast_show.SchemaStatement, now_ns: int) -> tuple[int, int]:
+    """Return the inclusive time range of the shards that a SHOW statement examines."""
+    if isinstance(statement, ast_show.ShowSeries | ast_show.ShowTagKeys | ast_show.ShowTagValues):
+        with contextlib.suppress(RequestError):  # The owners report an invalid condition.
+            low, high = time_range(split_by_time(statement.condition, now_ns))
+            if low <= high:
+                return low, high
+    return MIN_TIME_NS, MAX_TIME_NS
 
 
 def _may_be_invalid(condition: ast.Expr | None) -> bool:
