@@ -14,15 +14,14 @@ import msgspec
 from dsdbd import query
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.pruning import predicates
-from dsdbd.coordinator.reads.pruning.schemas import has_columns, has_only_raw_points
-from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_downsampled, are_partitioned, pruned_shards
+from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, has_columns, has_only_raw_points
+from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned, pruned_shards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import ShardUnavailable
 from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.lookups import all_shards
-from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.paging.steps import RowEstimate
 from dsdbd.query.schema import without_markers
@@ -107,13 +106,12 @@ class RowReader:
     async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:
         """Return a schema that shows whether a plan's measurement has summaries in the plan's time range."""
         request, times = _schema_request(plan), (plan.min_ns, plan.max_ns)
-        if self._cluster.pruned(request, plan, times, cancelled.options):
+        use = SchemaUse(predicates.of_plan(plan, request.database, request.policy))
+        if lookup := self._cluster.pruned_lookup(request, times, cancelled.options, lambda: use):
             policy = lookups.policy(self.metadata.state, request.database, request.policy)
-            groups = lookups.groups_overlapping(policy, *times)
-            if has_only_raw_points(policy, groups, request.names[0]):
+            if has_only_raw_points(policy, lookups.groups_overlapping(policy, *times), request.names[0]):
                 return {}
-            found = await self._cluster.schemas(request, times, cancelled, wanted=_series_of(plan))
-            if not are_downsampled(groups) or any(may_have_summaries(one.fields) for one in found.values()):
+            if lookup.suffices(found := await self._cluster.schemas(request, times, cancelled, wanted=lookup.series)):
                 return found
         return await self._cluster.schemas(request, times, cancelled)
 

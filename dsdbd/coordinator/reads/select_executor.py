@@ -21,7 +21,7 @@ from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_do
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
-from dsdbd.coordinator.reads.pruning.schemas import use_of_select
+from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, use_of_select
 from dsdbd.coordinator.reads.queried_shards import schema_requests, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
@@ -62,7 +62,7 @@ class _Select(msgspec.Struct, frozen=True):
     now_ns: int
     times: Sequence[TimePart]
     is_small: bool
-    wanted: WantedSeries | None = None
+    use: SchemaUse | None = None
 
 
 class SelectExecutor:
@@ -80,18 +80,18 @@ class SelectExecutor:
         self.rows = RowReader(node, cluster, threads)
 
     async def select(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, wanted: WantedSeries | None = None
+        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, use: SchemaUse | None = None
     ) -> AsyncGenerator[ResultPart, None]:
         """Return a generator that yields the result of a fully qualified SELECT in parts.
 
         Only one part is read ahead, so results do not accumulate for a slow client. Close the generator if you do not
         exhaust it. Both this method and the generator raise RequestError, NotFound, ShardUnavailable or QueryCancelled.
 
-        If the caller ignores empty tags and casts all fields, ``wanted`` may limit the schemas to the selected series.
+        If the caller ignores empty tags and casts all fields, ``use`` may limit the schemas to the selected series.
         """
         await self._threads.wait_for_turn(cancelled)
         parsed = _Select(
-            statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), wanted
+            statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), use
         )
         state = self._node.metadata.state
         schemas, prefetched = await self._schemas(parsed, cancelled)
@@ -236,11 +236,11 @@ class SelectExecutor:
             return {source: await self.cluster.schemas(one, times, cancelled) for source, one in requests.items()}, None
         ((source, request),) = requests.items()
         await self.cluster.confirm_shards(request, times, cancelled.options)
-        lookup = self.cluster.pruned_lookup(request, times, cancelled.options, partial(use_of_select, parsed.statement))
-        points = cancelled.points.used
-        found, prefetched = await self._look_up(
-            parsed, request, times, cancelled, lookup.series if lookup else parsed.wanted
+        lookup = self.cluster.pruned_lookup(
+            request, times, cancelled.options, lambda: parsed.use or use_of_select(parsed.statement)
         )
+        points = cancelled.points.used
+        found, prefetched = await self._look_up(parsed, request, times, cancelled, lookup.series if lookup else None)
         if lookup is not None and not lookup.suffices(found):
             cancelled.points.used = points
             found, prefetched = await self.cluster.schemas(request, times, cancelled), None

@@ -35,13 +35,13 @@ class SchemaUse(NamedTuple):
 
     Attributes:
         series: A predicate that the statement's conditions imply if none of its names is a field.
-        names: All names that the statement references.
+        names: The names whose meaning depends on the schemas.
         columns: The names for which it matters whether such a tag exists.
     """
 
     series: TagPredicate
-    names: AbstractSet[str]
-    columns: AbstractSet[str]
+    names: AbstractSet[str] = frozenset()
+    columns: AbstractSet[str] = frozenset()
 
 
 class PrunedLookup:
@@ -71,12 +71,14 @@ class PrunedLookup:
         return not any(_has_retyped(known, self._use.names) for known in self._registered.values())
 
     def suffices(self, found: Mapping[str, MeasurementSchema]) -> bool:
-        """Return True if the schemas of the other shards cannot change the statement's result."""
+        """Return True if the schemas of the other shards cannot change the statement's result or its warnings."""
+        is_downsampled = are_downsampled(self._groups)
+        if not is_downsampled and not self._use.names:
+            return True
         if found.keys() != self._registered.keys():
             return False
         # A name that one measurement lacks is compared as a field if another measurement has such a field.
         required = self._use.names if len(found) > 1 else self._use.columns
-        is_downsampled = are_downsampled(self._groups)
         for measurement, schema in found.items():
             if is_downsampled and not may_have_summaries(schema.fields):
                 return False

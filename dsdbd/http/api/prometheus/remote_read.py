@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
@@ -13,7 +12,7 @@ from aiohttp import web
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.predicates import of_selections
-from dsdbd.coordinator.reads.pruning.shards import are_downsampled
+from dsdbd.coordinator.reads.pruning.schemas import SchemaUse
 from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
@@ -25,7 +24,6 @@ from dsdbd.influxql.format.expressions import to_text
 from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
-from dsdbd.meta.state import lookups
 from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
@@ -99,15 +97,14 @@ class RemoteReadHandler:
         if not names:
             return found
         statement = select_statement(query, database, policy.name, names)
-        # The warning about downsampled data depends on the schemas of all shards.
-        is_downsampled = are_downsampled(lookups.groups_overlapping(policy, *query.times_ns()))
-        wanted = None if is_downsampled else partial(of_selections, [query])
         reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
         with (
             track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
             client.cancel_when_gone(cancelled),
         ):
-            answer = await reader.select(statement, self._node.clock.now_ns(), cancelled, wanted)
+            answer = await reader.select(
+                statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
+            )
             async with contextlib.aclosing(answer) as parts:
                 async for part in parts:
                     hold.grow(await reader.work(_add, found, query, part))
