@@ -222,8 +222,10 @@ class ClusterReader:
             await self.rewrites.wait(_scope(request, None, times), cancelled)
         return found
 
-    def own_places(self, request: ReadRequest, times: tuple[int, int]) -> tuple[ShardPlace, ...]:
-        """Return the shards in a time range of which this node has an up-to-date replica."""
+    def own_places(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> tuple[ShardPlace, ...]:
+        """Return the shards in a time range that this node can read without involving their other owners."""
+        if options.needs_quorum(lookups.policy(self._node.metadata.state, request.database, request.policy)):
+            return ()
         places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
         return tuple(filter(self._health.is_read_locally, places))
 

@@ -77,6 +77,16 @@ def with_registered_fields(
     }
 
 
+def with_guessed_tags(
+    found: Mapping[str, MeasurementSchema], guessed: Mapping[str, MeasurementSchema]
+) -> dict[str, MeasurementSchema]:
+    """Add the guessed tag keys to schemas, so that a guess with extra keys suits a caller that ignores empty tags."""
+    return {
+        name: msgspec.structs.replace(one, tags=one.tags | guessed.get(name, _UNKNOWN).tags)
+        for name, one in found.items()
+    }
+
+
 def have_same_columns(first: Schemas, second: Schemas) -> bool:
     """Return whether two sets of schemas for the same sources have the same columns.
 

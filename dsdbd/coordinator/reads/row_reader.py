@@ -97,9 +97,7 @@ class RowReader:
             return schema if has_columns(schema, fields, columns) else None
 
         recent = known.shard_groups[-2:][0].start_ns, MAX_TIME_NS  # The newest group may still be empty.
-        # A quorum read of this node's shards would involve their other owners.
-        own = () if options.needs_quorum(known) else self._cluster.own_places(request, recent)
-        return await sample(own) or await sample(
+        return await sample(self._cluster.own_places(request, recent, options)) or await sample(
             pruned_shards(self.metadata.state, database, policy, _ALL_TIMES, lambda: likely)
         )
 

@@ -260,6 +260,8 @@ class SelectExecutor:
         prefetched = None
         if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:
             found, prefetched = both
+            if parsed.use is not None:
+                found = prefetch.with_guessed_tags(found, prefetched.guessed[request.database, request.policy])
         else:
             places = self.cluster.places(request, times, cancelled.options, wanted)
             found = await self.cluster.schemas(request, times, cancelled, places)
@@ -281,6 +283,10 @@ class SelectExecutor:
         """
         recent = self._recent_schemas.get(request)
         if wanted is not None:
+            if not recent and parsed.use is not None:
+                # The plan groups by all tags, and the hosts in this node's shards probably have the same tag keys.
+                own = self.cluster.own_places(request, times, cancelled.options)
+                recent = await self.cluster.schemas(request, times, cancelled, own)
             recent = prefetch.with_registered_fields(recent or {}, request, self._node.metadata.state)
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None

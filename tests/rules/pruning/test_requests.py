@@ -93,9 +93,17 @@ def test_show_skips_older_groups_without_a_partition_tag(nodes):
         assert sorted(case.send(node, "upgraded")[2] for node in nodes) == [0, 0, 1, 1, 1]
 
 
-def test_remote_read_asks_only_the_owners(nodes):
-    case = Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", "a")], (START, END))
-    assert requests(nodes, nodes[0], case) <= 2
+def test_remote_read_of_hosts_with_different_tag_keys(nodes):
+    def read(node, host):
+        case = Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", host)], (START, END))
+        _, (series, _), count = case.send(node, "labels")
+        assert sum(b"rack" in one for one in series) == (host == "c")
+        return count
+
+    fill(nodes, "labels", 1)
+    write(nodes[0], [f"cpu,host=c,rack=1 value=1 {START}"], "labels")
+    node = next(one for one in nodes if not any(data.has_host(one, "labels", host) for host in "ac"))
+    assert [read(node, host) for host in "acac"] == [1, 2, 1, 1]
 
 
 def test_sql_notices_summaries_that_were_copied_to_another_shard(nodes):
