@@ -203,6 +203,18 @@ class Aggregates(_Message, frozen=True):
     has_result: bool
 
 
+class ExplainScan(_Message, frozen=True):
+    """A SQL worker's request to describe the shards that an encoded query plan reads. The response is ``Explained``."""
+
+    plan: bytes
+
+
+class Explained(_Message, frozen=True):
+    """The response to ``ExplainScan``."""
+
+    text: str
+
+
 class RequestFailed(_Message, frozen=True):
     """Tells a worker that its request failed. The daemon keeps the error and reports it to the SQL client."""
 
@@ -241,8 +253,8 @@ class Failed(_Message, frozen=True):
 
 
 Command: TypeAlias = Run | Describe
-Request: TypeAlias = FindTables | ListCatalog | OpenScan | ContinueScan | ReadAggregates
-Response: TypeAlias = Tables | Catalog | Rows | Aggregates | RequestFailed
+Request: TypeAlias = FindTables | ListCatalog | OpenScan | ContinueScan | ReadAggregates | ExplainScan
+Response: TypeAlias = Tables | Catalog | Rows | Aggregates | Explained | RequestFailed
 Message: TypeAlias = Setup | Ready | Command | Request | Response | Described | Failed
 Frame: TypeAlias = tuple[Message, Any]
 """A message between the daemon and a SQL worker, together with its binary payload."""

@@ -29,7 +29,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -296,7 +296,11 @@ class ClusterReader:
             places |= {
                 one.shard.id: one for one in self.places(request, query.read_range(plan), cancelled.options, wanted)
             }
-        return self._scatter.choose_owners(places.values(), cancelled)
+        return self.owners_of(places.values(), cancelled)
+
+    def owners_of(self, places: Iterable[ShardPlace], cancelled: Cancellation) -> dict[int, list[ShardPlace]]:
+        """Group shards by the owner that the query uses. Raises ShardUnavailable."""
+        return self._scatter.choose_owners(places, cancelled)
 
     # --- reading local shards
 

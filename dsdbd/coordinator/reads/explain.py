@@ -89,7 +89,7 @@ async def explain(
     plan_lines: list[str] = []
     for nested in plans:
         shards = {
-            source: _shard_lines(node, reads.cluster.owners(*source, read, cancelled))
+            source: shard_lines(node, reads.cluster.owners(*source, read, cancelled))
             for source, read in _plans_by_source(nested).items()
         }
         plan_lines += query.explain_plan(nested, schemas, shards)
@@ -140,7 +140,7 @@ def _plans_by_source(nested: NestedPlan) -> dict[tuple[str, str], list[SelectPla
     return found
 
 
-def _shard_lines(node: LocalNode, by_owner: Mapping[int, Sequence[ShardPlace]]) -> list[str]:
+def shard_lines(node: LocalNode, by_owner: Mapping[int, Sequence[ShardPlace]]) -> list[str]:
     """Return an EXPLAIN line for each shard that is read, naming the node to read from and the partition tag."""
     lines = []
     read = Counter(place.group.id for places in by_owner.values() for place in places)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd import query
+from dsdbd.coordinator.reads.explain import shard_lines
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, has_columns, has_only_raw_points
@@ -141,6 +142,13 @@ class RowReader:
         if len(responses) == 1 and isinstance(responses[0], query.PartialResult):
             return responses[0]
         return await cancelled.guard(self._threads.run(merged, plan, responses))
+
+    async def explain(self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int]) -> list[str]:
+        """Return an EXPLAIN line for each shard that a plan reads."""
+        if (places := self._places(plan, shards)) is None:
+            request, times = _request("rows", plan), (plan.min_ns, plan.max_ns)
+            places = self._cluster.places(request, times, cancelled.options, _series_of(plan))
+        return shard_lines(self._node, self._cluster.owners_of(places, cancelled))
 
     def read(
         self,

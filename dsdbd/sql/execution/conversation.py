@@ -85,6 +85,8 @@ class Conversation:
             case protocol.ReadAggregates(plan, bucket_ns, zones):
                 partial = self.reads.aggregate(decode_plan(plan), bucket_ns, zones)
                 return protocol.Aggregates(partial is not None), b"" if partial is None else encode_partial(partial)
+            case protocol.ExplainScan(plan):
+                return protocol.Explained(self.reads.explain(decode_plan(plan))), b""
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
     def _open_scan(self, plan: SelectPlan, needs_every_point: bool) -> Generator[protocol.Frame, None, None]:

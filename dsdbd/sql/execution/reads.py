@@ -22,6 +22,7 @@ from dsdbd.query import QueryCancelled
 from dsdbd.query.downsampling.resolution import loss_of
 from dsdbd.query.schema import without_markers
 from dsdbd.sql.interface import SqlError
+from dsdbd.sql.statements.statement import quoted
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
@@ -140,6 +141,13 @@ class Reads:
         for grouped in [replace(plan, interval_ns=bucket_ns, timezone=zone) for zone in zones] or [plan]:
             self._check_resolution(grouped, is_aggregate=True)
         return found
+
+    def explain(self, plan: SelectPlan) -> str:
+        """Describe the shards that a query plan reads."""
+        self._check_allowed(plan)
+        source, lines = plan.sources[0], self.wait(self._rows.explain(plan, self._cancellation(), self._shards))
+        table = ".".join(map(quoted, (source.database, source.policy, source.measurements[0].name)))
+        return "\n  ".join([f"Shards of {table}:", *(lines or ["none"])])
 
     def _checked(self, batches: Iterator[Any], plan: SelectPlan, needs_every_point: bool) -> Iterator[Any]:
         """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""

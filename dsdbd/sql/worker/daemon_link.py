@@ -10,7 +10,7 @@ from dsdbd.query import decode_partial, encode_plan
 from dsdbd.sql import protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from dsdbd.query import PartialResult, SelectPlan
     from dsdbd.sql.pushdown.limit_pushdown import LimitPushdown
@@ -39,6 +39,8 @@ class DaemonLink:
         """The row limit to push down if the statement reads a single table, or None."""
         self.needs_every_point = False
         """Whether the statement has an aggregate that must not be computed from downsampled rows."""
+        self.on_read: Callable[[SelectPlan], None] | None = None
+        """If set, it is called before each plan is read."""
         self.failure: Exception | None = None
         """The first exception raised by a scan. It is saved because DuckDB reports it only as a string."""
 
@@ -46,6 +48,7 @@ class DaemonLink:
         """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
         self._tables, self.needs_every_point, self.use = {}, False, None
+        self.on_read = None
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
@@ -79,6 +82,8 @@ class DaemonLink:
 
     def read_rows(self, plan: SelectPlan) -> Iterator[Any]:
         """Execute a query plan and yield its rows as record batches."""
+        if self.on_read:
+            self.on_read(plan)
         scan = next(self._scans)
         request: protocol.Request = protocol.OpenScan(
             scan, encode_plan(self.limit.apply(plan) if self.limit else plan), self.needs_every_point
@@ -93,10 +98,16 @@ class DaemonLink:
 
     def read_aggregates(self, plan: SelectPlan, bucket_ns: int, zones: Sequence[str]) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
+        if self.on_read:
+            self.on_read(plan)
         response, payload = self._request(
             protocol.ReadAggregates(encode_plan(plan), bucket_ns, tuple(zones)), protocol.Aggregates
         )
         return decode_partial(plan, bytes(payload)) if response.has_result else None
+
+    def explain(self, plan: SelectPlan) -> str:
+        """Describe the shards that a query plan reads."""
+        return self._request(protocol.ExplainScan(encode_plan(plan)), protocol.Explained)[0].text
 
     def note_failure(self, error: Exception) -> None:
         """Record why a scan failed."""

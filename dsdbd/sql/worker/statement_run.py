@@ -26,6 +26,7 @@ from dsdbd.sql.worker.duckdb_errors import (
     lacks_time_column,
     to_sql_error,
 )
+from dsdbd.sql.worker.explained_shards import ExplainedShards
 from dsdbd.sql.worker.parameter_values import duckdb_values
 
 if TYPE_CHECKING:
@@ -102,7 +103,7 @@ class StatementRun:
         with self._translating_errors():
             bound = self._bind(text, parameters)
             values = duckdb_values(parameters, bound, self._instance, self._client.literal_context)
-            batch, names = self._start(bound, values)
+            batch, names = self._explain(bound, values) if bound.explain else self._start(bound, values)
         schema = self._with_names(self._reader.schema, names)
         warning = bound.warning()
         chunk: list[Any] = []
@@ -138,6 +139,15 @@ class StatementRun:
         for name, relation in bound.relations.items():
             instance.register(name, relation)
         return bound
+
+    def _explain(self, bound: BoundStatement, parameters: Parameters) -> tuple[Any, list[str]]:
+        """Start an EXPLAIN statement like ``_start``, and add the shards to its result."""
+        shards = ExplainedShards(bound, self._instance, self._daemon)
+        batch, names = self._start(bound, parameters)
+        with self._reader as rest:
+            result = pa.Table.from_batches([batch, *rest])
+        self._reader = shards.added_to(result, parameters).to_reader()
+        return self._next_batch(), names
 
     def _start(self, bound: BoundStatement, parameters: Parameters) -> tuple[Any, list[str]]:
         """Start running the statement, with aggregate pushdown if possible.

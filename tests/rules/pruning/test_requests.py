@@ -1,5 +1,6 @@
 """A query about one host needs at most one request to another node. Deletes still reach every shard."""
 
+import json
 from functools import partial
 
 import pytest
@@ -82,6 +83,28 @@ def test_sql_host_panel(nodes, client):
         assert requests(nodes, nodes[0], Case(client, text, parameters)) == 1, text
     # The coordinator's own shards lack this measurement, so an owner also has to supply the schema.
     assert requests(nodes, nodes[0], Case(client, "SELECT sum(value) FROM rare WHERE host = 'a'")) == 2
+
+
+@pytest.mark.parametrize("client", [clients.postgresql, partial(clients.postgresql, dialect="duckdb")])
+def test_sql_explain_lists_the_shards(nodes, client):
+    def explain(text, parameters=(), prune="true"):
+        is_ok, result, count = Case(client, f"EXPLAIN {text}", parameters).send(nodes[0], "d", prune)
+        assert is_ok, result
+        ((_, plan),) = result[1]
+        return plan, count
+
+    one = "(partition tag host, 1 of 5 shards)"
+    for text, parameters in SQL_PANELS:
+        for prefix in ("", "ANALYZE ", "(FORMAT text) "):
+            plan, count = explain(prefix + text, parameters)
+            assert (plan.count(one), count > 0) == (7, prefix == "ANALYZE "), plan
+    assert "5 of 5 shards" in explain(*SQL_PANELS[0], prune="false")[0]
+    assert "5 of 5 shards" in explain("SELECT * FROM cpu WHERE host = 'a' OR value > 1")[0]
+    union = "SELECT value FROM cpu WHERE host = 'a' UNION ALL SELECT value FROM rare WHERE host = 'a'"
+    assert "use EXPLAIN ANALYZE" in explain(union)[0]
+    assert explain(f"ANALYZE {union}")[0].count(one) == 14
+    assert json.loads(explain("(FORMAT JSON) SELECT value FROM cpu")[0])
+    assert "shards" not in explain("SELECT 1")[0] + explain("SELECT * FROM system.nodes")[0]
 
 
 def test_show_skips_older_groups_without_a_partition_tag(nodes):
