@@ -13,6 +13,7 @@ import pyarrow as pa
 from dsdbd import query
 from dsdbd.coordinator.reads import subqueries as nested_reads
 from dsdbd.coordinator.reads.owner_response import OwnerResponse
+from dsdbd.coordinator.reads.pruning.subqueries import narrowed
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.limits import MAX_EXPLAINED_SHARDS
@@ -82,6 +83,9 @@ async def explain(
     started_s = clock.monotonic_s()
     if analyze:
         cancelled.observer = timer
+    lines = [to_text(statement)]
+    if cancelled.options.prunes:
+        statement = narrowed(statement, node.metadata.state)
     schemas = await reads.schemas(statement, now_ns, cancelled)
     schemas_s = clock.monotonic_s()
     plans, _ = await cancelled.guard(reads.work(query.plan_by_types, statement, schemas, now_ns))
@@ -93,7 +97,6 @@ async def explain(
             for source, read in _plans_by_source(nested).items()
         }
         plan_lines += query.explain_plan(nested, schemas, shards)
-    lines = [to_text(statement)]
     if not analyze:
         lines += ["  " + line for line in plan_lines]
         return _text_rows("QUERY PLAN", lines)

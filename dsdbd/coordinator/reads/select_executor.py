@@ -22,6 +22,7 @@ from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, use_of_select
+from dsdbd.coordinator.reads.pruning.subqueries import narrowed
 from dsdbd.coordinator.reads.queried_shards import schema_requests, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
@@ -90,6 +91,8 @@ class SelectExecutor:
         If the caller ignores empty tags and casts all fields, ``use`` may limit the schemas to the selected series.
         """
         await self._threads.wait_for_turn(cancelled)
+        if cancelled.options.prunes:
+            statement = narrowed(statement, self._node.metadata.state)
         parsed = _Select(
             statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), use
         )

@@ -95,6 +95,26 @@ class Statements(random.Random):
     def select(self):
         return Case(clients.influxql, self._select(into=" INTO TARGET" * (self.random() < 0.06)))
 
+    def subquery(self):
+        """Return a statement in which only the outer condition selects the hosts."""
+        call = f"{self._any('count', 'sum', 'max', 'last', 'median')}({self._name()})"
+        column = self._any(call, call, f"difference({call})", self._name(), "top(value, dc, 2)") + " AS x"
+        column += self._mostly("", "", ", dc AS host", ", host", ", last(status) AS host", ", *", ", min(n)")
+        groups = self._mostly("host", "*", "host, dc", "host::tag", "dc", "/o/")
+        groups += ", time(6h)" * (call in column and self.random() < 0.7)
+        where = self._mostly("", f"WHERE {self.choice(_FILTERS)}", f"WHERE {self._timed_condition()} OR dc = 'y'")
+        endings = ("", "fill(none)", "fill(0)", "fill(previous)", "LIMIT 2", "SLIMIT 2", "SLIMIT 2 SOFFSET 1")
+        source = f"(SELECT {column} FROM {self._source()} {where} GROUP BY {groups} {self._mostly(*endings)})"
+        source = self._mostly(source, source, f"{source}, mem", f"(SELECT x FROM {source} GROUP BY host)")
+        where = self._mostly(
+            self._timed_condition(),
+            f"({self._timed_condition()}) OR ({self._timed_condition()})",
+            f"{self._condition()} AND time < {START + 2 * DAY}s",
+        )
+        outer = self._any("x", "sum(x)", "count(x)", self._any("*", "max(x), host", "first(x)"))
+        groups = self._any("", "GROUP BY host", "GROUP BY dc", "GROUP BY time(12h), *" * ("(" in outer))
+        return Case(clients.influxql, f"SELECT {outer} FROM {source} WHERE {where} {groups} {self._mostly(*endings)}")
+
     def show(self):
         form = self.choice(SHOW_FORMS)
         text = "SHOW " + form.format(self._any("", f"FROM {self._source()}"))

@@ -17,7 +17,7 @@ from tests.rules.pruning.statements import Statements
 
 SEED = int(os.environ.get("PRUNING_SEED", "1"))
 COUNT = int(os.environ.get("PRUNING_STATEMENTS", by_profile(quick=125, full=2000)))
-PERCENTAGES = {"select": 40, "show": 20, "promql": 20, "sql": 12, "postgresql": 8}
+PERCENTAGES = {"select": 30, "subquery": 20, "show": 15, "promql": 15, "sql": 12, "postgresql": 8}
 PITFALLS = """
 SELECT * FROM cpu WHERE host = 'c'
 SELECT max(/a/) FROM cpu WHERE host = 'c'
@@ -43,6 +43,15 @@ SELECT x FROM (SELECT value + rack AS x FROM cpu WHERE host = 'c')
 SELECT count(*) FROM /cpu/ WHERE (host = 'a' AND time < '2024-04-02') OR (host = 'c' AND time > '2024-04-02')
 SELECT value INTO TARGET FROM cpu, lone WHERE host = 'b' GROUP BY host SLIMIT 1
 SELECT count(n) FROM (SELECT n FROM cpu WHERE host = 'a' AND time < '2024-04-02' OR host = 'c' AND time > '2024-04-02')
+SELECT max FROM (SELECT max(value) FROM cpu GROUP BY host SLIMIT 2) WHERE host = 'f'
+SELECT max FROM (SELECT max(value) FROM cpu GROUP BY host) WHERE host = 'f' GROUP BY host SLIMIT 1
+SELECT max FROM (SELECT max(value) FROM cpu GROUP BY host) WHERE host = 'f' OR max > 0
+SELECT max FROM (SELECT max(value) FROM cpu WHERE dc = 'x' OR n > 0 GROUP BY *) WHERE host = 'f' OR host = ''
+SELECT max FROM (SELECT max(value) FROM clash GROUP BY host) WHERE host = 'c'
+SELECT value FROM (SELECT value, dc AS host FROM cpu GROUP BY host) WHERE host = 'x'
+SELECT value FROM (SELECT * FROM clash GROUP BY host) WHERE host = 'a'
+SELECT top FROM (SELECT top(value, 1), host FROM clash GROUP BY host) WHERE host = 'a'
+SELECT max FROM (SELECT max(n) FROM cpu GROUP BY time(1h), host fill(0)) WHERE host = 'f' AND time < '2024-04-02'
 SHOW MEASUREMENTS WHERE host = 'a' AND host = 'e'
 SHOW SERIES FROM lone WHERE host = 'c' AND dc > 'x'
 SHOW SERIES WHERE host = 'a' AND time < '2024-04-02' OR host = 'c' AND time > '2024-04-02'
@@ -101,7 +110,7 @@ def test_random_statements(nodes, kind):
     succeeded, pruned = map(sum, zip(*outcomes, strict=True))
     print(f"{kind}: {len(outcomes)} statements, {succeeded} succeeded, {pruned} of them with fewer requests")
     assert succeeded >= len(outcomes) / 2
-    assert pruned >= len(outcomes) / 6
+    assert pruned >= len(outcomes) / (12 if kind == "subquery" else 6)
 
 
 @pytest.mark.parametrize("text", PITFALLS)
@@ -120,6 +129,7 @@ def test_sql_pitfalls(nodes, client):
     ("database", "case"),
     [
         ("old", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'f'")),
+        ("old", Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", "f")], (0, data.START + data.DAY))),
         ("old", Case(clients.sql, "SELECT value FROM cpu WHERE host = 'f' ORDER BY time")),
         ("mixed", Case(clients.influxql, "SELECT value FROM /./ WHERE host::tag = 'a'")),
         ("mixed", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'c'")),

@@ -107,6 +107,13 @@ def test_sql_explain_lists_the_shards(nodes, client):
     assert "shards" not in explain("SELECT 1")[0] + explain("SELECT * FROM system.nodes")[0]
 
 
+def test_outer_condition_prunes_a_subquery(nodes):
+    text = f"SELECT sum(m) FROM (SELECT max(value) AS m FROM cpu GROUP BY host, time(1h)) WHERE host = 'a' AND {WEEK}"
+    # A statement with subqueries requests the schema and the rows separately.
+    assert [requests(nodes, node, Case(clients.influxql, text)) for node in (nodes[0], nodes[-1])] == [2, 0]
+    assert "1 of 5 shards" in str(nodes[0].rows(f"EXPLAIN {text}", db="d"))
+
+
 def test_show_skips_older_groups_without_a_partition_tag(nodes):
     data.create(nodes[0], "upgraded", [None, data.BY_HOST], 5)
     write(nodes[0], [f"cpu,host=a,core={day} value=1 {START + day * DAY}" for day in (0, 1)], "upgraded")

@@ -2,4 +2,5 @@
 
 ``predicates`` derives a tag predicate from each kind of request, and ``shards`` maps the predicate to shards.
 ``schemas`` decides whether the schemas of those shards are enough to plan a statement.
+``subqueries`` lets an outer condition prune a subquery.
 """

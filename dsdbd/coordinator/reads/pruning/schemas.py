@@ -133,11 +133,11 @@ def use_of_select(select: ast.Select) -> SchemaUse | None:
         return None  # SELECT INTO is split according to the types of all columns.
     columns: set[str] = set()
     names: set[str] = set()
-    if _add_names([field.expr for field in select.fields], columns, are_columns=True) or _add_names(
+    if add_names([field.expr for field in select.fields], columns, are_columns=True) or add_names(
         select.dimensions, names
     ):
         return None
-    _add_names([select.condition], names)
+    add_names([select.condition], names)
     names |= columns
     inner = [use_of_select(source.statement) for source in select.sources if type(source) is ast.SubQuery]
     if not inner:
@@ -152,7 +152,7 @@ def use_of_select(select: ast.Select) -> SchemaUse | None:
     )
 
 
-def _add_names(expressions: Iterable[ast.Expr | None], names: set[str], *, are_columns: bool = False) -> bool:
+def add_names(expressions: Iterable[ast.Expr | None], names: set[str], *, are_columns: bool = False) -> bool:
     """Add the names in expressions to ``names``, and return True if they contain a wildcard or a regex.
 
     A column with ``::tag`` counts too, because a field of that name would hide that the pruned schema lacks the tag.
