@@ -18,7 +18,7 @@ from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
-from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned, pruned_shards
+from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries, are_partitioned
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
@@ -69,6 +69,7 @@ class ClusterReader:
         self._threads = threads
         self.local_shards = LocalShards(node, storage, health)
         self.rewrites = RewriteGuard(node.metadata)
+        self._pruner = ShardPruner()
         self._executor = LocalExecutor(node, storage)
         self._scatter = ScatterGather(node, health, repair, self._read_locally)
 
@@ -169,7 +170,7 @@ class ClusterReader:
             wanted = partial(predicates.of_plan, plan, request.database, request.policy)
         if wanted is None or not options.prunes:
             return None
-        return pruned_shards(self._node.metadata.state, request.database, request.policy, times, wanted)
+        return self._pruner.shards(self._node.metadata.state, request.database, request.policy, times, wanted)
 
     def places(
         self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, wanted: WantedSeries | None
@@ -277,7 +278,7 @@ class ClusterReader:
         if places is None:
             shards = self.local_shards.find(request.database, request.policy, *times)
         else:
-            shards = self._executor.shards(places) if self._health.are_read_locally(places) else None
+            shards = self.local_shards.of(places)
         if shards is None or (
             shards.sole_owner_in is None and shards.places and cancelled.options.needs_quorum(shards.places[0].policy)
         ):

@@ -16,7 +16,7 @@ from dsdbd.coordinator.reads.explain import shard_lines
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, has_columns, has_only_raw_points
-from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned, pruned_shards
+from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import ShardUnavailable
@@ -99,7 +99,7 @@ class RowReader:
 
         recent = known.shard_groups[-2:][0].start_ns, MAX_TIME_NS  # The newest group may still be empty.
         return await sample(self._cluster.own_places(request, recent, options)) or await sample(
-            pruned_shards(self.metadata.state, database, policy, _ALL_TIMES, lambda: likely)
+            self._cluster.pruned(request, None, _ALL_TIMES, options, lambda: likely)
         )
 
     async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:

@@ -114,6 +114,15 @@ def test_outer_condition_prunes_a_subquery(nodes):
     assert "1 of 5 shards" in str(nodes[0].rows(f"EXPLAIN {text}", db="d"))
 
 
+def test_repeated_query_sees_new_shards(nodes):
+    data.create(nodes[0], "growing", [data.BY_HOST] * 2, 5)
+    for day in range(3):
+        write(nodes[0], [f"cpu,host=a value=1 {START + day * DAY}"], "growing")
+        nodes[0].cluster.barrier()
+        for node in nodes:
+            assert node.rows("SELECT count(value) FROM cpu WHERE host = 'a'", db="growing")[0][1] == day + 1
+
+
 def test_show_skips_older_groups_without_a_partition_tag(nodes):
     data.create(nodes[0], "upgraded", [None, data.BY_HOST], 5)
     write(nodes[0], [f"cpu,host=a,core={day} value=1 {START + day * DAY}" for day in (0, 1)], "upgraded")

@@ -55,10 +55,7 @@ class LocalShards:
             return None
         if not groups:
             return FoundShards((), [])
-        cache: dict[tuple[str, str, int, int], FoundShards] = store.shard_lookups
-        if self._state is not state or len(cache) >= _MAX_CACHED_LOOKUPS:
-            self._state = state
-            cache.clear()
+        cache = self._cache(state, store)
         key = database, policy, groups[0].id, groups[-1].id
         known = cache.get(key)
         if known is None:
@@ -68,6 +65,24 @@ class LocalShards:
         if not self._health.are_read_locally(known.places, are_only_here=known.sole_owner_in is not None):
             return None
         return FoundShards(known.places, [one.renewed() for one in known.sets], known.sole_owner_in)
+
+    def of(self, places: tuple[ShardPlace, ...]) -> FoundShards | None:
+        """Return the given shards, or None if any of them cannot be read locally."""
+        store = self._storage.opened
+        if store is None or not self._health.are_read_locally(places):
+            return None
+        # ShardPruner returns the same tuple for the same shards. The entry keeps the tuple, so its ID is not reused.
+        cache = self._cache(self._node.metadata.state, store)
+        if (known := cache.get(id(places))) is None:
+            known = cache[id(places)] = FoundShards(places, shard_sets(store, places))
+        return FoundShards(places, [one.renewed() for one in known.sets])
+
+    def _cache(self, state: MetaState, store: Store) -> dict[object, FoundShards]:
+        cache = store.shard_lookups
+        if self._state is not state or len(cache) >= _MAX_CACHED_LOOKUPS:
+            self._state = state
+            cache.clear()
+        return cache
 
 
 def shard_sets(store: Store, places: Iterable[ShardPlace]) -> list[ShardSet]:
