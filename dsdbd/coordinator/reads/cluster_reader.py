@@ -312,7 +312,7 @@ class ClusterReader:
             # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
             return ENCODED_NO_RESULT
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
-        places = requested_shards(self._node.metadata.state, request)
+        places = requested_shards(self._node.metadata.state, self._node.shards.all(), request)
         if len(places) != len(request.shards):
             raise ShardUnavailable(
                 "some of the requested shards are not in this node's metadata; they may have just been dropped"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -13,7 +14,7 @@ from dsdbd.meta.state.downsampling import replaced_shards
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
@@ -27,6 +28,7 @@ WITH_MIXED_FIELDS = b"mixed_fields"
 
 Such fields are reported in ``MeasurementSchema.mixed_fields``.
 """
+_start = attrgetter("group.start_ns")
 
 
 class SchemaAndSelect(msgspec.Struct, array_like=True):
@@ -67,22 +69,17 @@ def is_covered(policy: RetentionPolicy, min_ns: int, max_ns: int) -> bool:
     return min_ns > max_ns
 
 
-def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace, ...]:
-    """Return the shards listed in a remote coordinator's request, omitting unknown shards.
+def requested_shards(state: MetaState, by_id: Mapping[int, ShardPlace], request: ReadRequest) -> tuple[ShardPlace, ...]:
+    """Return the shards listed in a remote coordinator's request, omitting those that ``by_id`` lacks.
 
     A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore. A coordinator with
     older metadata may read shards that downsampling has just replaced.
     """
     wanted = set(request.shards)
-    places: list[ShardPlace] = []
     owner = state.databases.get(request.database)
     policy = None if owner is None else lookups.resolve_policy(owner, request.policy or None)
-    if owner is not None and policy is not None:
-        # Most queries read recent points, so the search starts with the newest shard group.
-        for group in reversed(policy.shard_groups):
-            places[:0] = [lookups.ShardPlace(owner, policy, group, one) for one in group.shards if one.id in wanted]
-            if len(places) == len(wanted):
-                break
+    found = map(by_id.get, dict.fromkeys(request.shards))
+    places = sorted([place for place in found if place is not None and place.policy is policy], key=_start)
     if len(places) == len(wanted):
         return tuple(places)
     is_delete = not places and request.kind in ("schema", "rows")
