@@ -81,6 +81,8 @@ class DiskMarks:
         self.unwritable: dict[str, str] = {}
         self.others: dict[str, RememberedPeer] = {}
         self.generations: dict[str, tuple[int, int]] = {}
+        self.last_step: tuple[int, int] | None = None
+        """The generation that ``step`` last stored in this process, which peers may remember."""
         self.witnessed: set[str] = set()
         self.is_accepted_copy = False
         self._abstains = False
@@ -364,7 +366,13 @@ class DiskMarks:
             except OSError:
                 return False
             self._record = record
+            self.last_step = self.generation
             return True
+
+    def witness(self, uuid: str, generation: tuple[int, int]) -> None:
+        """Remember the generation that a running member has reported from its known address."""
+        self.generations[uuid] = generation
+        self.witnessed.add(uuid)
 
     def _location(self) -> tuple[int, int]:
         status = self._meta_dir.stat()

@@ -7,7 +7,6 @@ responds again, so that requests do not wait for timeouts. Services can register
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from functools import partial
 from typing import TYPE_CHECKING
@@ -33,7 +32,7 @@ from dsdbd.cluster.membership.peer_state import (
 )
 from dsdbd.cluster.membership.protections import own_protections, protection_gaps
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
-from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
+from dsdbd.cluster.rpc.link_quality import LinkQuality
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, ForeignCluster, StartError
 from dsdbd.meta.state import FEATURE_LEVEL
@@ -144,6 +143,7 @@ class FailureDetector:
         self._marks = marks
         self._watched: dict[str, WatchedPeer] = {}
         self._by_data_id: dict[int, WatchedPeer] = {}
+        self._series_epochs: dict[int, int | None] = {}
         self._seen_state: object = None
         self._ticks = Ticks(_TICK_S)
         self._agreed_begin_ns: int | None = None
@@ -193,7 +193,15 @@ class FailureDetector:
         The epoch is None for earlier releases, and for nodes that have not responded to a probe yet.
         """
         self._follow_members()
-        return {number: one.series_epoch for number, one in self._by_data_id.items() if one.may_restrict_series}
+        return dict(self._series_epochs)
+
+    def _note_series_epoch(self, peer: WatchedPeer) -> None:
+        if peer.data_id is None:
+            return
+        if peer.may_restrict_series:
+            self._series_epochs[peer.data_id] = peer.series_epoch
+        else:
+            self._series_epochs.pop(peer.data_id, None)
 
     def accepts_batch_lists(self, data_id: int) -> bool:
         """Return whether a data node has reported that it accepts several batches of points in one write request."""
@@ -553,11 +561,14 @@ class FailureDetector:
         state = watched.state
         if not state.is_down:
             state.seen_s = max(state.seen_s, self._node.peers.answered_s.get(watched.address, 0.0))
-            self._check_link(watched, now_s)
+            # Each probe is followed by a check, which is enough while the link is healthy.
+            if watched.link.is_suspect or now_s - watched.link.checked_s > PROBE_PERIOD_S + _TICK_S / 2:
+                self._check_link(watched, now_s)
         if state.tick(now_s):
             reason = state.reason or "it is unreachable"
             log.warning("node is down", address=watched.address, data_id=watched.data_id, reason=reason)
             self._node.peers.set_down(watched.address, reason)
+            self._note_series_epoch(watched)
             watched.downs += 1
             self.counters["downs"] += 1
             limit = watched.limit
@@ -609,21 +620,21 @@ class FailureDetector:
                 self._watched[uuid].excludes_us = time.monotonic() - self._began_s < _START_S
             self._watched[uuid].data_id, self._watched[uuid].number = data.get(uuid), numbers[uuid]
         self._by_data_id = {one.data_id: one for one in self._watched.values() if one.data_id is not None}
+        self._series_epochs.clear()
+        for watched in self._by_data_id.values():
+            self._note_series_epoch(watched)
 
     async def _probe_repeatedly(self, uuid: str) -> None:
         while (watched := self._watched.get(uuid)) is not None:
-            began_s = time.monotonic()
             await self._probe(watched)
-            if time.monotonic() - began_s >= DOUBT_S and not watched.state.is_down:
-                # Check the link now, because waiting for the next tick would delay each step of confirming that it is
-                # slow.
+            if not watched.state.is_down:
                 self._check_link(watched, time.monotonic())
             # Probe again promptly, so that a peer that still considers this node down notices that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
             pause_s = _MIN_PROBE_INTERVAL_S if at_once else until_next_period_s(PROBE_PERIOD_S)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await watched.probe_now.wait()
+            timer = asyncio.get_running_loop().call_later(pause_s, watched.probe_now.set)
+            await watched.probe_now.wait()
+            timer.cancel()
             watched.probe_now.clear()
 
     async def _probe(self, watched: WatchedPeer) -> None:
@@ -669,6 +680,7 @@ class FailureDetector:
             self._remember(watched, answer)
             watched.started_ns, watched.feature_level = answer.started_ns, answer.feature_level
             is_up_again = state.record_response(time.monotonic(), ahead_s)
+            self._note_series_epoch(watched)
             self._silent.pop(watched.uuid, None)
             self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
             # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
@@ -702,6 +714,8 @@ class FailureDetector:
         marks.others[watched.uuid] = RememberedPeer(
             watched.address, max(answer.disk_number, 0 if known is None else known.number)
         )
+        if answer.generation is not None:
+            marks.witness(watched.uuid, answer.generation)
         if 0 < marks.number < answer.remembered:
             # The startup check missed the stale directories because no peer that knew the higher generation was
             # reachable.

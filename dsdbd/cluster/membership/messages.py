@@ -261,7 +261,7 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     disk_number: int = 0
     remembered: int = 0
     remembered_generation: tuple[int, int] = (0, 0)
-    """The generation that the probing node has last reported with ``AddressChange``."""
+    """The generation that the probing node has last reported."""
     is_witness: bool = True
     """Whether the node has a leader, or has received a generation from the probing node since its own startup."""
     left_out: bool = False
@@ -285,6 +285,8 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     lineage: Lineage | None = None
     series_epoch: int | None = None
     """A number that changes when the node may have lost series. Releases before 0.4.0 omit this field."""
+    generation: tuple[int, int] | None = None
+    """The responder's ``DiskMarks.last_step``. Releases before 0.4.0 omit this field."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

@@ -40,6 +40,7 @@ immediately.
 _USUAL_DOUBLES_S = 3600.0
 """The minimum time in which a link's baseline round-trip time can double. Decreases take effect immediately."""
 _LEAST_USUAL_S = 1e-5
+_resent = itemgetter(1)
 
 
 class LinkReading(NamedTuple):
@@ -63,7 +64,8 @@ class LinkQuality:
         self._known: dict[int, LinkReading] = {}
         self._lost: deque[tuple[float, int, int]] = deque()
         self._late = 0
-        self._now_s = 0.0
+        self.checked_s = 0.0
+        """The time of the latest statistics."""
         self.is_doubtful = False
         """Whether the next probe should use a new connection."""
         self.usual_s = 0.0
@@ -88,8 +90,8 @@ class LinkQuality:
             resent += reading.resent - before.resent - (reading.needless - before.needless)
             sent += reading.sent - before.sent
         for reading in pulse:
-            self._time(reading, known.get(reading.connection), now_s - self._now_s if self._now_s else 0.0)
-        self._now_s = now_s
+            self._time(reading, known.get(reading.connection), now_s - self.checked_s if self.checked_s else 0.0)
+        self.checked_s = now_s
         if sent or resent:
             self._lost.append((now_s, resent, sent))
         while self._lost and now_s - self._lost[0][0] > WINDOW_S:
@@ -118,18 +120,25 @@ class LinkQuality:
         self._late = 0
 
     @property
+    def is_suspect(self) -> bool:
+        """Whether the link may be slow or has recently retransmitted a packet."""
+        return self.is_doubtful or self._has_losses()
+
+    def _has_losses(self) -> bool:
+        return any(map(_resent, self._lost))
+
+    @property
     def lost(self) -> tuple[int, int]:
         """The number of recently retransmitted packets and the total number recently sent."""
         return self._lost_within(WINDOW_S)
 
     def _lost_within(self, age_s: float) -> tuple[int, int]:
-        late = [one for one in self._lost if self._now_s - one[0] <= age_s]
+        late = [one for one in self._lost if self.checked_s - one[0] <= age_s]
         return max(0, sum(resent for _, resent, _ in late)), sum(sent for _, _, sent in late)
 
     def problem(self) -> str:
         """Return a description of the link's packet loss or high latency, or "" if the link is healthy."""
-        has_losses = any(map(itemgetter(1), self._lost))
-        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)) if has_losses else ():
+        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)) if self._has_losses() else ():
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:
                 return f"packet loss: {resent} of the last {sent} packets were retransmitted"

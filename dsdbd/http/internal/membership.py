@@ -64,6 +64,7 @@ class MembershipHandlers:
             started_ns=node.started_ns,
             feature_level=FEATURE_LEVEL,
             disk_number=services.marks.number,
+            generation=services.marks.last_step,
             remembered=0 if prober_disk is None else prober_disk.number,
             remembered_generation=services.marks.generations.get(sender, (0, 0)),
             is_witness=sender in services.marks.witnessed or node.metadata.has_leader(),

@@ -54,6 +54,20 @@ def detach(node, *flags):
     return done.returncode, done.stdout + done.stderr
 
 
+def test_generations_reach_peers_without_requests(cluster):
+    first, second = cluster.grow(2)
+    first.rows("CREATE DATABASE d")
+
+    def announcements():
+        return [line for line in first.get("/metrics").body.splitlines() if b"/cluster/moved" in line]
+
+    write_past(first, snapshot(cluster, second))
+    before = announcements()
+    for _ in range(2):
+        write_past(first, snapshot(cluster, second))
+    assert announcements() == before
+
+
 @pytest.mark.slow
 def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
     first, second, third = cluster.grow(3)

@@ -81,8 +81,7 @@ def _check_generation(node: LocalNode, marks: DiskMarks, change: AddressChange) 
         return
     if node.peers.current(known.address) == change.address:
         if not change.former:
-            marks.generations[change.uuid] = change.generation
-            marks.witnessed.add(change.uuid)
+            marks.witness(change.uuid, change.generation)
     elif change.generation < max((known.number, 0), marks.generations.get(change.uuid, (0, 0))):
         raise NodeIsCopy(
             f"the directories of {change.address} are an outdated copy of node {known.address}. {DETACH_ADVICE}"

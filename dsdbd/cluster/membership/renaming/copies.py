@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _PERIOD_S = 1.0
 _RETRY_DELAY_S = 0.3
 _WITNESSES = 4
-"""The number of peers to which a node reports each step, so that the cost does not grow with the cluster."""
+"""The number of peers to which a node announces a step."""
 
 
 async def reject_outdated_copy(node: LocalNode, marks: DiskMarks) -> None:
@@ -138,21 +138,27 @@ async def _judge(node: LocalNode, marks: DiskMarks, answers: list[ProbeResponse]
 
 
 async def report_steps(node: LocalNode, marks: DiskMarks, last_version: Callable[[], int]) -> None:
-    """Advance the generation in each second in which points or metadata have changed; runs until cancelled."""
+    """Advance the generation in each second in which points or metadata have changed; runs until cancelled.
+
+    From feature level 5, peers read the generation from probe responses, so it needs no requests.
+    """
     reported = None
     while True:
-        stored = (node.metadata.state.index, last_version())
-        if stored != reported and await report_step(node, marks):
+        state = node.metadata.state
+        stored = (state.index, last_version())
+        if stored != reported and await report_step(node, marks, announces=state.feature_level < 5):
             reported = stored
         await asyncio.sleep(until_next_period_s(_PERIOD_S))
 
 
-async def report_step(node: LocalNode, marks: DiskMarks) -> bool:
-    """Make all existing copies of this node's directories outdated. Return True if a peer has been told."""
+async def report_step(node: LocalNode, marks: DiskMarks, *, announces: bool = True) -> bool:
+    """Make all existing copies of this node's directories outdated. Return False if the step must be repeated."""
     live = sorted(one for one in addresses_of_others(node.metadata.state, node.uuid) if not node.peers.is_down(one))
     voters = () if node.identity is None else node.identity.voters
     live.sort(key=lambda address: address not in voters)
     if live and node.metadata.state.feature_level >= 4 and await asyncio.to_thread(marks.step):
+        if not announces:
+            return True
         report = AddressChange(node.uuid, (), node.addresses.tcp, marks.generation)
         with contextlib.suppress(TimeoutError, MembershipRejected):
             async with asyncio.timeout(_PERIOD_S):
