@@ -664,40 +664,47 @@ class FailureDetector:
             if answer.uuid != watched.uuid:
                 self._note_other_node(watched, "a different node responds at its address")
                 return
-            was_open = watched.serves
-            watched.note(answer)
-            if (differs := has_diverged(node.metadata.state, answer.lineage)) is not None:
-                watched.has_diverged = differs
-            # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
-            _run_callbacks([partial(callback, answer.version) for callback in self._on_version])
-            # Do not read the wall clock again, because it may have been stepped during the probe.
-            received_ns = sent_ns + int((elapsed_s() - sent_s) * 1e9)
-            ahead_s = clock_ahead_s(sent_ns, received_ns, answer.now_ns)
-            watched.clock_begin_ns = sent_ns + int((ahead_s - sent_s) * 1e9)
-            watched.clock_read_s = began_s
-            silent_s = time.monotonic() - state.seen_s
-            is_another = watched.started_ns not in (0, answer.started_ns)
-            self._remember(watched, answer)
-            watched.started_ns, watched.feature_level = answer.started_ns, answer.feature_level
-            is_up_again = state.record_response(time.monotonic(), ahead_s)
-            self._note_series_epoch(watched)
-            self._silent.pop(watched.uuid, None)
-            self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
-            # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
-            if answer.left_out or answer.owes or watched.has_diverged or answer.links != [] or self._has_reports():
-                self._sum_up_reports()
-            if is_up_again:
-                log.info("node is up again", address=watched.address, data_id=watched.data_id)
-                self.counters["returns"] += 1
-                watched.link.reset()
-            elif is_another:
-                # The peer restarted between two probes.
-                self._notify_process_lost(watched, silent_s)
-            if is_up_again or is_another:
-                node.peers.set_up(watched.address)
-                self._notify(self._on_up, watched)
-            if answer.serves and (is_up_again or is_another or not was_open):
-                self._notify(self._on_serving, watched)
+            self._note_response(watched, answer, began_s, sent_ns, sent_s)
+
+    def _note_response(
+        self, watched: WatchedPeer, answer: ProbeResponse, began_s: float, sent_ns: int, sent_s: float
+    ) -> None:
+        """Record a peer's response, given the start of the probe by the monotonic, wall and ``elapsed_s`` clocks."""
+        node, state = self._node, watched.state
+        was_open = watched.serves
+        watched.note(answer)
+        if (differs := has_diverged(node.metadata.state, answer.lineage)) is not None:
+            watched.has_diverged = differs
+        # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
+        _run_callbacks([partial(callback, answer.version) for callback in self._on_version])
+        # Do not read the wall clock again, because it may have been stepped during the probe.
+        received_ns = sent_ns + int((elapsed_s() - sent_s) * 1e9)
+        ahead_s = clock_ahead_s(sent_ns, received_ns, answer.now_ns)
+        watched.clock_begin_ns = sent_ns + int((ahead_s - sent_s) * 1e9)
+        watched.clock_read_s = began_s
+        silent_s = time.monotonic() - state.seen_s
+        is_another = watched.started_ns not in (0, answer.started_ns)
+        self._remember(watched, answer)
+        watched.started_ns, watched.feature_level = answer.started_ns, answer.feature_level
+        is_up_again = state.record_response(time.monotonic(), ahead_s)
+        self._note_series_epoch(watched)
+        self._silent.pop(watched.uuid, None)
+        self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
+        # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
+        if answer.left_out or answer.owes or watched.has_diverged or answer.links != [] or self._has_reports():
+            self._sum_up_reports()
+        if is_up_again:
+            log.info("node is up again", address=watched.address, data_id=watched.data_id)
+            self.counters["returns"] += 1
+            watched.link.reset()
+        elif is_another:
+            # The peer restarted between two probes.
+            self._notify_process_lost(watched, silent_s)
+        if is_up_again or is_another:
+            node.peers.set_up(watched.address)
+            self._notify(self._on_up, watched)
+        if answer.serves and (is_up_again or is_another or not was_open):
+            self._notify(self._on_serving, watched)
 
     def _note_other_node(self, watched: WatchedPeer, reason: str) -> None:
         """Count a response from another node like a refused connection, because its traffic prevents a timeout."""
