@@ -41,7 +41,7 @@ from benchmarks.scale.deployment import deploy
 from benchmarks.scale.report import report
 from benchmarks.scale.results import Results
 from benchmarks.scale.timing import Round, idle_cores, measure_idle
-from benchmarks.scale.workloads import WORKLOADS, Workload
+from benchmarks.scale.workloads import WORKLOADS, Workload, workloads
 
 _PASSES = ("counts", "idle", "cpu")
 _LEVELS = ("few", "many")
@@ -61,6 +61,7 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--workloads", type=names_from(WORKLOADS), help=", ".join(WORKLOADS))
     for name, known in (("--passes", _PASSES), ("--connections", _LEVELS)):
         parser.add_argument(name, type=names_from(known), default=tuple(known), help=", ".join(known))
+    parser.add_argument("--fleet", type=int, default=1, help="factor for the number of hosts")
     parser.add_argument("--rounds", type=int, default=3, help="rounds of the cpu pass")
     parser.add_argument("--length", type=float, default=1.0, help="factor for the number of requests in the cpu pass")
     parser.add_argument("--idle-s", type=float, default=10.0, help="duration of the idle pass for each size")
@@ -70,8 +71,8 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--address", default="127.0.0.1", help="loopback address on which the nodes listen")
     parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
     options = parser.parse_args()
-    if min(*options.sizes, options.rounds, options.length, options.idle_s) <= 0:
-        parser.error("--sizes, --rounds, --length and --idle-s must be positive")
+    if min(*options.sizes, options.fleet, options.rounds, options.length, options.idle_s) <= 0:
+        parser.error("--sizes, --fleet, --rounds, --length and --idle-s must be positive")
     if options.quota is not None and not 0 < options.quota * max(*options.sizes, options.processes) < (
         os.cpu_count() or 1
     ):
@@ -81,7 +82,7 @@ def _parse_options() -> argparse.Namespace:
 
 def _workloads(options: argparse.Namespace, size: int) -> list[Workload]:
     default = WORKLOADS if size <= _MAX_SIZE_FOR_ALL_WORKLOADS else _EVERYDAY
-    return [WORKLOADS[name] for name in options.workloads or default]
+    return [workloads(options.fleet)[name] for name in options.workloads or default]
 
 
 def _time_clusters(root: Path, options: argparse.Namespace, results: Results) -> None:

@@ -44,7 +44,8 @@ class Deployment:
         for name in databases:
             # With this duration, a shard group covers one day by default.
             first.rows(f"CREATE DATABASE {name} WITH {'DURATION 30d ' if name == HISTORY else ''}REPLICATION 2")
-        for body in fleet.history() if HISTORY in databases else ():
+        hosts = max((workload.variants for workload in self.workloads if workload.database == HISTORY), default=0)
+        for body in fleet.history(hosts) if hosts else ():
             if (answer := first.write(body, db=HISTORY, consistency="all")).status != 204:
                 raise ServerFailed(f"cannot load the history: {answer.body[:300]!r}")
         for workload in self.workloads:

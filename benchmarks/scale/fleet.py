@@ -1,4 +1,4 @@
-"""The data of the scale benchmark: 240 hosts, each with 21 Telegraf-like series of four fields."""
+"""The data of the scale benchmark: hosts with 21 Telegraf-like series of four fields each."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ def _rows(time_ms: int, **tags: str) -> list[str]:
     return [f"{key}{fields} {time_ms}000000\n" for key in _series_keys(**tags)]
 
 
-def _fleet_rows(time_ms: int) -> list[str]:
-    return [row for host in range(HOSTS) for row in _rows(time_ms, host=host_name(host))]
+def _fleet_rows(hosts: range, time_ms: int) -> list[str]:
+    return [row for host in hosts for row in _rows(time_ms, host=host_name(host))]
 
 
 def agent_body(host: int, time_ms: int) -> bytes:
@@ -59,16 +59,16 @@ def collector_body(source: int, time_ms: int) -> bytes:
     return "".join(_rows(time_ms, host="collector", source=f"source{source}")).encode()
 
 
-def bulk_body(time_ms: int) -> bytes:
-    """Return 5,000 rows, which cover almost all series."""
-    return "".join(_fleet_rows(time_ms)[:_BULK_ROWS]).encode()
+def bulk_body(number: int, time_ms: int) -> bytes:
+    """Return 5,000 rows, which cover almost all series of 240 hosts."""
+    return "".join(_fleet_rows(range(number * HOSTS, (number + 1) * HOSTS), time_ms)[:_BULK_ROWS]).encode()
 
 
-def history() -> Iterator[bytes]:
+def history(hosts: int) -> Iterator[bytes]:
     """Yield seven days of samples, oldest first: two per day, and one every five minutes in the last hour."""
     old = range(END_MS - WEEK_MS, END_MS - HOUR_MS, OLD_INTERVAL_MS)
     for time_ms in itertools.chain(old, range(END_MS - HOUR_MS, END_MS, RECENT_INTERVAL_MS)):
-        yield "".join(_fleet_rows(time_ms)).encode()
+        yield "".join(_fleet_rows(range(hosts), time_ms)).encode()
 
 
 @functools.cache
@@ -82,8 +82,8 @@ def _encoded_labels(host: int) -> list[bytes]:
 
 
 def remote_write_body(number: int, time_ms: int) -> bytes:
-    """Return 2,016 samples of 24 hosts, about Prometheus' default batch. Ten consecutive numbers cover all hosts."""
-    first = number * _HOSTS_PER_REMOTE_WRITE % HOSTS
+    """Return 2,016 samples of 24 hosts, about Prometheus' default batch. Ten consecutive numbers cover 240 hosts."""
+    first = number * _HOSTS_PER_REMOTE_WRITE
     sample = TimeSeries(samples=[{"value": time_ms % 997, "timestamp": time_ms}]).SerializeToString()
     hosts = range(first, first + _HOSTS_PER_REMOTE_WRITE)
     message = WriteRequest(timeseries=[labels + sample for host in hosts for labels in _encoded_labels(host)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import random
 import urllib.parse
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -78,8 +78,8 @@ def _agent_write(host: int, time_ms: int) -> bytes:
     return _post("/write?db=agents", fleet.agent_body(host, time_ms))
 
 
-def _bulk_write(_: int, time_ms: int) -> bytes:
-    return _post("/write?db=bulk", fleet.bulk_body(time_ms))
+def _bulk_write(number: int, time_ms: int) -> bytes:
+    return _post("/write?db=bulk", fleet.bulk_body(number, time_ms))
 
 
 def _remote_write(number: int, time_ms: int) -> bytes:
@@ -87,8 +87,8 @@ def _remote_write(number: int, time_ms: int) -> bytes:
     return _post("/api/v1/prom/write?db=prometheus", fleet.remote_write_body(number, time_ms), headers)
 
 
-def _skewed_write(database: str, sender: int, time_ms: int) -> bytes:
-    body = fleet.agent_body if sender < HOSTS else fleet.collector_body
+def _skewed_write(hosts: int, database: str, sender: int, time_ms: int) -> bytes:
+    body = fleet.agent_body if sender < hosts else fleet.collector_body
     return _post(f"/write?db={database}", body(sender, time_ms))
 
 
@@ -129,19 +129,25 @@ def _sql(host: int, time_ms: int, *, all_hosts: bool = False) -> bytes:
     return _post(f"/sql?db={HISTORY}", statement.encode())
 
 
-_ALL = (
-    Workload("host-panel", HISTORY, _influxql, _BUCKETS),
-    Workload("week-panel", HISTORY, partial(_influxql, week=True), WEEK_MS // OLD_INTERVAL_MS),
-    Workload("host-show", HISTORY, _show, fleet.CPUS),
-    Workload("host-promql", HISTORY, _promql, _BUCKETS),
-    Workload("host-sql", HISTORY, _sql, _BUCKETS, is_heavy=True),
-    Workload("fleet-panel", HISTORY, partial(_influxql, all_hosts=True), HOSTS * _BUCKETS, is_heavy=True),
-    Workload("fleet-promql", HISTORY, partial(_promql, all_hosts=True), HOSTS * _BUCKETS, is_heavy=True),
-    Workload("fleet-sql", HISTORY, partial(_sql, all_hosts=True), HOSTS * _BUCKETS, is_heavy=True),
-    Workload("agent-write", "agents", _agent_write),
-    Workload("skew", "skew", partial(_skewed_write, "skew"), variants=2 * HOSTS),
-    Workload("new-skew", "new_skew", partial(_skewed_write, "new_skew"), variants=2 * HOSTS),
-    Workload("remote-write", "prometheus", _remote_write, variants=10, is_heavy=True),
-    Workload("bulk-write", "bulk", _bulk_write, variants=1, is_heavy=True),
-)
-WORKLOADS = {workload.name: workload for workload in _ALL}
+def workloads(factor: int = 1) -> dict[str, Workload]:
+    """Return the workloads by name, for ``factor`` times 240 hosts."""
+    hosts = factor * HOSTS
+    found = (
+        Workload("host-panel", HISTORY, _influxql, _BUCKETS),
+        Workload("week-panel", HISTORY, partial(_influxql, week=True), WEEK_MS // OLD_INTERVAL_MS),
+        Workload("host-show", HISTORY, _show, fleet.CPUS),
+        Workload("host-promql", HISTORY, _promql, _BUCKETS),
+        Workload("host-sql", HISTORY, _sql, _BUCKETS, is_heavy=True),
+        Workload("fleet-panel", HISTORY, partial(_influxql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),
+        Workload("fleet-promql", HISTORY, partial(_promql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),
+        Workload("fleet-sql", HISTORY, partial(_sql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),
+        Workload("agent-write", "agents", _agent_write),
+        Workload("skew", "skew", partial(_skewed_write, hosts, "skew"), variants=2 * HOSTS),
+        Workload("new-skew", "new_skew", partial(_skewed_write, hosts, "new_skew"), variants=2 * HOSTS),
+        Workload("remote-write", "prometheus", _remote_write, variants=10, is_heavy=True),
+        Workload("bulk-write", "bulk", _bulk_write, variants=1, is_heavy=True),
+    )
+    return {one.name: replace(one, variants=one.variants * factor) for one in found}
+
+
+WORKLOADS = workloads()
