@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Sequence
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -12,14 +11,13 @@ import pyarrow as pa
 
 from dsdbd import query
 from dsdbd.coordinator.reads import subqueries as nested_reads
+from dsdbd.coordinator.reads.explained_shards import node_text, shard_lines
 from dsdbd.coordinator.reads.owner_response import OwnerResponse
 from dsdbd.coordinator.reads.pruning.subqueries import narrowed
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.limits import MAX_EXPLAINED_SHARDS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import NestedPlan, PartialResult, SelectPlan, SeriesBlock, SeriesRows
 from dsdbd.text.counts import quantity
 
@@ -143,31 +141,10 @@ def _plans_by_source(nested: NestedPlan) -> dict[tuple[str, str], list[SelectPla
     return found
 
 
-def shard_lines(node: LocalNode, by_owner: Mapping[int, Sequence[ShardPlace]]) -> list[str]:
-    """Return an EXPLAIN line for each shard that is read, naming the node to read from and the partition tag."""
-    lines = []
-    read = Counter(place.group.id for places in by_owner.values() for place in places)
-    for owner, places in by_owner.items():
-        for place in places:
-            group = place.group
-            times = f"{format_rfc3339nano(group.start_ns)} to {format_rfc3339nano(group.end_ns)}"
-            owners = ", ".join(map(str, place.shard.owners))
-            if group.partition is not None:
-                tag = to_text(ast.VarRef(group.partition.tag))
-                times += f" (partition tag {tag}, {read[group.id]} of {quantity(len(group.shards), 'shard')})"
-            lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
-    more = len(lines) - MAX_EXPLAINED_SHARDS
-    return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], quantity(more, "more shard")]
-
-
-def _node_text(node: LocalNode, owner: int) -> str:
-    return f"node {owner} (local)" if owner == node.data_id else f"node {owner}"
-
-
 def _request_text(node: LocalNode, owner: int, kind: str, requests: _RequestStats) -> str:
     came = f"{requests.size_bytes} bytes received" if requests.size_bytes else quantity(requests.rows, "partial row")
     return (
-        f"{_node_text(node, owner)}: {quantity(requests.times, f'{kind} request')} "
+        f"{node_text(node, owner)}: {quantity(requests.times, f'{kind} request')} "
         f"for {quantity(len(requests.shards), 'shard')}, {_milliseconds(requests.waited_s)} in total, {came}"
     )
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd import query
-from dsdbd.coordinator.reads.explain import shard_lines
+from dsdbd.coordinator.reads.explained_shards import shard_lines
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, has_columns, has_only_raw_points
