@@ -47,6 +47,9 @@ class LocalStore:
     @property
     def refusal(self) -> str:
         """The error message for requests that need the storage engine while it is not open."""
+        if self.waiting and self._marks.problems:
+            # Other nodes pass this error on, and its advice must not be applied to them.
+            return f"{self._node.addresses.tcp} reports: {self.waiting}"
         return self.waiting or "this node is not a data node and does not store points"
 
     def require(self) -> Store:
