@@ -59,6 +59,8 @@ class PlannedShard:
         """The owners that are not being replaced, whose replicas a plan may move."""
         self.arriving = [copy.node for copy in shard.incoming]
         """The nodes to which a replica of this shard is being transferred."""
+        self.unfinished = sum(not copy.replaces for copy in shard.incoming)
+        """The number of additional replicas whose transfer has begun, and may never complete."""
         self.occupied = {*lookups.write_targets(shard)}
         """The nodes that already have or are receiving a replica, and so cannot receive another."""
 
@@ -213,8 +215,9 @@ class ClusterLoad:
         return self.down.issuperset(shard.owners)
 
     def can_spare(self, shard: PlannedShard, owner: int) -> bool:
-        """Return True if the shard has a reachable owner other than ``owner`` that is not being replaced."""
-        return any(other != owner and other not in self.down for other in shard.staying)
+        """Return True if the shard has enough complete replicas without ``owner``, including a reachable one."""
+        has_surplus = shard.copies - shard.unfinished > shard.replica_n
+        return has_surplus and any(other != owner and other not in self.down for other in shard.staying)
 
     def move(self, shard: PlannedShard, receiver: int, replaces: int = 0) -> None:
         """Add a move to the plan; ``replaces`` is the owner that loses its replica, or 0 to add a replica."""

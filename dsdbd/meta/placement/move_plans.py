@@ -302,7 +302,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
     for shard in sorted(largest_first(cluster.copies_on[node_id].values()), key=lambda shard: not shard.active):
         if cluster.all_owners_down(shard):
             lost.append(shard.id)
-        elif shard.copies > shard.replica_n and cluster.can_spare(shard, node_id):
+        elif cluster.can_spare(shard, node_id):
             cluster.remove(shard, node_id)
         elif (receiver := cluster.best_receiver(shard, receivers, node_id, preferred=preferred)) is not None:
             cluster.move(shard, receiver, node_id)

@@ -389,3 +389,14 @@ def test_invalid_nodes_are_rejected(arguments, sentence):
 def test_many_moves_are_assigned_by_several_commands():
     moves = tuple(c.ShardMove(shard, 1) for shard in range(2_500))
     assert [len(command.moves) for command in move_plans.MovePlan(moves).commands()] == [1_000, 1_000, 500]
+
+
+def test_drain_does_not_count_an_unfinished_replica():
+    machine = Machine()
+    nodes = {join(machine, name) for name in "abcd"}
+    machine.submit(c.CreateDatabase("d", c.PolicySpec(replica_n=2)))
+    shard = machine.submit(c.CreateShardGroups("d", "autogen", (0,))).value.groups[0].shards[0]
+    stalled, healthy = nodes - {*shard.owners}
+    assert machine.submit(c.BeginMoves((c.ShardMove(shard.id, stalled, 0),))).error is None
+    plan = move_plans.plan_drain(machine.state, {}, (stalled,), shard.owners[0])
+    assert (plan.moves, plan.removals) == ((c.ShardMove(shard.id, healthy, shard.owners[0]),), ())
