@@ -52,15 +52,21 @@ def choose_partition(
 
 def _suitable_tags(loads: TagLoads, shard_count: int, previous: Partition | None) -> list[str]:
     """Return the tags of most of the load that have a typical name or many values, best first."""
+    common = {
+        name: tag
+        for name, tag in loads.tags.items()
+        if 2 * tag.total > loads.total and name not in _NEVER and len(name.encode()) <= MAX_NAME_BYTES
+    }
+    most_values = max((len(tag.values) for tag in common.values()), default=0)
     ranked = []
-    for name, tag in loads.tags.items():
-        if 2 * tag.total <= loads.total or name in _NEVER or len(name.encode()) > MAX_NAME_BYTES:
-            continue
+    for name, tag in common.items():
         plain = _PUNCTUATION.sub("", name.lower())
         rank = _SOURCE_TAGS.index(plain) if plain in _SOURCE_TAGS else len(_SOURCE_TAGS)
         is_previous, is_identifier = previous is not None and previous.tag == name, bool(_IDENTIFIER.search(name))
         if plain in _SOURCE_TAGS or is_previous or is_identifier or len(tag.values) >= _VALUES_PER_SHARD * shard_count:
-            ranked.append((rank, not is_previous, not is_identifier, -len(tag.values), name))
+            # The previous tag may have been guessed from the write of a single sender.
+            is_kept = is_previous and 2 * len(tag.values) >= most_values
+            ranked.append((rank, not is_kept, not is_identifier, -len(tag.values), name))
     return [name for *_, name in sorted(ranked)]
 
 

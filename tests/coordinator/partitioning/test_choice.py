@@ -45,9 +45,17 @@ def test_tag_identifies_the_sender(keys, tag):
 def test_previous_tag_is_kept_unless_it_is_gone_or_a_typical_tag_appears():
     previous = Partition("rack", ("r1",))
     assert choose_partition(TagLoads(), 6, previous) is previous
-    assert choose_partition(loads(f"m,rack={n % 20},slot={n}" for n in range(100)), 6, previous) == Partition("rack")
+    assert choose_partition(loads(f"m,rack={n % 20},slot={n}" for n in range(40)), 6, previous) == Partition("rack")
     assert choose_partition(loads(["m,host=a,rack=1"]), 6, previous) == Partition("host")
     assert choose_partition(loads(["m"]), 6, previous) is None
+
+
+@pytest.mark.parametrize("suffix", ["", "_id"])
+def test_guess_from_one_sender_is_corrected(suffix):
+    keys = [f"m,part{suffix}={part},vehicle{suffix}={vehicle}" for vehicle in range(100) for part in range(20)]
+    guess = choose_partition(loads(keys[:20]), 3, None)
+    assert guess == Partition(f"part{suffix}")
+    assert choose_partition(loads(keys), 3, guess) == Partition(f"vehicle{suffix}")
 
 
 def test_named_tag_is_used_even_if_it_is_absent_or_has_one_value():
