@@ -92,7 +92,7 @@ class Binder:
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
         if bound.statement.functions and self._daemon.may_read_downsampled():
-            tags = {key.lower() for table in bound.tables for key in table.schema.tags - table.schema.fields.keys()}
+            tags = {one.name.lower() for table in bound.tables for one in table.columns if one.role.role == "tag"}
             self._daemon.needs_every_point = needs_every_point(bound.statement, self._instance.aggregates, tags)
             self._daemon.needs_every_point |= bound.reads_sorted_rows
         bound.translation = translation

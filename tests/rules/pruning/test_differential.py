@@ -131,6 +131,7 @@ def test_sql_pitfalls(nodes, client):
         ("old", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'f'")),
         ("old", Case(clients.remote_read, [("__name__", "=", "cpu"), ("host", "=", "f")], (0, data.START + data.DAY))),
         ("old", Case(clients.sql, "SELECT value FROM cpu WHERE host = 'f' ORDER BY time")),
+        ("old", Case(clients.sql, "SELECT max(dc) FROM cpu WHERE host = 'b'")),
         ("mixed", Case(clients.influxql, "SELECT value FROM /./ WHERE host::tag = 'a'")),
         ("mixed", Case(clients.influxql, "SELECT value FROM cpu WHERE host = 'c'")),
         ("named", Case(clients.influxql, "SHOW SERIES WHERE _name = 'cpu' AND time < '2024-04-02'")),
