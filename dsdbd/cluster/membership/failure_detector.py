@@ -561,7 +561,7 @@ class FailureDetector:
         state = watched.state
         if not state.is_down:
             state.seen_s = max(state.seen_s, self._node.peers.answered_s.get(watched.address, 0.0))
-            # Each probe is followed by a check, which is enough while the link is healthy.
+            # Each response is followed by a check, which is enough while the link is healthy.
             if watched.link.is_suspect or now_s - watched.link.checked_s > PROBE_PERIOD_S + _TICK_S / 2:
                 self._check_link(watched, now_s)
         if state.tick(now_s):
@@ -627,8 +627,6 @@ class FailureDetector:
     async def _probe_repeatedly(self, uuid: str) -> None:
         while (watched := self._watched.get(uuid)) is not None:
             await self._probe(watched)
-            if not watched.state.is_down:
-                self._check_link(watched, time.monotonic())
             # Probe again promptly, so that a peer that still considers this node down notices that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
             pause_s = _MIN_PROBE_INTERVAL_S if at_once else until_next_period_s(PROBE_PERIOD_S)
@@ -665,6 +663,7 @@ class FailureDetector:
                 self._note_other_node(watched, "a different node responds at its address")
                 return
             self._note_response(watched, answer, began_s, sent_ns, sent_s)
+            self._check_link(watched, time.monotonic())
 
     def _note_response(
         self, watched: WatchedPeer, answer: ProbeResponse, began_s: float, sent_ns: int, sent_s: float
