@@ -21,7 +21,8 @@ _BUDGET_PARTS = {
     "portion_values": (Share.COMPACTION, 1 / 400),
     "wal_segment_bytes": (Share.COMPACTION, 1 / 2),
     # The remainder of this share is reserved for the caches of the input protocols.
-    "read_cache_bytes": (Share.CACHES, 0.45),
+    "read_cache_bytes": (Share.CACHES, 0.35),
+    "manifest_cache_bytes": (Share.CACHES, 0.1),
     "value_cache_bytes": (Share.CACHES, 0.15),
     "measurement_cache_bytes": (Share.CACHES, 0.1),
     "live_catalog_bytes": (Share.CACHES, 0.05),
@@ -59,6 +60,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
         full_merge_age_s: The idle time after which a shard is fully compacted.
         reserve_bytes: The maximum disk space that writes and compactions leave free (see ``system.disk.free_space``).
         read_cache_bytes: The size of the store-wide cache of decoded columns.
+        manifest_cache_bytes: The size of the cache of manifests and of the series that queries found in old shards.
         series_bytes: The memory limit of the series index (see ``SeriesMemory``).
         key_cache_bytes: The size of the cache that maps frequently written series keys to IDs.
         value_cache_bytes: The size of the ``ValueCache``. The default holds about seven million values; a typical home
@@ -87,6 +89,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     full_merge_age_s: float = 86_400.0
     reserve_bytes: int = 0
     read_cache_bytes: int = 256 << 20
+    manifest_cache_bytes: int = 64 << 20
     series_bytes: int = 1 << 30
     key_cache_bytes: int = 128 << 20
     value_cache_bytes: int = 128 << 20

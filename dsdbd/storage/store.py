@@ -35,6 +35,7 @@ from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_
 from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.store_index import StoreIndex
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
@@ -116,13 +117,22 @@ class Store:
         self._shards: dict[int, Shard] = {}
         self.measurement_cache = MeasurementCache(settings)
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
+        self.manifest_cache = SizedCache(settings.manifest_cache_bytes)
         self.delete_log = DeleteLog()
         self._problems = Problems(_MAX_PROBLEMS)
         self.quarantine = Quarantine()
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
         is_listing = self.live_catalogs.is_in_use
         self._resources = ShardResources(
-            settings, self._cache, self._report, on_damaged, file_format, self.index.memory, is_listing, self.quarantine
+            settings,
+            self._cache,
+            self._report,
+            on_damaged,
+            file_format,
+            self.index.memory,
+            is_listing,
+            self.quarantine,
+            self.manifest_cache,
         )
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
@@ -204,7 +214,13 @@ class Store:
         memory.track(Share.ROWS, lambda: self._flusher.head_bytes + self._commits.queue_bytes)
         memory.track(Share.COMPACTION, lambda: self._flusher.working_bytes + self._compactor.working_bytes)
         memory.on_pressure(self._flusher.flush_early)
-        for cache in (self._cache, self.measurement_cache, self.measurement_cache.values, self.live_catalogs):
+        for cache in (
+            self._cache,
+            self.measurement_cache,
+            self.measurement_cache.values,
+            self.live_catalogs,
+            self.manifest_cache,
+        ):
             memory.track(Share.CACHES, cache.size_bytes)
             memory.on_pressure(cache.shrink)
         memory.track(Share.CACHES, self._digest_bytes)

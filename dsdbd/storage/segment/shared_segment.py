@@ -251,6 +251,12 @@ class SharedSegment:
             self.columns, self.fields = self._file_columns.numbers, self._file_columns.fields
             self._table = None
 
+    def read_names(self, read: Callable[[ColumnTable], _T]) -> _T:
+        """Call ``read`` with the file's field and series names. ``number_columns`` must not have been called."""
+        table = self._table
+        assert table is not None, "the names are discarded when they are converted to IDs"
+        return self._reading(lambda: read(table))
+
     def columns_of(self, field: int) -> slice | None:
         """Return the index range of a field's columns (one per series), or None if the file lacks the field."""
         at = int(self.fields.searchsorted(field))

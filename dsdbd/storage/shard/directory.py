@@ -22,8 +22,8 @@ from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstone_file, enc
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.catalog.series_memory import SeriesMemory
+from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
-from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import (
     CORRUPT_DIR,
     FileProblem,
@@ -41,17 +41,13 @@ from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_seg
 from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.generations import FileRef
+from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
 from dsdbd.system.disk import durable_files
 from dsdbd.system.disk.free_space import reserve_of, space_of
 
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"
-SHARED_DIR = escape_name("")
-"""The name of the directory for shared segments, the files that each hold many small measurements.
-
-It is derived from the empty measurement name, which also identifies shared segments in file lists.
-"""
 TOMBSTONES_FILE = "tombstones.json"
 _FREE_SPACE_PER_FILE_SIZE = 8
 """Lets a small segment use reserved disk space, if this multiple of the file's size remains free."""
@@ -182,6 +178,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     series_memory: SeriesMemory | None = None
     is_listing: Callable[[], bool] = lambda: False
     quarantine: Quarantine = msgspec.field(default_factory=Quarantine)
+    manifest_cache: SizedCache = msgspec.field(default_factory=SizedCache)
 
 
 class ShardDirectory:
@@ -211,7 +208,7 @@ class ShardDirectory:
         segments: list[Segment] = []
         for name in _subdirectories(self.path):
             if name == CORRUPT_DIR:
-                self._report_quarantined(self.path)
+                self.report_quarantined(self.path)
             elif name != SHARED_DIR and not name.endswith(durable_files.TEMPORARY_SUFFIX):
                 segments += self._load_files(self.path / name, self.open)
         return segments
@@ -249,7 +246,7 @@ class ShardDirectory:
             if path.name.endswith(durable_files.TEMPORARY_SUFFIX):
                 path.unlink(missing_ok=True)
             elif path.name == CORRUPT_DIR:
-                self._report_quarantined(directory)
+                self.report_quarantined(directory)
         files = {numbers: path for path in paths if (numbers := parse_segment_name(path.name)) is not None}
         if len(files) == 1 and open_alone is not None:
             open_file = open_alone
@@ -262,9 +259,11 @@ class ShardDirectory:
             segment.path.unlink(missing_ok=True)
         return [segments[numbers] for numbers in sorted(segments)]
 
-    def _report_quarantined(self, directory: Path) -> None:
+    def report_quarantined(self, directory: Path) -> None:
         """Report files that were quarantined earlier, without counting them as new corruption."""
         for problem in quarantined_in(directory, self._key.shard_id):
+            if problem.path in self._resources.quarantine.files:
+                continue
             self._resources.on_problem(problem)
             if self._resources.quarantine.add(problem.path, self._key.shard_id):
                 self._resources.on_damaged(self._key.shard_id)
@@ -412,6 +411,13 @@ class ShardDirectory:
                 raise
             self.quarantine(path, CorruptData(f"tombstone file {path} cannot be read: {error}"))
             return ()
+
+    def encoded_tombstones(self) -> bytes:
+        """Return the contents of the tombstone file, which are empty if it does not exist. Raises OSError."""
+        try:
+            return (self.path / TOMBSTONES_FILE).read_bytes()
+        except FileNotFoundError:
+            return b""
 
     def store_tombstones(self, tombstones: Sequence[Tombstone]) -> None:
         """Atomically replace the tombstone file. Raises OSError."""

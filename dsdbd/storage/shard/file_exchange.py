@@ -17,13 +17,13 @@ from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.digests import Digester, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
+from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.measurement.column_names import number_columns
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
-from dsdbd.storage.shard.directory import SHARED_DIR
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system.disk import durable_files
 

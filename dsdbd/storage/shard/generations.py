@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -56,9 +57,43 @@ class Generations:
         self.files_lock = threading.RLock()
         self.merge_lock = threading.RLock()
         self.dropped = False
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # the garbage collector can end a scan, and with it ``keeping``
         self._protected: WeakKeyDictionary[object, frozenset[Path]] = WeakKeyDictionary()
         self._replaced: list[Path] = []
+        self._withdrawn: set[Path] = set()
+        self._kept: Counter[Path] = Counter()
+        self.removals = 0
+        """The number of files that have stopped being part of the shard."""
+
+    def withdraw(self, path: Path) -> None:
+        """Record that a file is no longer part of the shard, although it may still be on disk."""
+        with self._lock:
+            self.removals += 1
+            if path.exists():
+                self._withdrawn.add(path)
+
+    def withdrawn(self) -> frozenset[Path]:
+        """Return the files that are on disk but no longer part of the shard."""
+        with self._lock:
+            return frozenset(self._withdrawn)
+
+    @contextlib.contextmanager
+    def keeping(self, paths: Sequence[Path]) -> Iterator[None]:
+        """Postpone the deletion of files until the end of the ``with`` block."""
+        with self._lock:
+            self._kept.update(paths)
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._kept -= Counter(paths)
+            if self._replaced:
+                self.remove()
+
+    @property
+    def has_postponed_deletions(self) -> bool:
+        """Whether ``remove`` must be called again to delete replaced files."""
+        return bool(self._replaced)
 
     def protect(self, retired: object, contents: ShardContents) -> None:
         """Keep the files in ``contents`` on disk while queries still use ``retired``, a shard's replaced state.
@@ -73,8 +108,9 @@ class Generations:
         with self._lock:
             replaced, self._replaced = [*self._replaced, *paths], []
             for path in replaced:
-                if any(path in protected for protected in self._protected.values()):
+                if path in self._kept or any(path in protected for protected in self._protected.values()):
                     self._replaced.append(path)
                 else:
                     with contextlib.suppress(OSError):
                         path.unlink(missing_ok=True)
+                        self._withdrawn.discard(path)

@@ -22,12 +22,14 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.compaction.merge import UNTHROTTLED, Throttle
+from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardResources
+from dsdbd.storage.shard.disk_files import DiskFiles
 from dsdbd.storage.shard.file_exchange import FileExchange
 from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
@@ -77,6 +79,8 @@ class Shard:
         self.directory = directory
         self.state = ShardState(key, directory, resources, log_id, catalog or SeriesCatalog(), Generations())
         self.schema = ShardSchema(self.state)
+        self.disk_files = DiskFiles(self.state)
+        self.manifest = ShardManifest(directory, self.disk_files, self.state.files_lock, resources.manifest_cache)
         self.written_s = -math.inf
         """The monotonic time of the last write, including one that was rejected because the series index is full."""
         self.deletes = 0
@@ -127,7 +131,7 @@ class Shard:
             self.flush()  # most rows are flushed while writes continue
             with inserting, self.state.files_lock:
                 self.flush()
-                self.state = self.state.retire(catalog)
+                self.state = self.disk_files.state = self.state.retire(catalog)
                 self.schema = ShardSchema(self.state)
                 self.was_moved = True
                 on_moved()
@@ -265,8 +269,7 @@ class Shard:
     def tombstones(self) -> tuple[Tombstone, ...]:
         """Return the shard's tombstones without local file numbers. Raises OSError."""
         state = self.state
-        if not state.knows_tombstones:
-            state.load()
+        state.load_tombstones()
         return state.tombstones.without_files()
 
     @property

@@ -30,7 +30,7 @@ from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.measurement.shared_rows import SharedRows
-from dsdbd.storage.nonblocking import locked
+from dsdbd.storage.nonblocking import check_may_read, locked
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -143,6 +143,7 @@ class ShardState:
         self.small_digests: SmallDigests | None = None
         self._inherited: ShardContents | None = None
         self._is_retired = False
+        self._has_read_tombstones = False
         self._is_index_awaited = False
         self._successor: ShardState | None = None
         """The ``ShardState`` that replaced this one, set only if that happened before this state loaded its files."""
@@ -166,7 +167,16 @@ class ShardState:
     @property
     def knows_tombstones(self) -> bool:
         """Whether the tombstones have been loaded. They remain available after the shard is unloaded."""
-        return self._inherited is not None or self.loaded
+        return self._inherited is not None or self.loaded or self._has_read_tombstones
+
+    def load_tombstones(self) -> None:
+        """Make ``tombstones`` available without opening any segment. Raises OSError or WouldBlock."""
+        if not self.knows_tombstones:
+            check_may_read()
+            with self.files_lock:
+                if not self.knows_tombstones:
+                    self.tombstones.inherit(self.directory.load_tombstones())
+                    self._has_read_tombstones = True
 
     def report_corruption(self, problem: str) -> None:
         """Count and report a corrupt file."""
@@ -218,17 +228,17 @@ class ShardState:
         if self.dropped:
             return [], []
         return (
-            self.directory.reopen(self._inherited.segments, self._quarantine_inherited),
-            self.directory.reopen_shared(self._inherited.shared, self._quarantine_inherited),
+            self.directory.reopen(self._inherited.segments, self._quarantine_unopened),
+            self.directory.reopen_shared(self._inherited.shared, self._quarantine_unopened),
         )
 
-    def _quarantine_inherited(self, path: Path, error: CorruptData) -> None:
+    def _quarantine_unopened(self, path: Path, error: CorruptData) -> None:
         self._check_may_quarantine(error)
         self.directory.quarantine(path, error)
         self.changes += 1
-        assert self._inherited is not None
-        # Forget the quarantined file, so that a retry of a failed load does not look for it.
-        self._inherited = self._inherited.without(path)
+        if self._inherited is not None:
+            # Forget the quarantined file, so that the next load does not look for it.
+            self._inherited = self._inherited.without(path)
 
     def _check_index_limit(self) -> None:
         if self._resources.series_memory is not None:
@@ -578,6 +588,7 @@ class ShardState:
         """Delete the files of replaced segments, immediately or after their last reader. Requires ``lock``."""
         for segment in segments:
             segment.obsolete = True
+            self.generations.withdraw(segment.path)
             self._unlink_unused(segment)
 
     def _unlink_unused(self, segment: Segment | SharedSegment) -> None:
@@ -601,6 +612,17 @@ class ShardState:
             self.mark_changed(measurement)
         segment.close()
         self.directory.quarantine(segment.path, error)
+
+    def quarantine_file(self, path: Path, error: CorruptData) -> None:
+        """Quarantine a corrupt segment of either kind, whether or not the shard is loaded. Requires ``files_lock``."""
+        file = next((file for file in self.files() if file.path == path), None)
+        if isinstance(file, SharedSegment):
+            self.quarantine_shared(file, error)
+        elif file is not None:
+            self.quarantine(self.made[file.measurement], CorruptBlock(error.message, file))
+        elif path.exists() and path not in self.generations.withdrawn():
+            self._quarantine_unopened(path, error)
+        self.generations.withdraw(path)  # a file that cannot be moved remains on disk
 
     def has_unnumbered_series(self, name: str) -> bool:
         """Return whether a measurement has segments whose series are not in the index yet."""

@@ -1,0 +1,46 @@
+"""Access to the files of a shard that does not require the shard to be loaded."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from pathlib import Path
+
+from dsdbd.errors import CorruptData
+from dsdbd.storage.manifest.listing import Listing, list_files
+from dsdbd.storage.nonblocking import locked
+from dsdbd.storage.shard.state import ShardState
+
+
+class DiskFiles:
+    """The shard as its manifest sees it (see ``ShardFiles``). ``state`` is the shard's current state."""
+
+    def __init__(self, state: ShardState) -> None:
+        self.state = state
+        self._identity = object()
+
+    def version(self) -> Hashable:
+        """Return a value that is unique to this shard, and changes whenever its files or tombstones may have."""
+        state = self.state
+        with locked(state.lock):
+            # A flush removes its rows from memory before it counts its files, so that removal must change the version.
+            rows = (state.changes - state.write_changes,) if state.heads() else state.changes
+            tombstones = len(state.tombstones.all) if state.loaded else 0
+            return self._identity, rows, state.file_changes, state.generations.removals, tombstones, state.dropped
+
+    def listing(self, directories: Iterable[str] | None = None) -> Listing:
+        """List all or some subdirectories of the shard, and report the quarantined files in them. Raises OSError."""
+        state = self.state
+        listing = list_files(state.directory.path, state.generations.withdrawn(), () if state.dropped else directories)
+        for directory in listing.with_corrupt:
+            state.directory.report_quarantined(directory)
+        return listing
+
+    def encoded_tombstones(self) -> bytes:
+        """Return the contents of the tombstone file, after quarantining it if it is corrupt. Raises OSError."""
+        self.state.load_tombstones()
+        return self.state.directory.encoded_tombstones()
+
+    def quarantine(self, path: Path, error: CorruptData) -> None:
+        """Remove a corrupt segment file from the shard and move it to ``corrupt/``."""
+        with self.state.files_lock:
+            self.state.quarantine_file(path, error)
