@@ -21,6 +21,7 @@ A corrupt file does not prevent startup: it is quarantined in an adjacent ``corr
 ``/health``, and the remaining data is served. ``quarantine`` tracks which rows may be missing.
 """
 
+from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.reader import CatalogReader
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
@@ -32,6 +33,7 @@ from dsdbd.storage.wal.format import Record, RecordKind
 
 __all__ = [
     "CatalogReader",
+    "Inventory",
     "Record",
     "RecordKind",
     "Replica",

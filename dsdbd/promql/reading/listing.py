@@ -11,13 +11,13 @@ import numpy as np
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.limits import MAX_PROMQL_LISTED
-from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, stored_name
-from dsdbd.model.scan import Edge, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import Labels
-from dsdbd.promql.reading.metric_names import Metric, Source, numeric_fields, sources
+from dsdbd.promql.reading.inventory_search import InventorySearch
+from dsdbd.promql.reading.metric_names import Metric, Source, candidate_measurements, has_one_metric, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, sample_values
 from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
@@ -26,9 +26,12 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
+from dsdbd.storage import CatalogReader, Inventory
 from dsdbd.system.memory import query_memory
 
 _SERIES_AT_ONCE = 10_000
+_SCANS_BEFORE_EXAMINING = 16
+"""The number of measurements in one round of scans from which all small measurements are examined together instead."""
 
 
 class ListRequest(NamedTuple):
@@ -78,16 +81,94 @@ def list_labels(readers: Sequence[ShardReader], request: ListRequest, cancelled:
     listed = Listed(set(), set())
     for reader in readers:
         for selection in request.selections:
-            for source in sources(reader, selection, with_infinite_bound=False):
-                for metric, series in _series_by_metric(reader, source, selection):
-                    if cancelled():
-                        raise QueryCancelled("query interrupted")
-                    if request.kind == "series":
-                        _add_series(listed, series, metric, request.limit)
-                    else:
-                        listed.texts.update(_texts(request, metric, series))
-                        listed.check_size()
+            lister = _Lister(listed, request, reader, selection, cancelled)
+            lister.check_cancelled()
+            names = candidate_measurements(selection.exact_names())
+            inventory = reader.inventory(names) if isinstance(reader, CatalogReader) else None
+            if inventory is None:
+                lister.add_measurements(None)
+            else:
+                lister.add_inventory(inventory)
     return msgspec.msgpack.encode(listed)
+
+
+class _Lister(NamedTuple):
+    """Adds the entries for one selection in one set of shards to ``listed``."""
+
+    listed: Listed
+    request: ListRequest
+    reader: ShardReader
+    selection: Selection
+    cancelled: Callable[[], bool]
+
+    def check_cancelled(self) -> None:
+        if self.cancelled():
+            raise QueryCancelled("query interrupted")
+
+    def is_full(self) -> bool:
+        return 0 < self.request.limit < len(self.listed.series)
+
+    def add_measurements(self, names: Sequence[str] | None) -> None:
+        """Read the given measurements, or all of them, one at a time."""
+        if names and isinstance(self.reader, CatalogReader):
+            self.reader.load(names)
+        for source in sources(self.reader, self.selection, with_infinite_bound=False, among=names):
+            self.check_cancelled()
+            for metric, series in _series_by_metric(self.reader, source, self.selection):
+                self.check_cancelled()
+                if self.request.kind == "series":
+                    _add_series(self.listed, series, metric, self.request.limit)
+                else:
+                    self.listed.texts.update(_texts(self.request, metric, series))
+                    self.listed.check_size()
+
+    def add_inventory(self, inventory: Inventory) -> None:
+        """Add what the inventory proves, and then read the measurements that may have further entries."""
+        search, times_ns = InventorySearch(inventory, self.reader, self.selection), self.selection.times_ns()
+        certain, doubtful = inventory.times.between(*times_ns)
+        needs_scan = np.zeros_like(certain)
+        if self.selection.matchers and not search.has_one_metric.all():
+            needs_scan = ~search.has_one_metric.take(inventory.measurements)
+        self._add_rows(search, certain & ~needs_scan)
+        self.add_measurements([inventory.names[at] for at in np.flatnonzero(search.omitted).tolist()])
+        left, count, examine = doubtful | (certain & needs_scan), 1, inventory.examine
+        # Measurements have most labels in common, so the first few scans often make the others unnecessary.
+        while not self.is_full() and (left := self._with_new_entries(search, left)).any():
+            chosen = np.flatnonzero(search.measurements_of(left))[:count]
+            if examine is not None and len(chosen) >= _SCANS_BEFORE_EXAMINING and (left & ~needs_scan).any():
+                (certain, doubtful), examine = examine(*times_ns), None
+                self._add_rows(search, left & certain & ~needs_scan)
+                left &= doubtful | (certain & needs_scan)
+                continue
+            self.add_measurements([inventory.names[at] for at in chosen.tolist()])
+            left &= inventory.measurements > chosen[-1]
+            count *= 4
+
+    def _add_rows(self, search: InventorySearch, rows: Bools) -> None:
+        listed = self.listed
+        if self.request.kind == "names":
+            listed.texts.update([name for name, _ in search.names(rows, listed.texts)])
+        elif self.request.kind == "values":
+            listed.texts.update(*search.values(rows, self.request.label))
+        elif not self.is_full():
+            for labels in search.series(rows):
+                self.check_cancelled()
+                listed.series.update(labels)
+                listed.check_size()
+                if self.is_full():
+                    break
+        listed.check_size()
+
+    def _with_new_entries(self, search: InventorySearch, rows: Bools) -> Bools:
+        """Return the rows that would add an entry if their series had samples in the time range."""
+        if self.request.kind == "series":
+            return search.selected(rows)
+        if self.request.kind == "values":
+            return search.with_other_values(rows, self.request.label, self.listed.texts)
+        found = np.zeros_like(rows)
+        for _, with_name in search.names(rows, self.listed.texts):
+            found |= with_name
+        return found
 
 
 def _add_series(listed: Listed, series: SeriesSet, metric: Metric, limit: int) -> None:
@@ -121,7 +202,7 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
     """
     predicate, (min_ns, max_ns) = source_predicate(source, with_infinite_bound=False), selection.times_ns()
     shared = None
-    if not selection.matchers or _has_one_metric(source.summary):
+    if not selection.matchers or has_one_metric(source.summary):
         shared = SeriesInTime(reader, min_ns, max_ns).series(source.measurement, predicate)
     for metric in source.metrics:
         if shared is not None:
@@ -140,11 +221,6 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
             rows = _selected_rows(series, metric, source)
             if len(rows):
                 yield metric, series if len(rows) == len(series) else take_series(series, rows)
-
-
-def _has_one_metric(summary: MeasurementSummary) -> bool:
-    """Return True if every point of a measurement is a sample of the same field."""
-    return len(numeric_fields(summary)) <= 1 and not summary.changed and FieldType.STRING not in summary.fields.values()
 
 
 def _series_with_samples(chunk: ScanChunk, field: str) -> SeriesSet:

@@ -65,16 +65,21 @@ def candidate_measurements(names: Sequence[str] | None) -> list[str] | None:
     return None if names is None else list(found)
 
 
-def sources(reader: ShardReader, selection: Selection, *, with_infinite_bound: bool) -> Iterator[Source]:
-    """Yield the selected metrics by measurement. ``with_infinite_bound`` is as for ``tag_predicate``."""
+def sources(
+    reader: ShardReader, selection: Selection, *, with_infinite_bound: bool, among: Sequence[str] | None = None
+) -> Iterator[Source]:
+    """Yield the selected metrics by measurement. ``with_infinite_bound`` is as for ``tag_predicate``.
+
+    If ``among`` is given, only those measurements are examined.
+    """
     names, on_name = selection.exact_names(), selection.on(NAME_LABEL)
-    candidates, exact = candidate_measurements(names), frozenset(names or ())
+    candidates, exact = candidate_measurements(names) if among is None else among, frozenset(names or ())
     for measurement in reader.measurements() if candidates is None else candidates:
         summary = reader.summary(measurement)
         if not summary.fields:
             continue
         by_label: dict[str, list[Metric]] = {}
-        for metric in _metrics(original_label(measurement), summary, exact):
+        for metric in metrics_of(original_label(measurement), summary, exact):
             if (exact and metric.name not in exact) or not all(one.matches(metric.name) for one in on_name):
                 continue
             name, value = metric.label or ("", "")
@@ -96,7 +101,12 @@ def numeric_fields(summary: MeasurementSummary) -> list[str]:
     return list(fields)
 
 
-def _metrics(name: str, summary: MeasurementSummary, exact: frozenset[str]) -> Iterator[Metric]:
+def has_one_metric(summary: MeasurementSummary) -> bool:
+    """Return True if every point of a measurement is a sample of the same field."""
+    return len(numeric_fields(summary)) <= 1 and not summary.changed and FieldType.STRING not in summary.fields.values()
+
+
+def metrics_of(name: str, summary: MeasurementSummary, exact: frozenset[str]) -> Iterator[Metric]:
     """Yield the metrics of a measurement. Alternative names are included only if they are in ``exact``."""
     fields = numeric_fields(summary)
     if VALUE not in fields and STALE in summary.fields and NAME_LABEL in summary.tags:

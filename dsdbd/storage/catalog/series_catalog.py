@@ -181,6 +181,13 @@ class CatalogEntry:
             return [new[number] for number in numbers.tolist()]
         return self.index.subset("", numbers).series_keys()
 
+    def keys_from(self, first: int, most: int) -> list[bytes]:
+        """Return the keys of up to ``most`` series with IDs from ``first``, without building the index."""
+        new = list(self._new)  # read before ``_index``: building the index resets ``_new``
+        if self._index is None:
+            return new[first : first + most]
+        return self._index.keys.take(np.arange(first, min(first + most, len(self._index))))
+
     def tag_keys(self, numbers: Int64s) -> Iterable[str]:
         """Return the union of the tag keys of the given series."""
         new = list(self._new) if len(self._new) <= _MAX_SERIES_TO_PARSE_DIRECTLY else ()

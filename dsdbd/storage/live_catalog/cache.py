@@ -12,12 +12,19 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from dsdbd.storage.inventory.live import LiveInventory
+from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.contents import MeasurementContents
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.shard.schema import ShardSchema
 
 _SHARD_BYTES, _NAME_BYTES = 500, 80
 """The memory that the cached metadata for SHOW statements uses per shard and per measurement name."""
+_MIN_INVENTORIES = 2
+"""The number of series inventories that only memory pressure evicts.
+
+Building one for each request would be slow, and each is much smaller than the series index from which it is derived.
+"""
 
 
 class LiveCatalog(msgspec.Struct):
@@ -46,6 +53,7 @@ class LiveCatalogs:
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._catalogs: OrderedDict[tuple[int, ...], LiveCatalog] = OrderedDict()
+        self._inventories: OrderedDict[tuple[int, ...], LiveInventory] = OrderedDict()
         self._size_bytes = 0
         self._users: set[int] = set()
 
@@ -95,6 +103,18 @@ class LiveCatalogs:
             self._evict(self._max_bytes)
         return catalog
 
+    def inventory(self, shards: Sequence[ShardSchema]) -> Inventory:
+        """Return the up-to-date inventory of shards that share a series catalog. Raises OSError or Overloaded."""
+        key = tuple([shard.id for shard in shards])
+        with self._lock:
+            live = self._inventories[key] = self._inventories.pop(key, None) or LiveInventory()
+        try:
+            return live.current([shard.state for shard in shards])
+        finally:
+            with self._lock:
+                while len(self._inventories) > _MIN_INVENTORIES and self.size_bytes() > self._max_bytes:
+                    self._inventories.popitem(last=False)
+
     def account(self, catalog: LiveCatalog, name: str, size_bytes: int) -> None:
         """Record that a measurement's cached SHOW metadata (``catalog.contents``) has grown by ``size_bytes``."""
         with self._lock:
@@ -106,11 +126,12 @@ class LiveCatalogs:
 
     def size_bytes(self) -> int:
         """Return the memory used by all cached metadata for SHOW statements, in bytes."""
-        return self._size_bytes
+        return self._size_bytes + sum(one.size_bytes for one in list(self._inventories.values()))
 
     def shrink(self) -> None:
         """Evict the least recently used metadata for SHOW statements until its memory usage is halved."""
         with self._lock:
+            self._inventories.clear()
             self._evict(self._size_bytes // 2)
 
     def _evict(self, goal_bytes: int) -> None:

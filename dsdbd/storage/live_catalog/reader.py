@@ -11,17 +11,20 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import parse_key
+from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.cache import LiveCatalog, LiveCatalogs
 from dsdbd.storage.live_catalog.contents import MeasurementContents, find_contents
 from dsdbd.storage.live_catalog.segment_tags import read_matching
 from dsdbd.storage.live_catalog.time_bounds import have_points
-from dsdbd.storage.nonblocking import check_may_read, check_may_scan
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
 
 MAX_LISTED_STRINGS = 4_096
 """The maximum number of values per tag key, and of series keys per measurement, that are cached for SHOW."""
+_MIN_INVENTORY_MEASUREMENTS = 16
+"""The number of measurements from which a series inventory is faster than the series index of each measurement."""
 _MAX_PARSED_SERIES = 8
 """The maximum number of series whose keys are parsed directly, which is far cheaper than building a series index."""
 _MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
@@ -93,6 +96,21 @@ class CatalogReader:
         return summary
 
     # --- series
+
+    def inventory(self, names: Collection[str] | None) -> Inventory | None:
+        """Return the series of all measurements, or None if those in ``names`` (or all) are best read one by one."""
+        catalog = self._series_catalog
+        for schema in self._schemas:
+            if not schema.state.loaded:
+                check_may_read()
+                schema.state.load()
+        count = (
+            catalog.fields.measurement_count if names is None else sum(catalog.find(one) is not None for one in names)
+        )
+        if count < _MIN_INVENTORY_MEASUREMENTS:
+            return None
+        check_may_wait()
+        return self._catalogs.inventory(self._schemas)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have points."""

@@ -1,0 +1,187 @@
+"""The tags of the series of many measurements, stored by tag key."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+import re2
+
+from dsdbd.model.columns import Bools, Int32s
+from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.scan import TagColumn
+from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.index.tag_values import large_string_scalar
+
+Codes = npt.NDArray[np.integer[Any]]
+_KEYS_PER_STEP = 16_384
+_MAX_PIECES = 64
+"""The number of appended pieces at which a tag is combined, even if nobody reads it."""
+_PIECE_BYTES = 600
+_PLACEHOLDERS = ((b",", b"\xfd"), (b"=", b"\xfe"), (b" ", b"\xff"))
+"""The bytes that replace escaped characters while series keys are split. They never occur in UTF-8."""
+
+
+class Tag(NamedTuple):
+    """The values of one tag key.
+
+    Attributes:
+        rows: The ascending rows that have the tag.
+        codes: For each of these rows, an index into ``values``.
+        values: The distinct values, as an Arrow ``large_string`` array.
+    """
+
+    rows: Int32s | slice
+    codes: Codes
+    values: Any
+
+    @staticmethod
+    def of(rows: Codes, codes: Codes, values: Any) -> Tag:
+        """Return a tag in its most compact form. There must be at least one row."""
+        first, end = int(rows[0]), int(rows[-1]) + 1
+        compact = slice(first, end) if end - first == len(rows) else rows.astype(np.int32)
+        return Tag(compact, codes.astype(np.min_scalar_type(len(values))), values)
+
+    def row_numbers(self) -> Int32s:
+        """Return ``rows`` as an array."""
+        return np.arange(self.rows.start, self.rows.stop, dtype=np.int32) if isinstance(self.rows, slice) else self.rows
+
+    def used(self, chosen: Bools) -> Bools:
+        """Return a mask of the values that occur in the chosen rows."""
+        return marks(self.codes[chosen[self.rows]], len(self.values))
+
+    def having(self, values: Bools, count: int, *, if_absent: bool = False) -> Bools:
+        """Return a mask of ``count`` rows, which selects those whose value is selected by ``values``."""
+        found: Bools = np.full(count, if_absent)
+        found[self.rows] = values.take(self.codes)
+        return found
+
+
+NO_TAG = Tag(slice(0, 0), np.empty(0, np.uint8), pa.array([], pa.large_string()))
+
+
+def marks(indexes: Codes, count: int) -> Bools:
+    """Return a mask of length ``count`` that selects the given indexes."""
+    found: Bools = np.zeros(count, np.bool_)
+    found[indexes.astype(np.intp, copy=False)] = True
+    return found
+
+
+class TagTable:
+    """An immutable table with one row per series. Appended pieces of a tag are combined when the tag is read."""
+
+    def __init__(self, count: int = 0, pieces: Mapping[str, Sequence[Tag]] | None = None) -> None:
+        self.count = count
+        self._pieces = dict(pieces or {})
+
+    def names(self) -> list[str]:
+        """Return the tag keys."""
+        return list(self._pieces)
+
+    def tag(self, key: str) -> Tag:
+        """Return the values of a tag key, which need not exist."""
+        pieces = self._pieces.get(key, (NO_TAG,))
+        if len(pieces) > 1:
+            pieces = self._pieces[key] = (_combined(pieces),)
+        return pieces[0]
+
+    def with_key(self, key: str) -> Bools:
+        """Return a mask of the rows that have a tag."""
+        found: Bools = np.zeros(self.count, np.bool_)
+        for piece in self._pieces.get(key, ()):
+            found[piece.rows] = True
+        return found
+
+    def matches(self, predicate: TagPredicate) -> Bools:
+        """Return a mask of the rows that satisfy a predicate."""
+        return _matches(predicate, self.tag, self.count)
+
+    def size_bytes(self) -> int:
+        """Return the memory used by the table."""
+        return sum(
+            _PIECE_BYTES + getattr(rows, "nbytes", 0) + codes.nbytes + values.get_total_buffer_size()
+            for pieces in self._pieces.values()
+            for rows, codes, values in pieces
+        )
+
+    def plus_keys(self, keys: Any) -> TagTable:
+        """Return a table with further rows for an Arrow binary array of series keys."""
+        table = self
+        for start in range(0, len(keys), _KEYS_PER_STEP):
+            some = keys[start : start + _KEYS_PER_STEP]
+            table = table._plus(len(some), _parse(some, table.count))
+        return table
+
+    def plus_columns(self, count: int, columns: Mapping[str, TagColumn]) -> TagTable:
+        """Return a table with ``count`` further rows."""
+        tags = [
+            (key, Tag.of(rows + self.count, column.codes[rows], StringDictionary.of(column.values).array))
+            for key, column in columns.items()
+            if len(rows := np.flatnonzero(column.codes >= 0))
+        ]
+        return self._plus(count, tags)
+
+    def _plus(self, count: int, tags: Iterable[tuple[str, Tag]]) -> TagTable:
+        pieces = dict(self._pieces)
+        for key, tag in tags:
+            more = (*pieces.get(key, ()), tag)
+            pieces[key] = more if len(more) < _MAX_PIECES else (_combined(more),)
+        return TagTable(self.count + count, pieces)
+
+
+def _combined(pieces: Sequence[Tag]) -> Tag:
+    encoded = pa.concat_arrays([piece.values for piece in pieces]).dictionary_encode()
+    new_codes, starts = encoded.indices.to_numpy(), itertools.accumulate((len(one.values) for one in pieces), initial=0)
+    codes = [new_codes[start:].take(piece.codes) for piece, start in zip(pieces, starts, strict=False)]
+    return Tag.of(np.concatenate([piece.row_numbers() for piece in pieces]), np.concatenate(codes), encoded.dictionary)
+
+
+def _parse(keys: Any, first_row: int) -> Iterable[tuple[str, Tag]]:
+    """Split series keys into their tags, like ``parse_key``."""
+    placeholders = _PLACEHOLDERS if b"\\" in pa.concat_arrays([keys]).buffers()[2].to_pybytes() else ()
+    for character, placeholder in placeholders:
+        keys = pc.replace_substring(keys, b"\\" + character, placeholder)
+    split = pc.split_pattern(keys, ",")
+    is_tag = ~marks(split.offsets.to_numpy()[:-1], len(split.values))
+    pairs = split.values.filter(is_tag).dictionary_encode()
+    halves = pc.split_pattern(pairs.dictionary, "=", max_splits=1).values
+    for character, placeholder in placeholders:
+        halves = pc.replace_substring(halves, placeholder, character)
+    halves = halves.cast(pa.large_string())
+    names = halves.take(np.arange(len(pairs.dictionary)) * 2).dictionary_encode()
+    name_of_pair = names.indices.to_numpy().astype(np.min_scalar_type(len(names.dictionary)))
+    rows, pair_of_tag = pc.list_parent_indices(split).to_numpy()[is_tag] + first_row, pairs.indices.to_numpy()
+    code_of_pair = np.empty(len(name_of_pair), np.int32)
+    groups = _positions(name_of_pair), _positions(name_of_pair.take(pair_of_tag))
+    for name, own_pairs, tags in zip(names.dictionary.to_pylist(), *groups, strict=False):
+        code_of_pair[own_pairs] = np.arange(len(own_pairs))
+        once = tags[np.diff(rows[tags], prepend=-1) > 0]  # If a tag key is repeated, the first value wins.
+        yield name, Tag.of(rows[once], code_of_pair.take(pair_of_tag[once]), halves.take(own_pairs * 2 + 1))
+
+
+def _positions(codes: Codes) -> Sequence[Codes]:
+    """Return the ascending positions of each code."""
+    return np.split(np.argsort(codes, kind="stable"), np.cumsum(np.bincount(codes))[:-1])
+
+
+def _matches(predicate: TagPredicate, tag_of: Callable[[str], Tag], count: int) -> Bools:
+    """Evaluate a predicate for each row, treating an absent tag as the empty string."""
+    if not isinstance(predicate, TagEquals | TagMatches):
+        is_all = isinstance(predicate, AllOf)
+        mask: Bools = np.full(count, is_all)
+        for part in predicate.parts:
+            (np.logical_and if is_all else np.logical_or)(mask, _matches(part, tag_of, count), out=mask)
+        return mask
+    tag = tag_of(predicate.key)
+    if isinstance(predicate, TagEquals):
+        values, if_absent = pc.equal(tag.values, large_string_scalar(predicate.value)), not predicate.value
+    else:
+        values = pc.match_substring_regex(tag.values, predicate.pattern)
+        if_absent = re2.search(predicate.pattern, "") is not None
+    found = tag.having(values.to_numpy(zero_copy_only=False), count, if_absent=if_absent)
+    return ~found if predicate.negated else found

@@ -1,0 +1,190 @@
+"""Lists from series inventories equal those from scanning each measurement, and do not visit every measurement."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from dsdbd.model.columns import Batch
+from dsdbd.model.digest import TimeRanges
+from dsdbd.model.metric_storage import NAME_LABEL, STALE, nonfinite_field, stored_label, stored_name
+from dsdbd.model.predicate import TagEquals, TagMatches
+from dsdbd.model.samples import Samples, Target
+from dsdbd.model.series import Series
+from dsdbd.promql.labels import Matcher
+from dsdbd.promql.reading.listing import ListRequest, list_labels, merge_lists
+from dsdbd.promql.reading.selection import NS_PER_MS, Selection
+from dsdbd.storage import CatalogReader, Shard, ShardSet, ShardSpan, Store
+from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from tests.helpers.examples import by_profile
+from tests.storage.live_catalog.test_live_catalog import History, insert, key_of
+from tests.storage.storage_model import make_batch, make_shard, open_store
+
+WIDTH_MS = 100
+WIDTH_NS = WIDTH_MS * NS_PER_MS
+REMOTE = ("value", "value", "value", STALE, nonfinite_field("value"))
+FIELDS = {
+    **{f"r{number}": REMOTE for number in range(24)},
+    stored_name("#odd, name"): REMOTE,
+    "mixed": REMOTE,
+    "single": ("gauge",),
+    "m": ("f", "g", "value"),
+    "histogram": ("count", "sum", "0.5", "2", "+Inf"),
+    "summary": ("count", "sum", "0.5"),
+}
+HOSTS = ("", "a", "b", "c", "x,y= z", "line\nbreak", "back\\", "é\\,")
+MATCHERS = [
+    *(Matcher(NAME_LABEL, "=~", text) for text in (".+", "r1.*|.*_value", "[^r].*", "mixed|single|histogram_0.5|m_f")),
+    Matcher(NAME_LABEL, "=~", "|".join(["mixed", "single", "summary", *(f"r{number}" for number in range(20))])),
+    Matcher(NAME_LABEL, "!=", "r2"),
+    Matcher(NAME_LABEL, "!~", "r.*"),
+    *(Matcher("host", "=", host) for host in HOSTS[::2]),
+    *(Matcher("host", operator, text) for operator in ("=~", "!~") for text in ("line.b.*|a", "a|b", ".*")),
+    Matcher("le", "=", "0.5"),
+    Matcher("le", "!=", ""),
+    Matcher("quantile", "=~", "0.*|"),
+]
+LABELS = (NAME_LABEL, NAME_LABEL, "host", "host", "le", "quantile", "#a b", "unknown")
+
+
+def samples(version: int, values: Sequence[tuple[str, dict[str, str], str, int]]) -> Batch:
+    """Return a batch of (measurement, stored tags, field, time in milliseconds)."""
+    targets = [Target(name, Series(name, tuple(sorted(tags.items()))).key(), key) for name, tags, key, _ in values]
+    times = np.array([one[3] for one in values], np.int64) * NS_PER_MS
+    return Batch(version, Samples.of(targets, np.arange(len(values), dtype=np.int32), times, np.ones(len(values))))
+
+
+def spans(store: Store) -> list[ShardSpan]:
+    return [ShardSpan(one, one.shard_id * WIDTH_NS, (one.shard_id + 1) * WIDTH_NS) for one in store.shards()]
+
+
+def catalog_readers(store: Store) -> list[CatalogReader]:
+    return [CatalogReader(one, store.live_catalogs) for one in ShardSet.group(spans(store), store.measurement_cache)]
+
+
+def listed(readers: Sequence[Any], request: ListRequest) -> list[Any]:
+    return merge_lists([list_labels(readers, request, lambda: False)])
+
+
+def values_of(label: str, *matchers: Matcher, times_ms: tuple[int, int] = (0, 1_000)) -> ListRequest:
+    return ListRequest("values", (Selection(matchers, *times_ms),), label)
+
+
+class MetricHistory(History):
+    """Applies random operations to a store with many kinds of metrics."""
+
+    def new_batch(self, shard: Shard, *, as_samples: bool) -> Batch:
+        choice, values = self.random.choice, []
+        version = self.next_version() - choice([0, 0, 0, 3])  # A late write may already be deleted.
+        times = [shard.shard_id * WIDTH_MS + self.random.randrange(WIDTH_MS) for _ in range(choice([1, 3]))]
+        if self.random.random() < 0.15:
+            name, fields = choice([("m", {"s": "text"}), ("m", {"i": 1}), ("text", {"s": "text"})])
+            return make_batch(version, [(choice(HOSTS[:4]), at * NS_PER_MS, fields) for at in times], name)
+        for name in self.random.choices([*FIELDS, *list(FIELDS)[-5:] * 2], k=choice([1, 5, 60 if as_samples else 9])):
+            tags = {
+                "host": stored_label(choice(HOSTS)),
+                choice(["le", stored_name("#a b")]): choice(["0.5", *[""] * 9]),
+            }
+            if FIELDS[name] is REMOTE and (name != "mixed" or choice([True, False])):
+                tags[NAME_LABEL] = name
+            values += [(name, {k: v for k, v in tags.items() if v}, choice(FIELDS[name]), at) for at in times]
+        batch = samples(version, values)
+        return batch if as_samples else Batch(version, tuple(batch.points))
+
+    def next_version(self) -> int:
+        self.version += 2  # Late writes have odd versions.
+        return self.version + 10
+
+    def adopt(self) -> None:
+        shard, directory = self.shard(), self.home / f"other-{self.version}"
+        other = make_shard(directory / "shard", pytest.fail, **self.settings)
+        insert(other, self.new_batch(shard, as_samples=True))
+        other.flush()
+        with other.files.pinned_files() as pinned:
+            for file in pinned.files:
+                shard.files.adopt(file.measurement, Path(shutil.copy(file.path, directory)), TimeRanges(0, WIDTH_NS))
+
+    def delete(self) -> None:
+        choice, low = self.random.choice, self.random.randrange(WIDTH_NS, 4 * WIDTH_NS)
+        predicate = choice([None, TagEquals("host", choice(HOSTS[:4])), TagMatches("host", "[ab]", negated=True)])
+        times, version = choice([(MIN_NS, MAX_NS), (MIN_NS, low), (low, low + WIDTH_NS // 2)]), self.next_version()
+        names = self.random.sample(list(FIELDS), choice([3, 20]))
+        tombstones = [Tombstone(name, predicate, *times, version) for name in names]
+        self.store.delete_all([(shard.key, tombstones) for shard in self.store.shards()])
+
+    def request(self) -> ListRequest:
+        choice, low = self.random.choice, self.random.randrange(WIDTH_MS, 4 * WIDTH_MS)
+        times = choice([(0, 1_000), (low, 1_000), (low, low + 50), (340 + low // 20, 345 + low // 20), (low, low - 9)])
+        selections = [Selection(tuple(self.random.sample(MATCHERS, choice([0, 1, 1, 2]))), *times) for _ in range(2)]
+        kind: Any = choice(["series", "names", "values", "values"])
+        return ListRequest(kind, tuple(selections[: choice([1, 1, 1, 2])]), choice(LABELS))
+
+    def check(self) -> None:
+        for request in (self.request(), self.request()):
+            found = listed(catalog_readers(self.store), request)
+            assert found == listed(ShardSet.group(spans(self.store), self.store.measurement_cache), request), request
+
+    def run(self, steps: int, *, deletes: bool) -> None:
+        weights = {self.write: 20, self.flush: 4, self.adopt: 1, self.compact: 1, self.delete: 4 * deletes}
+        weights |= {self.unload: 1, self.restart: 1}
+        try:
+            for operation in self.random.choices(list(weights), list(weights.values()), k=steps):
+                operation()
+                if self.random.random() < 0.6:
+                    self.check()
+        finally:
+            self.store.close()
+
+
+@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(12)))
+def test_lists_equal_those_from_scans(tmp_path: Path, seed: int) -> None:
+    MetricHistory(tmp_path, seed).run(by_profile(quick=25, full=60), deletes=bool(seed % 2))
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> Iterator[Store]:
+    opened = open_store(tmp_path)
+    yield opened
+    opened.close()
+
+
+def scrape(store: Store, time_ms: int, pods: Sequence[str], metrics: int = 100) -> None:
+    values = [(f"r{n}", {NAME_LABEL: f"r{n}", "pod": pod}, "value", time_ms) for n in range(metrics) for pod in pods]
+    store.submit(key_of(time_ms // WIDTH_MS), samples(time_ms, values)).result(20)
+
+
+@pytest.mark.parametrize("flushes", [False, True])
+def test_lists_do_not_visit_every_measurement(store: Store, flushes: bool) -> None:
+    for time_ms, pods in ((110, "ab"), (120, "ab"), (130, "ac")):
+        scrape(store, time_ms, pods)
+        assert listed(catalog_readers(store), values_of("pod", times_ms=(time_ms, 200))) == list(pods)
+    state = store.shards()[0].state
+    assert not state.made
+    if flushes:
+        store.flush()
+    for times_ms, count in (((115, 125), 100), ((121, 129), 0)):
+        request = values_of(NAME_LABEL, Matcher("pod", "=", "a"), times_ms=times_ms)
+        assert len(listed(catalog_readers(store), request)) == count
+    assert len(state.made) <= 5
+
+
+def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
+    def write_and_list(prefix: str) -> None:
+        for number in range(20):
+            batch = samples(1, [(f"r{n}", {"pod": f"{prefix}{number}"}, "value", 100 + number) for n in range(20)])
+            store.submit(key_of(1), batch if prefix < "c" else Batch(1, tuple(batch.points))).result(20)
+            if number % 7 == 0:
+                store.flush()
+            assert (
+                len(listed(catalog_readers(store), values_of("pod", Matcher("pod", "=~", f"{prefix}.*")))) == number + 1
+            )
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(write_and_list, "abcd"))
