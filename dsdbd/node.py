@@ -167,7 +167,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         queries=queries,
         health=health,
         activity=activity,
-        status=ClusterStatus(node, detector, handoff, transfer, health, activity),
+        status=ClusterStatus(node, detector, handoff, transfer, health, activity, repair),
         figures=NodeMetrics(node, storage, detector, writer.stats, queries),
     )
 

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.meta.state import MetaState
     from dsdbd.replication.handoff.service import HintedHandoff
+    from dsdbd.replication.repair.service import AntiEntropy
     from dsdbd.replication.transfer.receiver import ShardReceiver
 
 _STATUS_TIMEOUT_S = 1.0
@@ -48,6 +49,7 @@ class ClusterStatus:
         transfer: ShardReceiver,
         checks: HealthChecks,
         activity: Activity,
+        repair: AntiEntropy,
     ) -> None:
         self._node = node
         self._detector = detector
@@ -55,12 +57,14 @@ class ClusterStatus:
         self._transfer = transfer
         self._checks = checks
         self._activity = activity
+        self._repair = repair
 
     def own(self, *, with_activity: bool = False) -> StatusResponse:
         """Return this node's own status, for inclusion in the cluster status."""
         node = self._node
         raft = node.metadata.raft
         status = None if raft is None else raft.status()
+        problems = [check.message for check in node.health.failed() if check.name not in PEER_CHECK_NAMES]
         return StatusResponse(
             uuid=node.uuid,
             version=VERSION,
@@ -68,7 +72,7 @@ class ClusterStatus:
             commit_index=0 if status is None else status.commit_index,
             term=0 if status is None else status.term,
             leader=node.metadata.leader(),
-            problems=tuple(check.message for check in node.health.failed() if check.name not in PEER_CHECK_NAMES),
+            problems=(*problems, *self._repair.problems()),
             notices=(*notices(node.config, node.metadata.state), *node.health.notices()),
             silent=tuple(sorted(self._detector.down_reasons())),
             kept_bytes=self._handoff.counters["bytes"],

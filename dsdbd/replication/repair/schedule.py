@@ -12,7 +12,7 @@ from dsdbd.replication.repair.comparison import Pair, peers_for_majority, tombst
 from dsdbd.storage.blocks.tombstone import Tombstone
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 
 MAX_VERSION = (1 << 63) - 1
@@ -23,11 +23,8 @@ COST_SHARE = 400
 With three replicas, a node computes digests for its two peers and serves both of their requests, so this limits
 comparisons to 1% of one CPU.
 """
-PAIRS_PER_S = 100
-"""The maximum number of routine anti-entropy comparisons per second.
-
-A node with many replicas compares each of them less often to stay within this limit.
-"""
+UNCHANGED_PAIRS_PER_INTERVAL = 100
+"""The number of equal, unchanged pairs of replicas that are compared per interval. If there are more, they take turns."""
 LOW_PRIORITY_INTERVAL_FACTOR = 30
 """The factor by which the anti-entropy interval is longer for shards that change too often to compare frequently."""
 _SOON_COST_SHARE = 10
@@ -59,9 +56,15 @@ class _PairState(msgspec.Struct):
     ``left_to_handoff`` counts how often a repair was deferred because the peer is still delivering hints.
     ``queued_bytes`` is the size of those hints at the last comparison, and ``stalled_turns`` counts the comparisons
     since that size last decreased.
+
+    ``has_changed`` is True if either replica has changed since the last result. Otherwise, an equal pair waits for its
+    ``turn``, and ``due_if_changed_s`` is the earlier due time that applies after a change.
     """
 
     due_s: float
+    turn: int = 0
+    has_changed: bool = False
+    due_if_changed_s: float = math.inf
     complete: bool = False
     equal: bool = False
     suspicions: int = 0
@@ -89,6 +92,26 @@ class ComparisonResult(NamedTuple):
     bounded: bool = False
 
 
+def newest_first(ends_ns: Mapping[int, int], suspect: Collection[int], max_shards: int) -> Iterator[list[int]]:
+    """Split shards, given with their end times, into the requests of one round of comparisons.
+
+    A peer responds only when it has the digests of all requested shards, and reads may be waiting for the ``suspect``
+    ones. The first request therefore covers the suspect shards of one end time, and each later request twice as many.
+    """
+    request: list[int] = []
+    ends: set[int] = set()
+    max_ends = 1
+    for shard in sorted(ends_ns, key=lambda shard: -ends_ns[shard]):
+        if len(request) == max_shards or (len(ends) == max_ends and ends_ns[shard] not in ends):
+            yield request
+            request, ends, max_ends = [], set(), 2 * max_ends
+        request.append(shard)
+        if shard in suspect:
+            ends.add(ends_ns[shard])
+    if request:
+        yield request
+
+
 class RepairSchedule:
     """Tracks the due time and last result of each replica comparison. Times are monotonic, in seconds."""
 
@@ -99,6 +122,11 @@ class RepairSchedule:
         self._others: dict[int, tuple[int, ...]] = {}
         self._seldom: Collection[int] = ()
         self._is_initialized = False
+        self._due: dict[int, dict[float, set[int]]] = {}
+        """The shards by peer and due time. Due times are rounded, so there are few of them."""
+        self._unequal: set[Pair] = set()
+        self._unclean: set[int] = set()
+        self._unverified: set[int] = set()
 
     def set_pairs(self, others: Mapping[int, Sequence[int]], now_s: float, seldom: Collection[int] = ()) -> None:
         """Set the replicas to compare: the local shards, each with its other owners.
@@ -108,25 +136,68 @@ class RepairSchedule:
         """
         self._seldom = seldom
         wanted = [(shard, node) for shard, nodes in others.items() for node in nodes]
-        for pair in wanted:
+        for turn, pair in enumerate(wanted):
             if pair not in self._states:
                 # Replicas created after startup are initially consistent: they are either empty or fully transferred.
                 self._states[pair] = _PairState(
                     now_s, complete=self._is_initialized, is_suspect=not self._is_initialized
                 )
+                self._set_due(pair, now_s)
+                self._unequal.add(pair)
+            self._states[pair].turn = turn
         # Other threads read both dictionaries, so the states must exist before the pairs are published.
         self._others = {shard: tuple(nodes) for shard, nodes in others.items()}
         for pair in self._states.keys() - set(wanted):
+            self._clear_due(pair)
+            self._unequal.discard(pair)
             del self._states[pair]
+        self._unclean = {shard for shard in others if not self.is_clean(shard)}
+        self._unverified = self._unclean & (self._unverified if self._is_initialized else self._unclean)
         self._is_initialized = True
 
-    def due(self, now_s: float) -> dict[int, list[int]]:
-        """Return the shards that are due for comparison, grouped by the node to compare them with."""
-        found: dict[int, list[int]] = {}
-        for (shard, node), state in self._states.items():
-            if state.due_s <= now_s:
-                found.setdefault(node, []).append(shard)
-        return found
+    def _set_due(self, pair: Pair, due_s: float) -> None:
+        self._clear_due(pair)
+        self._states[pair].due_s, self._states[pair].due_if_changed_s = due_s, math.inf
+        self._due.setdefault(pair[1], {}).setdefault(due_s, set()).add(pair[0])
+
+    def _clear_due(self, pair: Pair) -> None:
+        times, due_s = self._due.get(pair[1], {}), self._states[pair].due_s
+        if due_s in times:
+            times[due_s].discard(pair[0])
+            if not times[due_s]:
+                del times[due_s]
+
+    def _set_outcome(self, pair: Pair, *, complete: bool, equal: bool) -> None:
+        state, shard = self._states[pair], pair[0]
+        state.complete, state.equal = complete, equal
+        if equal:
+            self._unequal.discard(pair)
+        else:
+            self._unequal.add(pair)
+        if self.is_clean(shard):
+            self._unclean.discard(shard)
+            self._unverified.discard(shard)
+        else:
+            self._unclean.add(shard)
+
+    def _pairs_of(self, shards: Iterable[int]) -> list[tuple[Pair, _PairState]]:
+        return [((shard, node), self._states[shard, node]) for shard in shards for node in self._others.get(shard, ())]
+
+    def due(self, now_s: float, without: Collection[int] = ()) -> dict[int, list[int]]:
+        """Return the shards that are due for comparison with each node, except for the nodes in ``without``."""
+        found = {
+            node: sorted(shard for due_s, shards in times.items() if due_s <= now_s for shard in shards)
+            for node, times in self._due.items()
+            if node not in without
+        }
+        return {node: shards for node, shards in found.items() if shards}
+
+    def note_change(self, shard: int) -> None:
+        """Record that a replica of a shard has changed, so that the shard is compared at the regular interval."""
+        for pair, state in self._pairs_of([shard]):
+            state.has_changed = True
+            if state.due_if_changed_s < state.due_s:
+                self._set_due(pair, state.due_if_changed_s)
 
     def suspect(
         self, now_s: float, *, shards: Collection[int] | None = None, node: int | None = None, lightly: bool = False
@@ -136,27 +207,23 @@ class RepairSchedule:
         ``shards`` and ``node`` select the shards and the other owner, and None means all. If ``lightly`` is true, the
         local replica is still considered complete until the comparison.
         """
-        for (shard, other), state in self._states.items():
-            if (shards is None or shard in shards) and node in (None, other):
-                state.due_s = now_s
+        for pair, state in self._pairs_of(self._others if shards is None else shards):
+            if node in (None, pair[1]):
+                self._set_due(pair, now_s)
                 state.failures = state.left_to_handoff = state.stalled_turns = 0
                 state.urgent = True
-                complete = state.complete
-                self._mark_suspect(state)
-                state.complete = complete and lightly
+                self._mark_suspect(pair, complete=state.complete and lightly)
 
     def suspect_after_failed_write(self, shard: int, now_s: float) -> None:
         """Schedule an early comparison of a replica that rejected a write or delete that peers may have stored."""
-        for other in self._others.get(shard, ()):
-            state = self._states.get((shard, other))
-            if state is not None:
-                if state.complete:
-                    state.due_s = min(state.due_s, now_s + self._pause_s(state))
-                self._mark_suspect(state)
+        for pair, state in self._pairs_of([shard]):
+            if state.complete:
+                self._set_due(pair, min(state.due_s, now_s + self._pause_s(state)))
+            self._mark_suspect(pair, complete=False)
 
-    @staticmethod
-    def _mark_suspect(state: _PairState) -> None:
-        state.complete = state.equal = False
+    def _mark_suspect(self, pair: Pair, *, complete: bool) -> None:
+        self._set_outcome(pair, complete=complete, equal=False)
+        state = self._states[pair]
         state.suspicions += 1
         state.is_suspect = True
 
@@ -191,30 +258,36 @@ class RepairSchedule:
                 self.record_failure(pair, now_s)
             return
         state.is_suspect = state.is_suspect and result.bounded
-        state.complete, state.equal, state.shared_tombstones = (
-            result.complete and not state.is_suspect,
-            result.equal,
-            result.shared_tombstones,
-        )
+        state.shared_tombstones = result.shared_tombstones
+        self._set_outcome(pair, complete=result.complete and not state.is_suspect, equal=result.equal)
         state.left_to_handoff = state.stalled_turns = 0
         # If the remote replica is missing values, it must pull them first. This node then compares again.
-        interval_s = max(self._interval_s, len(self._states) / PAIRS_PER_S) * (
-            LOW_PRIORITY_INTERVAL_FACTOR if pair[0] in self._seldom else 1
-        )
+        interval_s = self._interval_s * (LOW_PRIORITY_INTERVAL_FACTOR if pair[0] in self._seldom else 1)
         wait_s = interval_s if result.equal else self._pause_s(state)
         share = COST_SHARE if result.equal or state.failures >= _SOON_TURNS else _SOON_COST_SHARE
         state.failures = 0 if result.equal else state.failures + 1
-        state.due_s = now_s + max(wait_s, share * result.took_s)
+        due_s = now_s + max(wait_s, share * result.took_s)
         if result.equal:
             # Round the due time, so that pairs become due together and share a request.
             grain_s = self._interval_s / 10
-            state.due_s = math.floor(state.due_s / grain_s) * grain_s
+            due_s = math.floor(due_s / grain_s) * grain_s
+        waits = result.equal and state.complete and not state.has_changed
+        self._set_due(pair, self._next_turn_s(state, due_s) if waits else due_s)
+        state.has_changed, state.due_if_changed_s = False, due_s
+
+    def _next_turn_s(self, state: _PairState, earliest_s: float) -> float:
+        """Return the time at which an unchanged pair is next compared."""
+        turns = math.ceil(len(self._states) / UNCHANGED_PAIRS_PER_INTERVAL)
+        if turns == 1:
+            return earliest_s
+        first = math.ceil(earliest_s / self._interval_s)
+        return (first + (state.turn - first) % turns) * self._interval_s
 
     def record_failure(self, pair: Pair, now_s: float) -> None:
         """Record a failed comparison, and schedule a retry with exponential backoff."""
         state = self._states.get(pair)
         if state is not None:
-            state.due_s = now_s + self._pause_s(state)
+            self._set_due(pair, now_s + self._pause_s(state))
             state.failures += 1
 
     def _pause_s(self, state: _PairState) -> float:
@@ -222,9 +295,8 @@ class RepairSchedule:
 
     def record_difference(self, pair: Pair) -> None:
         """Record that two replicas differ, so the local replica may be missing values."""
-        state = self._states.get(pair)
-        if state is not None:
-            state.complete = state.equal = False
+        if pair in self._states:
+            self._set_outcome(pair, complete=False, equal=False)
 
     def leave_to_handoff(self, pair: Pair, queued_bytes: int, now_s: float) -> bool:
         """Return True if a repair should be deferred because the peer is about to deliver hints to this node."""
@@ -236,12 +308,12 @@ class RepairSchedule:
         state.left_to_handoff += 1
         if state.stalled_turns > HANDOFF_TURNS or state.left_to_handoff > _MAX_HANDOFF_DEFERRALS:
             return False
-        state.due_s = now_s + INITIAL_RETRY_DELAY_S
+        self._set_due(pair, now_s + INITIAL_RETRY_DELAY_S)
         return True
 
-    def next_due_s(self) -> float | None:
-        """Return the time at which the next comparison is due, or None if there is nothing to compare."""
-        return min((state.due_s for state in self._states.values()), default=None)
+    def next_due_s(self, without: Collection[int] = ()) -> float | None:
+        """Return the time of the next comparison with a node that is not in ``without``, or None if there is none."""
+        return min((min(times) for node, times in self._due.items() if times and node not in without), default=None)
 
     def is_clean(self, shard: int) -> bool:
         """Return True if the local replica was up to date with a majority of the owners when last compared.
@@ -259,11 +331,15 @@ class RepairSchedule:
 
     def all_clean(self) -> bool:
         """Return True if every local replica is up to date with a majority of its owners."""
-        return all(map(self.is_clean, self._others))
+        return self._is_initialized and not self._unclean
+
+    def unverified(self) -> Collection[int] | None:
+        """Return the shards that have not been clean since startup, or None if the shards are not known yet."""
+        return self._unverified if self._is_initialized else None
 
     def unequal_count(self) -> int:
         """Return the number of (shard, other owner) pairs whose replica is not known to equal the local replica."""
-        return sum(not state.equal for state in self._states.values())
+        return len(self._unequal)
 
     def settled_tombstone_version(self, shard: int, known: Iterable[Tombstone]) -> int:
         """Return the write version up to which a shard's tombstones are known to exist on all other owners.

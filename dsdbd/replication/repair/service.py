@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import structlog
 
 from dsdbd.cluster.clocks.hybrid_logical_clock import SettledVersions
-from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import DSDBError
+from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
 from dsdbd.replication.repair.digest_server import DigestServer
@@ -26,7 +26,7 @@ from dsdbd.replication.repair.messages import SUMMARIES_PATH, Range, SummariesRe
 from dsdbd.replication.repair.progress import RecentRepairs, RepairProgress
 from dsdbd.replication.repair.puller import Pulled, Puller
 from dsdbd.replication.repair.read_repair import ReadRepair
-from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule
+from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule, newest_first
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
 from dsdbd.system.clock import until_next_period_s
 
@@ -51,6 +51,8 @@ _SETTLE_S = 2.0
 """The minimum age of the writes that anti-entropy compares in an active shard. Newer writes may be in flight."""
 _MAX_SHARDS_PER_REQUEST = 128
 """The maximum number of shards whose digests are fetched in one request."""
+_ROUND_S = 1.0
+"""The time after which a round of comparisons starts no more requests, so that newer shards can go first again."""
 _TIMEOUT_S = 10.0
 """The idle timeout for a peer, which sends keepalives while it computes a response."""
 _MIN_SLEEP_S = 0.05
@@ -109,10 +111,9 @@ class AntiEntropy:
         self._owned_index = 0
         self._may_forget_tombstones = False
         self._with_incoming: frozenset[int] = frozenset()
-        self._all_clean = False
         self._seen_places: dict[int, ShardPlace] | None = None
         self.counters = dict.fromkeys(
-            ("compared", "different", "rows", "bytes", "deletions", "failed", "completed", "unequal"), 0
+            ("compared", "different", "rows", "bytes", "deletions", "failed", "completed", "unequal", "unverified"), 0
         )
         fast, rated = (partial(self._pull, puller) for puller in (self.puller.for_reads(), self._rated_puller))
         self.crashed_coordinators = CrashedCoordinators(node, detector, clock, rated, self.suspect)
@@ -148,7 +149,28 @@ class AntiEntropy:
         """Return True if all local replicas are up to date. The result may be slightly stale."""
         if not self._enabled:
             return True
-        return self._all_clean and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
+        return (
+            self._schedule.all_clean() and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
+        )
+
+    def problems(self) -> list[str]:
+        """Return a message for ``dsdb status`` while replicas await their first comparison since startup.
+
+        Later differences are not reported, because repair removes them routinely.
+        """
+        if not self._enabled:
+            return []
+        shards = self._schedule.unverified()
+        if shards is None:
+            shards = [shard_id for shard_id, others in self._other_owners().items() if others]
+        if not shards:
+            return []
+        count = "1 replica is" if len(shards) == 1 else f"{len(shards)} replicas are"
+        message = (
+            f"{count} unverified since this node started and may lack writes; keep the other owners running until "
+            f"they have been compared: {shard_list(sorted(shards))}"
+        )
+        return [message]
 
     def settled_tombstone_version(self, shard_id: int) -> int:
         """Return the write version up to which a shard's tombstones are known to exist on all owners.
@@ -167,7 +189,6 @@ class AntiEntropy:
         """Schedule a repair of replicas that rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
             self._schedule.suspect_after_failed_write(shard_id, self._now_s())
-        self._all_clean = self._schedule.all_clean()
 
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
@@ -214,7 +235,7 @@ class AntiEntropy:
                 while True:
                     self._changed.clear()
                     self._start_rounds(group)
-                    next_s = self._schedule.next_due_s()
+                    next_s = self._schedule.next_due_s(self._unavailable_peers())
                     pause_s = _MAX_SLEEP_S if next_s is None else next_s - self._now_s()
                     try:
                         async with asyncio.timeout(min(max(pause_s, _MIN_SLEEP_S), until_next_period_s(_MAX_SLEEP_S))):
@@ -242,11 +263,7 @@ class AntiEntropy:
         places = self._node.shards.all()
         if places is not self._seen_places:
             self._seen_places = places
-            owned = {
-                shard_id: [owner for owner in place.shard.owners if owner != own]
-                for shard_id, place in places.items()
-                if own in place.shard.owners
-            }
+            owned = self._other_owners()
             self._note_write_targets(places.values(), own)
             figures = self._node.config.monitor.store_database
             seldom = {shard_id for shard_id in owned if places[shard_id].database.name == figures}
@@ -256,16 +273,23 @@ class AntiEntropy:
             self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
-        self._all_clean = self._schedule.all_clean()
-        for node_id, shards in self._schedule.due(now_s).items():
-            busy = self._rounds.get(node_id)
-            if busy is not None and not busy.done():
-                continue
-            if self._detector.is_down(node_id):
-                for shard_id in shards:
-                    self._schedule.record_failure((shard_id, node_id), now_s)
-                continue
-            self._rounds[node_id] = group.create_task(self._compare_all(node_id, shards))
+        self.counters["unverified"] = len(self._schedule.unverified() or ())
+        for node_id, shards in self._schedule.due(now_s, self._unavailable_peers()).items():
+            ends = {shard_id: places[shard_id].group.end_ns for shard_id in shards}
+            self._rounds[node_id] = group.create_task(self._compare_all(node_id, ends))
+
+    def _other_owners(self) -> dict[int, list[int]]:
+        """Return the other owners of each shard that this node owns."""
+        own = self._node.data_id
+        return {
+            shard_id: [owner for owner in place.shard.owners if owner != own]
+            for shard_id, place in self._node.shards.all().items()
+            if own in place.shard.owners
+        }
+
+    def _unavailable_peers(self) -> set[int]:
+        """Return the peers that are down, or with which a round of comparisons is running."""
+        return {*self._detector.down(), *(node_id for node_id, task in self._rounds.items() if not task.done())}
 
     def _note_write_targets(self, places: Iterable[ShardPlace], own: int) -> None:
         """Record the metadata index at which the owners of the local shards last changed."""
@@ -283,10 +307,14 @@ class AntiEntropy:
         others = {node.id for node in self._node.metadata.state.data_nodes} - {own}
         return may_forget_tombstones(others, self._detector.clear_indexes(), self._owned_index)
 
-    async def _compare_all(self, node_id: int, shards: Sequence[int]) -> None:
-        """Compare the replicas of the given shards with one peer, a limited number per request. Never raises."""
+    async def _compare_all(self, node_id: int, shards: Mapping[int, int]) -> None:
+        """Compare shards, given with their end times, with one peer. Those not reached remain due. Never raises."""
+        until_s = self._now_s() + _ROUND_S
+        suspect = {shard_id for shard_id in shards if self._schedule.needs_full_comparison((shard_id, node_id))}
         try:
-            for some in in_groups(shards, _MAX_SHARDS_PER_REQUEST):
+            for some in newest_first(shards, suspect, _MAX_SHARDS_PER_REQUEST):
+                if self._now_s() > until_s:
+                    return
                 try:
                     await self._compare(node_id, some)
                 except DSDBError as error:
@@ -323,7 +351,9 @@ class AntiEntropy:
             answering.cancel()
             await asyncio.gather(answering, return_exceptions=True)
         theirs = {one.shard_id: one for one in answer.summaries}
-        for place in places:
+        equal = {one for one, own in own_totals.items() if one in theirs and own.total == theirs[one].total}
+        # Equal replicas go first, so that their results do not wait for a repair.
+        for place in sorted(places, key=lambda place: place.shard.id not in equal):
             own, other = own_totals.get(place.shard.id), theirs.get(place.shard.id)
             if own is None or other is None:
                 self._schedule.record_failure((place.shard.id, node_id), self._now_s())
@@ -386,7 +416,6 @@ class AntiEntropy:
             if damages is not None and self._known_corruptions.get(shard_id) != damages:
                 self._known_corruptions[shard_id] = damages
                 self._schedule.suspect(self._now_s(), shards={shard_id})
-                self._all_clean = False
 
     def _corruptions(self, shard_id: int) -> tuple[Shard, int] | None:
         """Return a local shard and its number of corrupt files, or None if it has no corrupt files."""
@@ -434,8 +463,6 @@ class AntiEntropy:
         None means all shards or all nodes.
         """
         self._schedule.suspect(self._now_s(), shards=shards, node=node, lightly=lightly)
-        # Update the flag now, because reads check it before the next round recomputes it.
-        self._all_clean = self._schedule.all_clean()
         self._changed.set()
 
     def _now_s(self) -> float:

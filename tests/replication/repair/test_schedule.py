@@ -16,6 +16,7 @@ from dsdbd.replication.repair.schedule import (
     MAX_VERSION,
     ComparisonResult,
     RepairSchedule,
+    newest_first,
 )
 from dsdbd.storage.blocks.tombstone import Tombstone
 
@@ -68,17 +69,43 @@ def test_internal_metrics_shards_are_compared_rarely_unless_suspect() -> None:
     assert plan.due(30.0) == {3: [1, 2]}, "replicas that differ are compared as soon as any"
 
 
-def test_equal_pairs_are_batched_and_interval_grows_with_their_number() -> None:
-    plan = schedule({shard: [3, 4] for shard in range(100)})
-    for shard in range(100):
-        plan.record_result((shard, 3), EQUAL, shard / 100)
-        plan.record_result((shard, 4), EQUAL, shard / 100)
-    assert plan.due(9.9) == {}
-    assert plan.due(10.0) == {3: list(range(100)), 4: list(range(100))}
-    many = schedule({shard: [3] for shard in range(5000)})
-    many.record_result((7, 3), EQUAL, 100.0)
-    assert 7 not in many.due(149.0)[3]
-    assert 7 in many.due(150.0)[3]
+@pytest.mark.parametrize("count", [100, 2000])
+def test_unchanged_pairs_take_turns_at_a_constant_rate(count: int) -> None:
+    plan = schedule({3 * shard: [3] for shard in range(count)})
+    rounds = []
+    for now_s in range(count // 10 + 1):
+        if due := plan.due(now_s).get(3, []):
+            rounds.append(due)
+        for shard in due:
+            plan.record_result((shard, 3), EQUAL, now_s + shard / 10_000)
+    assert {len(due) for due in rounds[1:]} == {100}
+    assert sorted(shard for due in rounds[1:] for shard in due) == rounds[0]
+
+
+def test_a_changed_shard_does_not_wait_for_its_turn() -> None:
+    plan = schedule({shard: [3] for shard in range(2000)})
+    plan.note_change(7)
+    for shard in range(2000):
+        plan.record_result((shard, 3), EQUAL, 0.0)
+    plan.note_change(8)
+    assert not plan.due(9.0) and {7, 8, 9} & set(plan.due(10.0)[3]) == {7, 8}
+    assert not plan.due(10.0, without={3}) and plan.next_due_s(without={3}) is None
+
+
+def test_the_newest_suspect_shards_do_not_share_a_request_with_older_ones() -> None:
+    ends = {1: 10, 2: 50, 3: 50, 4: 40, 5: 30, 6: 20}
+    assert list(newest_first(ends, ends, 128)) == [[2, 3], [4, 5], [6, 1]]
+    assert list(newest_first(ends, (), 4)) == [[2, 3, 4, 5], [6, 1]]
+
+
+def test_a_replica_is_unverified_only_until_it_is_first_clean() -> None:
+    assert RepairSchedule(10.0).unverified() is None
+    plan = schedule({1: [3], 2: [3], 4: [], 5: [3]})
+    assert plan.unverified() == {1, 2, 5}
+    plan.record_result((1, 3), MORE, 0.0)
+    plan.suspect(1.0)
+    plan.set_pairs({1: [3], 2: [3], 6: [3]}, 2.0)
+    assert plan.unverified() == {2}
 
 
 def test_repair_defers_to_pending_hints_for_limited_time() -> None:
