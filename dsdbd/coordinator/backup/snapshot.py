@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.cluster.shard_map import key_of
-from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, grid_digests
+from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, digest_text
 from dsdbd.errors import DSDBError, NotFound, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.messages import COMPLETE_PATH, CompleteRequest
@@ -277,5 +277,5 @@ def _digests(store: Store, place: ShardPlace) -> dict[str, str]:
     """Return the digest of each measurement in a local shard. Blocks while reading files."""
     if store.shard(place.shard.id) is None:
         return {}
-    key = key_of(place)
-    return grid_digests(store.make_replica(key, place.group.start_ns, place.group.end_ns).digests())
+    replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+    return {name: digest_text(total) for name, total in replica.sums().sums.items()}

@@ -62,14 +62,9 @@ def missing_tombstones(
 # --- values
 
 
-def total_of(grids: Mapping[str, Grid]) -> int:
-    """Return a single digest of all values in a shard, which is 0 for an empty shard."""
-    return sum(grid.total for grid in grids.values() if len(grid.places)) & _MASK
-
-
-def totals_of(grids: Mapping[str, Grid]) -> dict[str, int]:
-    """Return the digest of each measurement that has values."""
-    return {name: grid.total for name, grid in grids.items() if len(grid.places)}
+def total_of(totals: Mapping[str, int]) -> int:
+    """Combine the digests of a shard's measurements into one, which is 0 for an empty shard."""
+    return sum(totals.values()) & _MASK
 
 
 def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:

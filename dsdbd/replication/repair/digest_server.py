@@ -64,8 +64,12 @@ _METADATA_TIMEOUT_S = 5.0
 
 
 class ReplicaContent(NamedTuple):
-    """The digests and tombstones for part of a replica. ``took_s`` is the CPU time spent computing them."""
+    """The digests and tombstones for part of a replica. ``took_s`` is the CPU time spent computing them.
 
+    ``totals`` has the digest of each measurement with rows, and ``grids`` has those grids that are already known.
+    """
+
+    totals: dict[str, int]
     grids: Mapping[str, Grid]
     tombstones: tuple[Tombstone, ...]
     took_s: float = 0.0
@@ -146,10 +150,27 @@ class DigestServer:
         """Return the digests and tombstones for part of the local replica. Raises ShardUnavailable."""
         replica = self.replica(place)
         if replica is None:
-            return ReplicaContent({}, ())
+            return ReplicaContent({}, {}, ())
         threads = self._background if background else self._foreground
+        return await self._read(place, threads, partial(_content, replica, part))
+
+    async def with_grids(
+        self, place: ShardPlace, part: Range, content: ReplicaContent, names: Collection[str]
+    ) -> ReplicaContent:
+        """Add the grids of some measurements to the ``content`` of ``part``. Raises ShardUnavailable."""
+        missing = [name for name in names if name in content.totals and name not in content.grids]
+        if not missing or (replica := self.replica(place)) is None:
+            return content
+        return await self._read(place, self._foreground, partial(_with_grids, replica, part, content, missing))
+
+    async def store_digests(self, place: ShardPlace) -> float:
+        """Store the digests of a replica's new files, and return the CPU time spent. Raises ShardUnavailable."""
+        replica = self.replica(place)
+        return 0.0 if replica is None else await self._read(place, self._background, partial(_store_digests, replica))
+
+    async def _read(self, place: ShardPlace, threads: ThreadPoolExecutor, work: Callable[[], _Result]) -> _Result:
         try:
-            return await self._submit(threads, partial(_content, replica, part))
+            return await self._submit(threads, work)
         except (OSError, CorruptData) as error:
             raise ShardUnavailable(f"cannot read the local replica of shard {place.shard.id}: {error}") from error
 
@@ -172,7 +193,7 @@ class DigestServer:
                     return cached.totals
             content = await self.content(place, Range(below=below), background=True)
             tombstone_ids = frozenset(map(tombstone_id, content.tombstones))
-            total, tombstone_total = total_of(content.grids), tombstone_sum(content.tombstones)
+            total, tombstone_total = total_of(content.totals), tombstone_sum(content.tombstones)
             found = ReplicaTotals(total, tombstone_total, tombstone_ids, content.took_s)
             if shard is not None:
                 known = found if below else found._replace(took_s=0.0)
@@ -215,15 +236,15 @@ class DigestServer:
         place = await self._place(request.shard_id, request.metadata_index)
         content = await self.content(place, request.part)
         names = sorted(
-            name
-            for name, grid in content.grids.items()
-            if name > request.after and len(grid.places) and grid.total != request.totals.get(name)
+            name for name, total in content.totals.items() if name > request.after and total != request.totals.get(name)
         )
-        grids = [_wire(name, content.grids[name]) for name in names[:_MAX_GRIDS_PER_RESPONSE]]
+        page = names[:_MAX_GRIDS_PER_RESPONSE]
+        content = await self.with_grids(place, request.part, content, page)
+        grids = [_wire(name, content.grids.get(name)) for name in page]
         if not names and not request.after:
             # If only the requester has some values, there is nothing to pull, but it may be missing one of this
             # replica's tombstones.
-            only_there = [name for name in request.totals if not _has_values(content, name)]
+            only_there = [name for name in request.totals if name not in content.totals]
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones
         tombstones = b"" if same else encode_tombstones(content.tombstones)
@@ -302,27 +323,29 @@ class DigestServer:
 
 def _content(replica: Replica, part: Range) -> ReplicaContent:
     begun_s = time.thread_time()
-    grids = replica.digests(
-        part.measurements,
-        min_ns=part.min_ns,
-        max_ns=part.max_ns,
-        below=part.below or None,
-        since=part.since or None,
-        coordinator=part.coordinator,
-    )
-    return ReplicaContent(grids, replica.tombstones(), time.thread_time() - begun_s)
+    found = replica.sums(part.measurements, part.rows)
+    return ReplicaContent(found.totals(), found.grids, replica.tombstones(), time.thread_time() - begun_s)
+
+
+def _with_grids(replica: Replica, part: Range, content: ReplicaContent, names: Collection[str]) -> ReplicaContent:
+    begun_s = time.thread_time()
+    grids = {**content.grids, **replica.grids(names, part.rows)}
+    return content._replace(grids=grids, took_s=content.took_s + time.thread_time() - begun_s)
+
+
+def _store_digests(replica: Replica) -> float:
+    begun_s = time.thread_time()
+    replica.store_digests()
+    return time.thread_time() - begun_s
 
 
 def _scopes(gaps: Collection[Gap]) -> tuple[str, ...]:
     return tuple({gap.scope for gap in gaps})
 
 
-def _has_values(content: ReplicaContent, name: str) -> bool:
-    grid = content.grids.get(name)
-    return grid is not None and len(grid.places) > 0
-
-
-def _wire(name: str, grid: Grid) -> WireGrid:
+def _wire(name: str, grid: Grid | None) -> WireGrid:
+    if grid is None:
+        return WireGrid(name, b"", b"")  # the rows have just been deleted
     return WireGrid(name, grid.places.astype("<u2").tobytes(), grid.sums.astype("<u8").tobytes())
 
 

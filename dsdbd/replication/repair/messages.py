@@ -12,6 +12,7 @@ import msgspec
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.errors import RequestError
 from dsdbd.model.digest import DIGEST_FORMAT
+from dsdbd.storage.digest.row_filter import RowFilter
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
 if TYPE_CHECKING:
@@ -74,6 +75,11 @@ class Range(msgspec.Struct, frozen=True, kw_only=True):
     below: int = 0
     since: int = 0
     coordinator: int = 0
+
+    @property
+    def rows(self) -> RowFilter:
+        """The selection of rows within each measurement."""
+        return RowFilter(self.min_ns, self.max_ns, self.below or None, self.since or None, self.coordinator)
 
     @property
     def is_all(self) -> bool:

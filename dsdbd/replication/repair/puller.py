@@ -23,7 +23,7 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.digest import Grid
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.model.point_sets import count_rows
-from dsdbd.replication.repair.comparison import PulledCells, missing_tombstones, tombstone_id, tombstone_sum, totals_of
+from dsdbd.replication.repair.comparison import PulledCells, missing_tombstones, tombstone_id, tombstone_sum
 from dsdbd.replication.repair.digest_server import ReplicaContent
 from dsdbd.replication.repair.messages import (
     DIGESTS_PATH,
@@ -143,13 +143,13 @@ class Puller:
             if not response.grids:
                 shared_tombstones = _shared_tombstones(own.tombstones, theirs, horizon if part.is_all else 0)
                 return Pulled(equal=True, shared_tombstones=shared_tombstones, took_s=took_s)
-            await self._pull_grids(place, from_node, part, own, response, progress)
+            took_s += await self._pull_grids(place, from_node, part, own, response, progress)
             return Pulled(equal=False, shared_tombstones=_shared_tombstones(own.tombstones, theirs, 0), took_s=took_s)
         raise ShardUnavailable(f"the tombstones of shard {place.shard.id} are changing faster than they can be pulled")
 
     async def fetch_gaps(self, place: ShardPlace, from_node: int) -> tuple[str, ...]:
         """Return the scopes of the unrepaired gaps in another node's replica. Raises the same errors as ``pull``."""
-        nothing, own = Range(measurements=()), ReplicaContent({}, ())
+        nothing, own = Range(measurements=()), ReplicaContent({}, {}, ())
         return (await self._fetch_digests(place, from_node, nothing, own, "")).gaps
 
     async def _inherit_gaps(self, place: ShardPlace, scopes: Sequence[str]) -> None:
@@ -168,7 +168,7 @@ class Puller:
         request = DigestsRequest(
             self._node.metadata.state.index,
             place.shard.id,
-            totals_of(own.grids),
+            own.totals,
             tombstone_sum(own.tombstones),
             None if part.measurements is None else sorted(part.measurements),
             part.min_ns,
@@ -198,18 +198,22 @@ class Puller:
         own: ReplicaContent,
         response: DigestsResponse,
         progress: RepairProgress,
-    ) -> None:
-        store = self._storage.opened
+    ) -> float:
+        """Pull the measurements that differ, and return the CPU time spent computing their local grids."""
+        store, took_s = self._storage.opened, 0.0
         assert store is not None, "the replica's content must be read first"
         replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
         while True:
+            names = [wire.measurement for wire in response.grids if wire.places]
+            page = await self._digest_server.with_grids(place, part, own, names)
+            took_s += page.took_s - own.took_s
             for some in in_groups(response.grids, _MAX_CONCURRENT_MEASUREMENTS):
-                pulls = (self._pull_grid(place, from_node, part, own, wire, replica, progress) for wire in some)
+                pulls = (self._pull_grid(place, from_node, part, page, wire, replica, progress) for wire in some)
                 for failure in await asyncio.gather(*pulls, return_exceptions=True):
                     if failure is not None:
                         raise failure
             if not response.more:
-                return
+                return took_s
             response = await self._fetch_digests(place, from_node, part, own, response.grids[-1].measurement)
 
     async def _pull_grid(
@@ -232,8 +236,9 @@ class Puller:
         await self._pull_cells(place, from_node, wire.measurement, wanted, part, replica, progress)
         if part.is_all and not part.below:
             one = Range(measurements=[wire.measurement])
-            after = (await self._digest_server.content(place, one)).grids.get(wire.measurement)
-            self._pulled_cells.note_pulled(pair, wire.measurement, after, theirs)
+            content = await self._digest_server.content(place, one)
+            after = await self._digest_server.with_grids(place, one, content, [wire.measurement])
+            self._pulled_cells.note_pulled(pair, wire.measurement, after.grids.get(wire.measurement), theirs)
 
     async def _pull_cells(
         self,

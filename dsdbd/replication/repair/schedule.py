@@ -24,7 +24,7 @@ With three replicas, a node computes digests for its two peers and serves both o
 comparisons to 1% of one CPU.
 """
 UNCHANGED_PAIRS_PER_INTERVAL = 100
-"""The number of equal, unchanged pairs of replicas that are compared per interval. If there are more, they take turns."""
+"""How many equal, unchanged pairs of replicas are compared per interval. If there are more, they take turns."""
 LOW_PRIORITY_INTERVAL_FACTOR = 30
 """The factor by which the anti-entropy interval is longer for shards that change too often to compare frequently."""
 _SOON_COST_SHARE = 10

@@ -436,7 +436,7 @@ class AntiEntropy:
         shard = None if store is None else store.shard(shard_id)
         if shard is None:
             return 0
-        changes, since_s = self._seen_changes.get(shard_id, (-1, now_s))
+        changes, since_s = self._seen_changes.get(shard_id, (0, now_s - 2 * _SETTLE_S))
         if shard.changes != changes:
             since_s = now_s
             self._seen_changes[shard_id] = shard.changes, now_s

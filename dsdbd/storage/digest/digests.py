@@ -11,6 +11,7 @@ from dsdbd.model.digest import CELLS, Grid, TimeRanges, UInt64s, add_to_cells, r
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.digest.notes import DigestNotes
 from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, newest_version
 from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
@@ -43,7 +44,7 @@ class Digester:
         return cells
 
 
-def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None) -> Grid | None:
+def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None, notes: DigestNotes) -> Grid | None:
     """Return the checksums by which replicas compare a measurement, or None if the snapshot has no rows.
 
     The per-block digests and the overall digest are cached on the measurement. Raises CorruptBlock or OSError.
@@ -65,7 +66,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
         inside = lookup.min_ns >= scan.reader.min_ns and lookup.max_ns <= scan.reader.max_ns
         is_partial |= not inside
         if inside and (below is None or block_newest < below):
-            cells += _block_cells(snapshot, number, hashes, ranges)
+            cells += _block_cells(snapshot, number, hashes, ranges, notes)
         else:
             portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
             cells += digester.sums(map(scan.reader.rows, portions))
@@ -96,7 +97,9 @@ def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, 
 # --- per-block digests
 
 
-def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ranges: TimeRanges) -> UInt64s:
+def _block_cells(
+    snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ranges: TimeRanges, notes: DigestNotes
+) -> UInt64s:
     """Return the row checksums (digest cells) of one segment or in-memory block.
 
     The result is cached for as long as the shard's time range and the tombstones are unchanged.
@@ -109,21 +112,47 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
         if tombstone.min_ns <= source.lookup.max_ns and tombstone.max_ns >= source.lookup.min_ns
     )
     made_of = ranges, hiding
-    found = known_sums.get(source.block)
-    if found is not None and found.made_of == made_of:
-        return found.grid.cells
-    # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
-    file_digest = b"" if hiding else _file_digest(source.block, scan.reader.types)
-    cells = Digester(hashes, ranges, None).sums(scan.read_source(number))
-    known_sums[source.block] = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
-    return cells
+    found, segment = known_sums.get(source.block), _with_types(source.block, scan.reader.types)
+    if found is None or found.made_of != made_of:
+        found = None if segment is None else notes.grid(segment.measurement, segment.path, segment.size_bytes, made_of)
+    if found is None:
+        # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
+        file_digest = b"" if hiding or segment is None else digest_of_file(segment.path)
+        cells = Digester(hashes, ranges, None).sums(scan.read_source(number))
+        found = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
+    known_sums[source.block] = found
+    return found.grid.cells
 
 
-def _file_digest(block: Block, types: Mapping[str, FieldType]) -> bytes:
-    """Return the hash of a segment's file, or b"" for in-memory rows or if the field types differ from ``types``."""
-    if not isinstance(block, Segment) or any(types.get(key) is not kind for key, kind in block.fields.items()):
-        return b""
-    return digest_of_file(block.path)
+def _with_types(block: Block, types: Mapping[str, FieldType]) -> Segment | None:
+    """Return the block if it is a segment whose field types all match ``types``."""
+    if isinstance(block, Segment) and all(types.get(key) is kind for key, kind in block.fields.items()):
+        return block
+    return None
+
+
+def segment_sum(measurement: Measurement, segment: Segment, ranges: TimeRanges, notes: DigestNotes) -> UInt64s:
+    """Return the sum of all values in an indexed segment, as uint64[1]. Raises CorruptData or OSError."""
+    if (stored := notes.file_sums(segment.path)) is not None:
+        return stored
+    sums = measurement.sums.get(segment)
+    if sums is None or not sums.file_digest:
+        file_digest, series = digest_of_file(segment.path), segment.runs().series
+        digester = Digester(measurement.index.hashes(int(series.max()) + 1), ranges, None)
+        cells = digester.sums(segment.read_group(group, series) for group in range(segment.row_groups))
+        sums = measurement.sums[segment] = BlockSums((ranges, ()), Grid.of(segment.measurement, cells), file_digest)
+    total: UInt64s = np.add.reduce(sums.grid.sums, keepdims=True)
+    notes.add_file_sums(segment, total)
+    return total
+
+
+def note_grids(measurement: Measurement, notes: DigestNotes) -> None:
+    """Add the segment grids that are only in memory to ``notes``."""
+    for segment in tuple(measurement.segments):
+        sums = measurement.sums.get(segment)
+        if sums is not None and not sums.is_noted and measurement.is_fully_visible(segment, ()):
+            measurement.sums[segment] = sums._replace(is_noted=True)
+            notes.add_grid(segment, sums)
 
 
 def sums_of_new_file(

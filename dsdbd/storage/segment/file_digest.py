@@ -56,11 +56,13 @@ class BlockSums(NamedTuple):
         made_of: The time ranges and tombstones for which the digest was computed.
         file_digest: The digest of the file contents if the block is a segment whose rows and fields are all included in
             ``grid``; otherwise empty.
+        is_noted: Whether the checksums have been offered to the shard's manifest.
     """
 
     made_of: tuple[TimeRanges, tuple[object, ...]]
     grid: Grid
     file_digest: bytes = b""
+    is_noted: bool = False
 
 
 class FileSums(NamedTuple):

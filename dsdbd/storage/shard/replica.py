@@ -5,20 +5,20 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple, TypeVar
 
 import numpy as np
-from msgspec import structs
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
-from dsdbd.model.digest import Grid, TimeRanges
-from dsdbd.model.versions import NODES
+from dsdbd.model.digest import Grid, TimeRanges, totals_of
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
-from dsdbd.storage.digest.digests import digest, digest_since
+from dsdbd.storage.digest.digests import digest, digest_since, note_grids
 from dsdbd.storage.digest.export import ExportFilter, export_batches
-from dsdbd.storage.digest.small_digests import SmallDigests, grids_of
+from dsdbd.storage.digest.notes import DigestNotes
+from dsdbd.storage.digest.row_filter import ALL_ROWS, RowFilter
 from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, VersionedScan, limits_for
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
@@ -27,12 +27,30 @@ from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
 from dsdbd.storage.segment.file_digest import FileSums
 from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
 from dsdbd.storage.shard.file_exchange import PinnedFiles
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _MIN_MEASUREMENTS_FOR_BULK_DIGEST = 32
 """The number of requested measurements from which the digests of all small measurements are computed in one pass."""
+_T = TypeVar("_T")
+
+
+class Sums(NamedTuple):
+    """The sum of the value hashes of each measurement that has rows, and any grids that were computed on the way."""
+
+    sums: dict[str, int]
+    grids: dict[str, Grid]
+
+    def totals(self) -> dict[str, int]:
+        """Return the ``Grid.total`` of each measurement."""
+        totals = totals_of(list(self.sums), np.array(list(self.sums.values()), np.uint64))
+        return dict(zip(self.sums, totals, strict=True))
+
+
+def _with_grids(sums: dict[str, int], grids: dict[str, Grid]) -> Sums:
+    return Sums(sums | {name: int(np.add.reduce(grid.sums)) for name, grid in grids.items()}, grids)
 
 
 @contextlib.contextmanager
@@ -122,6 +140,64 @@ class Replica:
 
     # --- digests
 
+    def sums(self, measurements: Collection[str] | None = None, rows: RowFilter = ALL_ROWS) -> Sums:
+        """Return the sums of the selected rows of some measurements (None for all). Raises OSError.
+
+        Unlike ``digests``, this reads only the files whose sums are not in the manifest.
+        """
+        is_few = measurements is not None and len(measurements) < _MIN_MEASUREMENTS_FOR_BULK_DIGEST
+        state, changes, is_whole = self.shard.state, self.shard.changes, False
+        notes = DigestNotes(self.shard.manifest)
+        if not (is_few and state.loaded) and self.shard.oldest_wal() is None:
+            with state.files_lock:
+                manifest = self.shard.manifest.current()
+            parts = manifest.parts
+            if not manifest.names:
+                return Sums({}, {})
+            bounds = int(parts.min_ns.min()), int(parts.max_ns.max()), int(parts.newest.max())
+            if rows.takes_none(*bounds) or (measurements is not None and set(measurements).isdisjoint(manifest.names)):
+                return Sums({}, {})
+            is_whole = rows.takes_all(*bounds)
+            if is_whole and (stored := notes.shard_sums(manifest)) is not None:
+                names = stored.keys() if measurements is None else stored.keys() & measurements
+                return Sums({name: stored[name] for name in names}, {})
+        if is_few or rows.since is not None:
+            return _with_grids({}, self.grids(measurements, rows))
+        if not state.loaded and not state.dropped:
+            # Loading counts as a change if the shard has tombstones, which would prevent storing the result.
+            state.load()
+            return self.sums(measurements, rows)
+        sums, apart = self._in_bulk(measurements, lambda bulk: (bulk.sums(rows, notes), bulk.apart))
+        found = _with_grids(sums, self._separately(apart, rows))
+        self._store(state, notes, found.sums if is_whole and measurements is None else None, changes)
+        return found
+
+    def store_digests(self) -> None:
+        """Hash the new files and store the results, so that a restart need not read them. Raises OSError."""
+        state, notes = self.shard.state, DigestNotes(self.shard.manifest)
+        if self.shard.oldest_wal() is None:
+            self.sums()
+        else:
+            self._in_bulk(None, lambda bulk: bulk.file_sums(ALL_ROWS, notes))
+            self._store(state, notes, None, 0)
+
+    def _store(self, state: ShardState, notes: DigestNotes, shard_sums: dict[str, int] | None, changes: int) -> None:
+        """Store the digests of files, and ``shard_sums`` unless the shard's change counter has left ``changes``."""
+        for measurement in list(state.made.values()):
+            note_grids(measurement, notes)
+        if notes.new or shard_sums is not None:
+            with state.files_lock:
+                if self.shard.state is state and state.loaded and not state.dropped:
+                    notes.store(state.files(), shard_sums if state.changes == changes else None)
+
+    def _in_bulk(self, measurements: Collection[str] | None, work: Callable[[BulkDigests], _T]) -> _T:
+        while True:
+            state = self.shard.state
+            state.load()
+            bulk = BulkDigests(state, () if state.dropped else measurements, self._ranges)
+            with contextlib.closing(bulk), contextlib.suppress(FileQuarantined):
+                return work(bulk)
+
     def digests(
         self,
         measurements: Collection[str] | None = None,
@@ -132,29 +208,27 @@ class Replica:
         since: int | None = None,
         coordinator: int = 0,
     ) -> dict[str, Grid]:
-        """Return the digest grid of each measurement that has matching, non-deleted rows.
+        """Return ``grids`` for the fields of a ``RowFilter``."""
+        return self.grids(measurements, RowFilter(min_ns, max_ns, below, since, coordinator))
+
+    def grids(self, measurements: Collection[str] | None, rows: RowFilter) -> dict[str, Grid]:
+        """Return the digest grid of each of the measurements (None for all) that has selected, non-deleted rows.
 
         Two replicas with equal grids hold the same values. Raises OSError.
-
-        Args:
-            measurements: The measurements to digest, or None for all.
-            min_ns: The inclusive start of the time range.
-            max_ns: The inclusive end of the time range.
-            below: If set, include only rows with a lower version. Ignored if ``since`` is set.
-            since: If set, include only rows with at least this version. Files with only older rows are not read.
-            coordinator: If nonzero and ``since`` is set, include only rows written through the node with this ID.
         """
-        grids = {}
         names = self.measurements() if measurements is None else measurements
-        if len(names) >= _MIN_MEASUREMENTS_FOR_BULK_DIGEST:
-            small = self._small_digests(min_ns, max_ns, below, since, coordinator)
-            grids = {name: grid for name in names if (grid := small.grids.get(name)) is not None}
-            names = [name for name in names if name in small.apart]
+        if len(names) < _MIN_MEASUREMENTS_FOR_BULK_DIGEST:
+            return self._separately(names, rows)
+        grids, apart = self._in_bulk(names, lambda bulk: (bulk.grids(rows), bulk.apart))
+        return grids | self._separately(apart, rows)
+
+    def _separately(self, names: Collection[str], rows: RowFilter) -> dict[str, Grid]:
+        grids = {}
         for name in names:
-            if since is None:
-                grid = self._digest(name, min_ns, max_ns, below)
+            if rows.since is None:
+                grid = self._digest(name, rows.min_ns, rows.max_ns, rows.below)
             else:
-                grid = self._digest_since(name, min_ns, max_ns, since, coordinator)
+                grid = self._digest_since(name, rows.min_ns, rows.max_ns, rows.since, rows.coordinator)
             if grid is not None:
                 grids[name] = grid
         return grids
@@ -166,48 +240,12 @@ class Replica:
         with state.lock:
             return state.names()
 
-    def _small_digests(
-        self, min_ns: int, max_ns: int, below: int | None, since: int | None, coordinator: int
-    ) -> SmallDigests:
-        """Return the replica comparison digests of the shard's small measurements.
-
-        The result is cached if the time and version filters excluded no value.
-        """
-        state = self.shard.state
-        known, changes = state.small_digests, state.changes
-        if known is not None:
-            if since is None and known.answers(changes, self._ranges, min_ns, max_ns, below):
-                return known
-            if since is not None and known.changes == changes and known.newest < since:
-                return structs.replace(known, grids={})
-        grids: dict[str, Grid] = {}
-        apart: set[str] = set()
-        newest, low, high, is_complete = MIN_NS, MAX_NS, MIN_NS, since is None
-        for every, more_apart in state.small_value_portions():
-            chosen = (every.time_ns >= min_ns) & (every.time_ns <= max_ns)
-            if since is None and below is not None:
-                chosen &= every.version < below
-            values = every.take(chosen).in_order()
-            if since is not None:
-                is_new = values.version >= since
-                if coordinator:
-                    is_new &= values.version & (NODES - 1) == coordinator & (NODES - 1)
-                values = values.take(is_new)
-            grids |= grids_of(values, self._ranges, state.catalog)
-            apart |= more_apart
-            newest = int(every.version.max(initial=newest))
-            low, high = int(every.time_ns.min(initial=low)), int(every.time_ns.max(initial=high))
-            is_complete = is_complete and bool(chosen.all())
-        found = SmallDigests(changes, self._ranges, newest, low, high, grids, frozenset(apart))
-        if is_complete:
-            state.small_digests = found
-        return found
-
     def _digest(self, name: str, min_ns: int, max_ns: int, below: int | None) -> Grid | None:
         cached, changed = self._cached_digest(name)
         if cached is not None and cached.answers(changed, self._ranges, min_ns, max_ns, below):
             return cached.grid
-        return self._from_snapshot(name, min_ns, max_ns, lambda snapshot: digest(snapshot, self._ranges, below), below)
+        notes = DigestNotes(self.shard.manifest)
+        return self._from_snapshot(name, min_ns, max_ns, lambda rows: digest(rows, self._ranges, below, notes), below)
 
     def _digest_since(self, name: str, min_ns: int, max_ns: int, since: int, coordinator: int) -> Grid | None:
         cached, changed = self._cached_digest(name)

@@ -16,7 +16,6 @@ from dsdbd.replication.repair.comparison import (
     tombstone_id,
     tombstone_sum,
     total_of,
-    totals_of,
 )
 from dsdbd.storage.blocks.tombstone import Tombstone, add_tombstones
 
@@ -71,10 +70,10 @@ def test_pulled_cells_are_pulled_again_only_after_a_change(
 def test_summaries_are_equal_if_and_only_if_totals_are_equal(
     one: dict[str, dict[int, int]], two: dict[str, dict[int, int]]
 ) -> None:
-    first = {name: grid(name, values) for name, values in one.items()}
-    second = {name: grid(name, values) for name, values in two.items()}
-    assert (total_of(first) == total_of(second)) == (totals_of(first) == totals_of(second))
-    assert total_of({name: grid(name, {}) for name in one}) == 0, "an empty measurement counts like a missing one"
+    first = {name: grid(name, values).total for name, values in one.items()}
+    second = {name: grid(name, values).total for name, values in two.items()}
+    assert (total_of(first) == total_of(second)) == (first == second)
+    assert total_of({}) == 0
 
 
 @given(st.lists(tombstones, max_size=8), st.lists(tombstones, max_size=8))

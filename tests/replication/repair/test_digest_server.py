@@ -89,7 +89,7 @@ async def test_background_digests_do_not_delay_a_read_and_are_computed_once(owne
     with store.shard(7).state.lock, store.shard(8).state.lock:
         slow = [asyncio.create_task(server.totals(owners.place(shard), 0)) for shard in (7, 8)]
         await owners.until(0.1)
-        assert (await asyncio.wait_for(server.content(owners.place(9), Range()), 1)).grids
+        assert (await asyncio.wait_for(server.content(owners.place(9), Range()), 1)).totals
         server.forget_except({9})
         slow.append(asyncio.create_task(server.totals(owners.place(7), 0)))
         await owners.until(0.2)
