@@ -28,7 +28,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
 from dsdbd.storage.segment.file_digest import FileSums
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
-from dsdbd.storage.shard.file_exchange import PinnedFiles
+from dsdbd.storage.shard.file_exchange import PinnedFile, PinnedFiles
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
@@ -396,8 +396,35 @@ class Replica:
         OSError.
         """
         self.shard.flush()
-        with self.shard.files.pinned_files() as pinned:
-            yield pinned
+        with contextlib.ExitStack() as stack:
+            pinned = self._pin_unloaded(stack) or stack.enter_context(self.shard.files.pinned_files())
+            yield pinned._replace(files=tuple(map(self._with_stored_sums, pinned.files)))
+
+    def _pin_unloaded(self, stack: contextlib.ExitStack) -> PinnedFiles | None:
+        """Pin the files in the manifest until ``stack`` is closed, or return None if the shard is loaded."""
+        shard = self.shard
+        with shard.state.files_lock:
+            if shard.state.loaded:
+                return None
+            files = tuple(
+                PinnedFile(
+                    "" if file.is_shared else parts.names[0],
+                    shard.directory / file.path,
+                    file.size_bytes,
+                    int(parts.numbers[1].sum()),
+                )
+                for file, parts in shard.manifest.current().by_file().items()
+            )
+            stack.enter_context(shard.state.generations.keeping([file.path for file in files]))
+            return PinnedFiles(files, shard.tombstones())
+
+    def _with_stored_sums(self, file: PinnedFile) -> PinnedFile:
+        if file.sums is None and file.measurement:
+            notes = DigestNotes(self.shard.manifest)
+            stored = notes.grid(file.measurement, file.path, file.size_bytes, (self._ranges, ()))
+            if stored is not None and stored.file_digest:
+                return file._replace(sums=FileSums(stored.file_digest, self._ranges, stored.grid))
+        return file
 
     def adopt(self, measurement: str, path: Path, sums: FileSums | None = None) -> None:
         """Durably import a complete segment file from a temporary path below the shard's directory.

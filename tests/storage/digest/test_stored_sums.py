@@ -48,7 +48,9 @@ def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int
         if 0.85 < action < 0.9:
             replica.shard.merge(full=True)
         elif 0.9 < action < 0.94:
-            store.delete(KEY, [Tombstone(rng.choice(NAMES), rng.choice([None, TagEquals("host", "a")]), 0, 90, version)])
+            store.delete(
+                KEY, [Tombstone(rng.choice(NAMES), rng.choice([None, TagEquals("host", "a")]), 0, 90, version)]
+            )
         bound = rng.randrange(1, version + 300)
         filters = [RowFilter(), RowFilter(below=bound), RowFilter(since=bound), RowFilter(step, 3 * step)]
         rng.shuffle(filters)
