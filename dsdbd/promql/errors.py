@@ -13,7 +13,11 @@ class EvaluationError(RequestError):
 
 
 class TooLarge(EvaluationError):
-    """A query exceeds a limit on samples or intermediate results. A shorter range of steps may fit."""
+    """A query exceeds a limit on samples or intermediate results. Fewer steps or series at once may fit."""
+
+
+class SampleLimitExceeded(TooLarge):
+    """A query needs too many samples at once."""
 
 
 class Info(str):

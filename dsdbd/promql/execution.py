@@ -2,26 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 
 from dsdbd.influxql.durations import format_duration
-from dsdbd.limits import MAX_PROMQL_CELLS, MAX_PROMQL_SAMPLES
-from dsdbd.promql.errors import EvaluationError, TooLarge
+from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
-from dsdbd.promql.evaluation.budget import Budget
+from dsdbd.promql.evaluation.budget import Budget, Limits
 from dsdbd.promql.evaluation.evaluator import Evaluator, Value, scalar_vector
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
+from dsdbd.promql.labels import Labels
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system.memory import query_memory
+
+
+class Usage:
+    """Counts the data that a slice has read. ``cost`` is the sum of ``FoundSamples.cost``."""
+
+    cost = samples = series = 0
+
+    def add(self, cost: int, selected: Iterable[SeriesRuns]) -> None:
+        """Count the samples of some selections."""
+        self.cost += cost
+        for runs in selected:
+            self.samples += runs.size
+            self.series += len(runs.labels)
 
 
 class Result(NamedTuple):
@@ -31,43 +44,51 @@ class Result(NamedTuple):
     notes: set[str]
 
 
-def too_many_samples() -> TooLarge:
-    """Return the error for a query that needs too many samples at once."""
-    return TooLarge(
-        f"query processing would load too many samples into memory: the limit is {MAX_PROMQL_SAMPLES} "
-        "(MAX_PROMQL_SAMPLES); select fewer series, or use a shorter range in the selector"
-    )
-
-
 def evaluate(
-    query: Query, steps: Steps, found: Mapping[Selection, FoundSamples], limit: int, cancelled: Callable[[], bool]
+    query: Query,
+    steps: Steps,
+    found: Mapping[Selection, FoundSamples],
+    limits: Limits,
+    cancelled: Callable[[], bool],
+    usage: Usage | None = None,
 ) -> Result:
-    """Evaluate some steps of a query, holding at most ``limit`` samples. Raises EvaluationError and QueryCancelled."""
+    """Evaluate some steps of a query for all series at once. Raises EvaluationError and QueryCancelled."""
     notes: set[str] = set()
     used = sum([runs.cost() for runs in found.values()])
-    _charge(limit, 0, used)
+    charge(limits, 0, used)
     if any(runs.downsampled_ns for runs in found.values()):
-        notes.add(_downsampling_note(query, steps, found))
+        notes.add(downsampling_note(query, steps, found))
     scopes = bucket_scopes(query, steps) if any(runs.histograms for runs in found.values()) else {}
-    samples = selected_samples(found, scopes, partial(_charge, limit, used), notes)
-    evaluator = Evaluator(query, samples, Budget(cancelled))
-    value = evaluator.run(steps)
+    samples = selected_samples(found, scopes, partial(charge, limits, used), notes)
+    evaluator = Evaluator(query, samples, Budget(cancelled, limits), {})
+    value = evaluator.run(query.expression, steps)
     for selection, runs in found.items():
-        for name in () if samples[selection].labels else runs.native_histograms:
-            notes.add(
-                f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
-                f"{name}_count or {name}_sum"
-            )
-    if query.step_ms:
-        vector = scalar_vector(value) if isinstance(value, np.ndarray) else value
-        assert isinstance(vector, Vector), "a range query is a scalar or an instant vector"
-        if len(vector.labels) > 1:
-            vector = vector.take(np.array(sorted(range(len(vector.labels)), key=vector.labels.__getitem__)))
-        value = vector.samples(steps.times_ms())
-    return Result(value, notes | evaluator.notes)
+        if not samples[selection].labels:
+            notes.update(histogram_notes(runs))
+    if usage is not None:
+        usage.add(used, samples.values())
+    return Result(shaped(value, steps), notes | evaluator.notes)
 
 
-def _downsampling_note(query: Query, steps: Steps, found: Mapping[Selection, FoundSamples]) -> str:
+def shaped(value: Value, steps: Steps) -> Value:
+    """Convert the value of a range query to a range vector. The value of an instant query is returned unchanged."""
+    if not steps.step_ms:
+        return value
+    vector = scalar_vector(value) if isinstance(value, np.ndarray) else value
+    assert isinstance(vector, Vector), "a range query is a scalar or an instant vector"
+    return vector.by_labels().samples(steps.times_ms())
+
+
+def histogram_notes(found: FoundSamples) -> list[str]:
+    """Return the warnings for a selection that has no series."""
+    return [
+        f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
+        f"{name}_count or {name}_sum"
+        for name in found.native_histograms
+    ]
+
+
+def downsampling_note(query: Query, steps: Steps, found: Mapping[Selection, FoundSamples]) -> str:
     """Return the warning about downsampled data. Raises EvaluationError for a subquery with a finer resolution."""
     interval = format_duration(max(runs.downsampled_ns for runs in found.values()))
     for selection, step_ms in query.subquery_selections(query.expression, steps):
@@ -82,9 +103,10 @@ def _downsampling_note(query: Query, steps: Steps, found: Mapping[Selection, Fou
     )
 
 
-def _charge(limit: int, others: int, samples: int) -> None:
-    if others + samples > limit:
-        raise too_many_samples()
+def charge(limits: Limits, others: int, samples: int) -> None:
+    """Account for samples in addition to ``others``. Raises TooLarge, WouldBlock and the errors of ``reserve``."""
+    if others + samples > limits.samples:
+        raise limits.too_many_samples()
     check_may_scan(samples // 2)
     query_memory.reserve((others + samples) * SAMPLE_BYTES // 2)
 
@@ -92,7 +114,9 @@ def _charge(limit: int, others: int, samples: int) -> None:
 class SlicedResult:
     """Collects the results of the consecutive slices of a range query."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self._labels: dict[Labels, Labels] = {}
         self._parts: list[Runs] = []
         self._notes: set[str] = set()
         self._size = 0
@@ -102,9 +126,10 @@ class SlicedResult:
         assert isinstance(result.value, Samples), "only range queries are sliced"
         labels, offsets, time_ms, values = result.value
         self._size += len(values)
-        if self._size > MAX_PROMQL_CELLS:
+        labels = list(map(self._labels.setdefault, labels, labels))  # The slices share one copy of each label set.
+        if self._size + SERIES_COST * len(self._labels) > self._limits.cells:
             raise EvaluationError(
-                f"the result has more than {MAX_PROMQL_CELLS} values (MAX_PROMQL_CELLS); select fewer series, "
+                f"the result has too many values: the limit is {self._limits.cells_text()}; select fewer series, "
                 "aggregate them, or use a larger step"
             )
         self._parts.append(Runs(labels, offsets[:-1], offsets[1:], time_ms, values))

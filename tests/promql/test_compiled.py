@@ -9,10 +9,10 @@ import pytest
 from dsdbd.http.api.prometheus.query_parameters import instant_query
 from dsdbd.promql import kernel, response
 from dsdbd.promql.evaluation import aggregations
-from dsdbd.promql.evaluation.budget import Budget
+from dsdbd.promql.evaluation.budget import Budget, Limits
 from dsdbd.promql.evaluation.range_functions import RANGE_FUNCTIONS
 from dsdbd.promql.evaluation.steps import Steps
-from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import over_windows
 from dsdbd.promql.execution import evaluate
 from dsdbd.promql.reading.runs import Runs
@@ -74,7 +74,7 @@ def test_window_functions(name, seed):
     choose = random.Random(seed)
     blocks = [SeriesRuns(random_runs(choose)).joined()]
     ends = Steps(choose.randint(-1000, 500), choose.choice((0, 1, 7, 100)), 300)
-    arguments = blocks, ends, choose.choice((5, 300, 5000)), RANGE_FUNCTIONS[name], Budget(never_cancelled)
+    arguments = blocks, ends, choose.choice((5, 300, 5000)), RANGE_FUNCTIONS[name], Budget(never_cancelled, Limits())
     assert_same_vectors(*both(lambda: over_windows(*arguments)))
 
 
@@ -83,7 +83,8 @@ def test_sums(seed):
     choose = random.Random(seed)
     labels = [(("group", choose.choice("abcd")), ("series", str(number))) for number in range(20)]
     vector = Vector(labels, random_values(choose, 600).reshape(20, 30), random_values(choose, 600).reshape(20, 30) > 12)
-    assert_same_vectors(*both(lambda: aggregations.reduce("sum", vector, Grouping(frozenset(["group"]), False))))
+    groups = Groups.by(vector.labels, Grouping(frozenset(["group"]), False))
+    assert_same_vectors(*both(lambda: aggregations.reduce("sum", vector, groups)))
 
 
 def test_encoded_points():
@@ -100,5 +101,5 @@ def test_encoded_points():
 def test_long_windows_with_many_counter_resets():
     """Adding the resets of each window separately would take 10^12 steps that cannot be cancelled."""
     query = instant_query({"query": "max_over_time(rate(vector(time() % 2)[20d:1s])[20d:1s])"}, 10**12)
-    result = evaluate(query, query.steps(), {}, 1, never_cancelled)
+    result = evaluate(query, query.steps(), {}, Limits(), never_cancelled)
     assert result.value.values.tolist() == [[pytest.approx(0.5, rel=1e-5)]]

@@ -10,6 +10,7 @@ from dsdbd.errors import QueryParseError
 from dsdbd.limits import MAX_PROMQL_CHARS, MAX_PROMQL_DEPTH
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.aggregations import AGGREGATIONS
+from dsdbd.promql.evaluation.budget import Limits
 from dsdbd.promql.evaluation.evaluator import FUNCTIONS
 from dsdbd.promql.evaluation.steps import Query
 from dsdbd.promql.execution import evaluate
@@ -25,7 +26,7 @@ def run(text):
     """Return the encoded result of an instant query on an empty database."""
     query = Query(parse(text, AGGREGATIONS, FUNCTIONS), 1000, 1000)
     found = {selection: FoundSamples() for selection in query.selections(query.steps())}
-    return b"".join(query_data(evaluate(query, query.steps(), found, 1, never_cancelled).value, 1000))
+    return b"".join(query_data(evaluate(query, query.steps(), found, Limits(), never_cancelled).value, 1000))
 
 
 @pytest.mark.parametrize(

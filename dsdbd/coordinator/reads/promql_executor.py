@@ -1,7 +1,7 @@
 """Executes PromQL queries: reads the samples of each selector from one owner of each shard, and evaluates them.
 
-A range query that has too many samples is executed in slices of consecutive steps, so that its memory usage does not
-grow with the time range. The steps of a query are independent of each other.
+A query that has too many samples is executed in slices of consecutive steps, which are independent of each other, and
+in batches of series. Its memory usage therefore grows neither with the time range nor with the number of series.
 """
 
 from __future__ import annotations
@@ -11,34 +11,40 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.owner_response import lacks_result
+from dsdbd.coordinator.reads.promql_batches import BatchedExecution
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_PROMQL_SAMPLES, SMALL_QUERY_VALUES
-from dsdbd.promql.errors import TooLarge
-from dsdbd.promql.execution import SlicedResult, evaluate, too_many_samples
+from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, SMALL_QUERY_VALUES
+from dsdbd.promql.batching.slices import Slicer
+from dsdbd.promql.errors import SampleLimitExceeded, TooLarge
+from dsdbd.promql.evaluation.budget import Limits
+from dsdbd.promql.execution import SlicedResult, Usage, evaluate
 from dsdbd.promql.labels import BOUND_LABEL
-from dsdbd.promql.reading.listing import merge_lists
+from dsdbd.promql.reading.examples import EXAMPLES, MAX_EXAMPLES
+from dsdbd.promql.reading.listing import ListRequest, merge_lists
 from dsdbd.promql.reading.metric_names import candidate_measurements
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
+from dsdbd.promql.syntax.tree import RangeSelector
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.promql.evaluation.steps import Query, Steps
     from dsdbd.promql.execution import Result
-    from dsdbd.promql.labels import Labels
-    from dsdbd.promql.reading.listing import ListRequest
+    from dsdbd.promql.labels import Labels, Matcher
     from dsdbd.promql.reading.selection import Selection
 
 _MAX_RESPONSE_SAMPLES = MAX_INTERNAL_BODY_BYTES // SAMPLE_BYTES * 3 // 4
 """The maximum number of samples in the response of one owner. More samples are requested in several time ranges."""
 _SELECTIONS_PER_TURN = 4
-_SHRINK, _GROW = 4, 2
-"""The factors by which the number of steps per slice changes after a slice was too large or needlessly small."""
+_SLICES_PER_BATCH = 3
+"""The size of a batch relative to that of a slice. Batches are larger, because each searches all series again."""
 
 
 class PromqlExecutor:
@@ -50,49 +56,107 @@ class PromqlExecutor:
     def __init__(self, cluster: ClusterReader, threads: QueryThreads) -> None:
         self._cluster = cluster
         self._threads = threads
+        self._most = Limits.of_node(threads.max_result_bytes, str(threads.budget))
+        samples = threads.slice_bytes // SAMPLE_BYTES
+        self._batch = self._most.at_most(samples * _SLICES_PER_BATCH, samples * _SLICES_PER_BATCH)
+        self._slice = self._batch.at_most(samples, self._batch.cells)
 
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
-        steps, slice_samples = query.steps(), self._threads.slice_bytes // SAMPLE_BYTES
-        sliced, done, size, min_size = SlicedResult(), 0, steps.size, 1
+        reader, steps = _Reader(self._cluster, self._threads, source, cancelled), query.steps()
+        if isinstance(query.expression, RangeSelector):
+            return await self._run_at_once(query, steps, reader, self._most, cancelled)
+        points, limits = cancelled.points.used, self._slice if steps.size > 1 else self._batch
+        try:
+            return await self._run_at_once(query, steps, reader, limits, cancelled)
+        except TooLarge as error:
+            error.__traceback__, cancelled.points.used = None, points  # The frames hold the samples.
+        return await self._run_divided(query, reader, cancelled)
+
+    async def _run_divided(self, query: Query, reader: _Reader, cancelled: Cancellation) -> Result:
+        steps, slicer, sliced, done = query.steps(), Slicer(query, self._slice.samples), SlicedResult(self._most), 0
+        batched = BatchedExecution(reader, self._threads, self._batch, self._most, cancelled)
+        slicer.failed(steps.size, by_samples=True)
         while done < steps.size:
-            await self._threads.wait_for_turn(cancelled)
-            part, points = steps.part(done, size), cancelled.points.used
-            limit = slice_samples if part.size > min_size else MAX_PROMQL_SAMPLES
+            part, points, usage = steps.part(done, slicer.size), cancelled.points.used, Usage()
             try:
-                result, used = await self._run_slice(query, part, source, limit, cancelled)
-            except TooLarge:
-                if part.size <= min_size:
+                if slicer.in_batches:
+                    result = await batched.run(query, part, usage)
+                else:
+                    result = await self._run_at_once(query, part, reader, self._slice, cancelled, usage)
+            except TooLarge as error:
+                error.__traceback__, cancelled.points.used = None, points
+                if not slicer.failed(part.size, by_samples=isinstance(error, SampleLimitExceeded)):
                     raise
-                min_size = _min_slice_size(query)
-                size, cancelled.points.used = max(part.size // _SHRINK, min_size), points
                 continue
             if part.size == steps.size:
                 return result
-            sliced.add(result)
+            await self._threads.step(partial(sliced.add, result), cancelled, may_be_small=False)
             done += part.size
-            size *= _GROW if used * (_GROW + 1) < slice_samples else 1
+            slicer.succeeded(part.size, usage)
         return await self._threads.step(sliced.finish, cancelled, may_be_small=False)
 
-    async def _run_slice(
-        self, query: Query, steps: Steps, source: Source, limit: int, cancelled: Cancellation
-    ) -> tuple[Result, int]:
-        """Evaluate some steps, and also return the number of samples. Raises TooLarge if that exceeds ``limit``."""
+    async def _run_at_once(
+        self,
+        query: Query,
+        steps: Steps,
+        reader: _Reader,
+        limits: Limits,
+        cancelled: Cancellation,
+        usage: Usage | None = None,
+    ) -> Result:
+        """Evaluate some steps for all series. Raises TooLarge."""
+        await self._threads.wait_for_turn(cancelled)
+        found = await reader.samples(query.selections(steps), limits, ())
+        call = partial(evaluate, query, steps, found, limits, cancelled, usage)
+        return await self._threads.step(call, cancelled, may_be_small=reader.last_cost <= SMALL_QUERY_VALUES)
+
+    async def labels(self, request: ListRequest, source: Source, cancelled: Cancellation) -> list[Labels] | list[str]:
+        """Return the sorted series, label names or label values of a request whose selections share a time range."""
+        return await _Reader(self._cluster, self._threads, source, cancelled).labels(request)
+
+
+class _Reader:
+    """Sends the requests of one query to the shard owners. ``last_cost`` is the cost of the latest ``samples``."""
+
+    def __init__(self, cluster: ClusterReader, threads: QueryThreads, source: Source, cancelled: Cancellation) -> None:
+        self._cluster, self._threads, self._source, self._cancelled = cluster, threads, source, cancelled
+        self.last_cost = 0
+
+    async def samples(
+        self, selections: Sequence[Selection], limits: Limits, batch: tuple[Matcher, ...]
+    ) -> dict[Selection, FoundSamples]:
+        """Return the samples of the series that also satisfy the matchers of a batch. Raises TooLarge."""
         found: dict[Selection, FoundSamples] = {}
-        used = 0
-        for number, selection in enumerate(query.selections(steps), 1):
+        used, on_bounds = 0, [one for one in batch if one.name == BOUND_LABEL]
+        for number, selection in enumerate(selections, 1):
             if number % _SELECTIONS_PER_TURN == 0:
-                await self._threads.wait_for_turn(cancelled)
-            samples = await self._read(selection, source, limit - used, cancelled)
-            if needs_all_bounds(samples, selection):
-                samples = await self._read(selection.without(BOUND_LABEL), source, limit - used, cancelled)
+                await self._threads.wait_for_turn(self._cancelled)
+            samples = await self._read(selection.within(batch), limits, used)
+            if on_bounds:
+                if samples.histograms:  # These buckets depend on each other.
+                    raise limits.too_many_samples()
+                samples.runs = [runs.matching(on_bounds) for runs in samples.runs]  # Owners always add le="+Inf".
+            elif needs_all_bounds(samples, selection):
+                samples = await self._read(selection.without(BOUND_LABEL).within(batch), limits, used)
             found[selection] = samples
             used += samples.cost()
-        call = partial(evaluate, query, steps, found, limit, cancelled)
-        return await self._threads.step(call, cancelled, may_be_small=used <= SMALL_QUERY_VALUES), used
+        self.last_cost = used
+        return found
 
-    async def _read(self, selection: Selection, source: Source, limit: int, cancelled: Cancellation) -> FoundSamples:
-        """Read the samples of a selection. Raises TooLarge if there are more than ``limit``."""
+    async def examples(self, selection: Selection, batch: tuple[Matcher, ...]) -> list[Labels]:
+        """Return the labels of some of the series that ``samples`` would read."""
+        try:
+            found = await self._read(selection.within(batch)._replace(function=EXAMPLES), Limits(samples=1), 0)
+        except TooLarge:  # An owner runs version 0.3.0, which can only list its first series.
+            all_bounds = selection.without(BOUND_LABEL).within(batch)
+            listed = await self.labels(ListRequest("series", (all_bounds,), limit=MAX_EXAMPLES))
+            return [one for one in listed[:: len(listed) // MAX_EXAMPLES + 1] if isinstance(one, tuple)]
+        return [labels for runs in found.runs for labels in runs.labels]
+
+    async def _read(self, selection: Selection, limits: Limits, used: int) -> FoundSamples:
+        """Read the samples of a selection. Raises TooLarge if they exceed the limit together with ``used``."""
+        source, cancelled, limit = self._source, self._cancelled, limits.samples - used
         names, times_ns = candidate_measurements(selection.exact_names()) or [], selection.times_ns()
         most = max(min(limit, _MAX_RESPONSE_SAMPLES), 1)
         request, points = (
@@ -113,27 +177,21 @@ class PromqlExecutor:
         elif most < limit and (first_ms := times_ns[0] // NS_PER_MS) < (last_ms := times_ns[1] // NS_PER_MS):
             del responses
             middle_ms, cancelled.points.used = (first_ms + last_ms) // 2, points
-            parts = [await self._read(selection._replace(max_ms=middle_ms), source, limit, cancelled)]
-            limit_left = limit - parts[0].cost()
-            parts.append(await self._read(selection._replace(min_ms=middle_ms + 1), source, limit_left, cancelled))
+            parts = [await self._read(selection._replace(max_ms=middle_ms), limits, used)]
+            parts.append(await self._read(selection._replace(min_ms=middle_ms + 1), limits, used + parts[0].cost()))
         else:
-            raise too_many_samples()
+            raise limits.too_many_samples()
         found = FoundSamples.joined(parts)
-        if found.cost() > limit:
-            raise too_many_samples()
+        if found.cost() > limit and selection.function != EXAMPLES:
+            raise limits.too_many_samples()
         return found
 
-    async def labels(self, request: ListRequest, source: Source, cancelled: Cancellation) -> list[Labels] | list[str]:
+    async def labels(self, request: ListRequest) -> list[Labels] | list[str]:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
+        source, cancelled = self._source, self._cancelled
         await self._threads.wait_for_turn(cancelled)
         read = ReadRequest("labels", *source, [], encode(request))
         wanted = partial(predicates.of_selections, request.selections)
         responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled, wanted=wanted)
         merge = partial(merge_lists, [one for one in responses if isinstance(one, bytes)])
         return await self._threads.step(merge, cancelled, may_be_small=False)
-
-
-def _min_slice_size(query: Query) -> int:
-    """Return the number of steps that the longest window spans. Shorter slices would mostly read the same samples."""
-    window_ms = max((one.max_ms - one.min_ms for one in query.selections(query.steps().part(0, 1))), default=0)
-    return max(window_ms // query.step_ms, 1)

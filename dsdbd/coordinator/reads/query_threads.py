@@ -37,6 +37,8 @@ class QueryThreads:
         self._threads = ThreadPoolExecutor(min(_THREADS_PER_CPU * cpu_count(), _MAX_THREADS), "query")
         self._memory = QueryMemory(budget)
         self.slice_bytes = self._memory.slice_bytes
+        self.max_result_bytes = self._memory.max_result_bytes
+        self.budget = budget
         self._turns = turns
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:

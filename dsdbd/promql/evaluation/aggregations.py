@@ -14,7 +14,7 @@ from dsdbd.promql.evaluation import reducers
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.label_functions import check_label_name
 from dsdbd.promql.evaluation.reducers import Ranges
-from dsdbd.promql.evaluation.vector import Groups, Vector, grouping_keys
+from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.labels import Labels, with_labels
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.syntax.tree import Grouping
@@ -46,8 +46,7 @@ class _Members(NamedTuple):
     step: Int64s
 
     @staticmethod
-    def of(vector: Vector, grouping: Grouping) -> _Members:
-        groups = Groups.of(grouping_keys(vector.labels, grouping))
+    def of(vector: Vector, groups: Groups) -> _Members:
         order, starts = groups.order()
         present = np.ascontiguousarray(vector.present[order].T)
         counts = np.add.reduceat(present, starts, axis=1, dtype=np.int64)
@@ -64,19 +63,19 @@ class _Members(NamedTuple):
         return Vector(self.groups.labels, values, present)
 
 
-def reduce(name: str, vector: Vector, grouping: Grouping) -> Vector:
+def reduce(name: str, vector: Vector, groups: Groups) -> Vector:
     """Apply one of the ``REDUCERS`` to each group."""
     if name == "sum" and kernel.IS_COMPILED:
-        labels, of_series = Groups.of(grouping_keys(vector.labels, grouping))
+        labels, of_series = groups
         cells = np.ascontiguousarray(vector.values), np.ascontiguousarray(vector.present)
         return Vector(labels, *kernel.compiled.group_sums(*cells, of_series, len(labels)))
-    members = _Members.of(vector, grouping)
+    members = _Members.of(vector, groups)
     return members.vector(REDUCERS[name](members.ranges), vector.values.shape[1])
 
 
 def quantile(vector: Vector, grouping: Grouping, fractions: Floats) -> Vector:
     """Return a quantile of each group."""
-    members = _Members.of(vector, grouping)
+    members = _Members.of(vector, Groups.by(vector.labels, grouping))
     return members.vector(reducers.quantile(members.ranges, fractions[members.step]), len(fractions))
 
 
@@ -86,7 +85,7 @@ def extremes(vector: Vector, grouping: Grouping, counts: Floats, *, largest: boo
         raise EvaluationError("Parameter value is NaN")
     if counts.max() >= 2.0**63:
         raise EvaluationError(f"Scalar value {counts.max():g} overflows int64")
-    members = _Members.of(vector, grouping)
+    members = _Members.of(vector, Groups.by(vector.labels, grouping))
     keys = -members.ranges.values if largest else members.ranges.values
     is_chosen = np.zeros(len(keys), np.bool_)
     for chosen, indices in members.ranges.by_length():
@@ -104,7 +103,7 @@ def count_values(vector: Vector, grouping: Grouping, label: str, budget: Budget)
     """Count the series of each group that have each value, which becomes the value of ``label``."""
     check_label_name(label, "label name in count_values()")
     steps = vector.values.shape[1]
-    groups = Groups.of(grouping_keys(vector.labels, grouping))
+    groups = Groups.by(vector.labels, grouping)
     row, step = np.nonzero(vector.present)
     bits, value = np.unique(vector.values[row, step].view(np.int64), return_inverse=True)
     pairs, pair = np.unique(groups.of_series[row] * len(bits) + value, return_inverse=True)

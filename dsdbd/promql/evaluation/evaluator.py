@@ -12,7 +12,7 @@ from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, RANGE_FUNCTIONS
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
-from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import WindowFunction, over_windows
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
@@ -35,18 +35,25 @@ FUNCTIONS = frozenset(
 class Evaluator:
     """Evaluates a query, given the samples of its ``Query.selections``. ``notes`` collects warnings.
 
-    The parser has checked the types of all operands and arguments.
+    The parser has checked the types of all operands and arguments. ``known`` holds values that have been computed in
+    batches, by the ID of the node and its steps. The selectors in these nodes need no samples.
     """
 
-    def __init__(self, query: Query, samples: Mapping[Selection, SeriesRuns], budget: Budget) -> None:
+    def __init__(
+        self,
+        query: Query,
+        samples: Mapping[Selection, SeriesRuns],
+        budget: Budget,
+        known: Mapping[tuple[int, Steps], Vector],
+    ) -> None:
+        self._known = known
         self._query = query
         self._samples = samples
         self._budget = budget
         self.notes: set[str] = set()
 
-    def run(self, steps: Steps) -> Value:
-        """Return the value of the query. Raises EvaluationError and the errors of ``Budget``."""
-        node = self._query.expression
+    def run(self, node: tree.Node, steps: Steps) -> Value:
+        """Return the value of a node. Raises EvaluationError and the errors of ``Budget``."""
         with np.errstate(all="ignore"):
             if isinstance(node, tree.RangeSelector):
                 return self._samples[self._query.selection(node, steps)].joined().without_stale_markers()
@@ -55,7 +62,14 @@ class Evaluator:
             value: Value = self._value(node, steps)
             return value
 
+    def parameter(self, node: tree.Aggregation, steps: Steps) -> Any:
+        """Return the value of an aggregation's parameter, or None if it has none."""
+        value: Any = None if node.parameter is None else self.run(node.parameter, steps)
+        return self._fractions(value) if node.name == "quantile" else value
+
     def _value(self, node: tree.Node, steps: Steps) -> Any:
+        if self._known and (id(node), steps) in self._known:
+            return self._known[id(node), steps]
         if isinstance(node, str):
             return node
         if isinstance(node, tree.Selector):
@@ -200,7 +214,7 @@ class Evaluator:
             return aggregations.quantile(vector, node.grouping, self._fractions(parameters[0]))
         if parameters:
             return aggregations.extremes(vector, node.grouping, parameters[0], largest=node.name == "topk")
-        return aggregations.reduce(node.name, vector, node.grouping)
+        return aggregations.reduce(node.name, vector, Groups.by(vector.labels, node.grouping))
 
     def _fractions(self, fractions: Floats) -> Floats:
         """Return the parameter of a quantile function, adding a warning if it is out of range."""

@@ -13,7 +13,8 @@ from dsdbd.promql.reading.runs import Floats
 
 _CANCELLATION = 1e-4
 """A sum is recomputed exactly if it is smaller than this fraction of the sum of the magnitudes."""
-_SCALE = 2.0**64
+SCALE = 2.0**64
+"""The divisor that keeps a sum from overflowing."""
 
 
 class Ranges(NamedTuple):
@@ -77,8 +78,8 @@ def mean(ranges: Ranges) -> Floats:
     means = total(ranges) / count(ranges)
     suspect = np.flatnonzero(~np.isfinite(means))
     if len(suspect):
-        scaled = Ranges(ranges.values / _SCALE, ranges.first[suspect], ranges.end[suspect])
-        means[suspect] = total(scaled) / count(scaled) * _SCALE
+        scaled = Ranges(ranges.values / SCALE, ranges.first[suspect], ranges.end[suspect])
+        means[suspect] = total(scaled) / count(scaled) * SCALE
     return means
 
 

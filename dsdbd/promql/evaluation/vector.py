@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
@@ -33,6 +34,17 @@ class Vector(NamedTuple):
     def empty(steps: int) -> Vector:
         """Return a vector without series."""
         return Vector([], np.empty((0, steps)), np.empty((0, steps), np.bool_))
+
+    @staticmethod
+    def stacked(vectors: Sequence[Vector]) -> Vector:
+        """Return the rows of one or more vectors, without merging equal labels."""
+        labels, values, present = zip(*vectors, strict=True)
+        return Vector(list(chain.from_iterable(labels)), np.concatenate(values), np.concatenate(present))
+
+    def by_labels(self) -> Vector:
+        """Return the series sorted by their labels."""
+        count = len(self.labels)
+        return self.take(np.array(sorted(range(count), key=self.labels.__getitem__))) if count > 1 else self
 
     def take(self, rows: Int64s) -> Vector:
         """Return the series at the given indices, in that order."""
@@ -72,6 +84,13 @@ class Groups(NamedTuple):
         numbers: dict[Labels, int] = {}
         of_series = [numbers.setdefault(key, len(numbers)) for key in keys]
         return Groups(list(numbers), np.array(of_series, np.int64))
+
+    @staticmethod
+    def by(labels: Sequence[Labels], grouping: Grouping) -> Groups:
+        """Group series by some of their labels."""
+        if labels and not grouping.names and not grouping.excludes:
+            return Groups([()], np.zeros(len(labels), np.int64))
+        return Groups.of(grouping_keys(labels, grouping))
 
     def order(self) -> tuple[Int64s, Int64s]:
         """Return the series sorted by group, and the position of each group's first series in that order."""

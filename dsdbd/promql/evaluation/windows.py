@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, pairwise
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -65,8 +65,7 @@ def over_windows(
     results = [_over_block(samples, ends, range_ms, function, budget) for samples in blocks]
     if len(results) < 2:
         return results[0] if results else Vector.empty(ends.size)
-    labels, values, present = zip(*results, strict=True)
-    return Vector(list(chain.from_iterable(labels)), np.concatenate(values), np.concatenate(present))
+    return Vector.stacked(results)
 
 
 def _over_block(samples: Samples, ends: Steps, range_ms: int, function: WindowFunction, budget: Budget) -> Vector:

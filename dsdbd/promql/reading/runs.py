@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import compress
 from typing import NamedTuple
 
 import msgspec
@@ -14,12 +15,13 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
+    FIXED_BOUNDS,
     STALE,
     STALE_NAN_BITS,
     nonfinite_field,
     nonfinite_values,
 )
-from dsdbd.promql.labels import Labels
+from dsdbd.promql.labels import Labels, Matcher, label_value
 
 Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
@@ -40,6 +42,11 @@ class Runs(NamedTuple):
     time_ns: Int64s
     values: Floats
 
+    def matching(self, matchers: Sequence[Matcher]) -> Runs:
+        """Return the runs whose labels satisfy the matchers."""
+        kept = [all(one.matches(label_value(labels, one.name)) for one in matchers) for labels in self.labels]
+        return self._replace(labels=list(compress(self.labels, kept)), starts=self.starts[kept], ends=self.ends[kept])
+
 
 class FoundSamples(msgspec.Struct):
     """The response of a shard owner to a selection.
@@ -58,6 +65,10 @@ class FoundSamples(msgspec.Struct):
     def cost(self) -> int:
         """Return the number of samples, plus an allowance for the labels."""
         return sum([len(one.values) + SERIES_COST * len(one.labels) for one in self.runs + self.histograms])
+
+    def has_sparse_buckets(self) -> bool:
+        """Return True if the buckets of a histogram must be completed."""
+        return any((one.values != FIXED_BOUNDS).any() for one in self.histograms)
 
     def size_bytes(self) -> int:
         """Return the approximate size in memory."""

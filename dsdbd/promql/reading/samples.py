@@ -74,7 +74,9 @@ class SeriesRuns:
     def __init__(self, parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> None:
         self._parts, self._allows_conflicts, self._are_ms = parts, allows_conflicts, are_ms
         by_labels: dict[Labels, list[_Piece]] = {}
+        self.size = 0
         for number, part in enumerate(parts):
+            self.size += len(part.values)
             first_ns, starts, ends = part.time_ns[part.starts].tolist(), part.starts.tolist(), part.ends.tolist()
             for labels, time_ns, start, end in zip(part.labels, first_ns, starts, ends, strict=True):
                 by_labels.setdefault(labels, []).append((time_ns, number, start, end))
@@ -88,8 +90,8 @@ class SeriesRuns:
 
     def blocks(self) -> Iterator[Samples]:
         """Yield the samples of consecutive series, in blocks that usually fit in the CPU cache."""
-        series, total = len(self.labels), sum(len(part.values) for part in self._parts)
-        size = max(series * _BLOCK_SAMPLES // max(total, 1), 1)
+        series = len(self.labels)
+        size = max(series * _BLOCK_SAMPLES // max(self.size, 1), 1)
         for start in range(0, series, size):
             yield self._join(slice(start, start + size))
 

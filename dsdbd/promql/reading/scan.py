@@ -18,11 +18,12 @@ from dsdbd.model.metric_storage import (
     stored_name,
 )
 from dsdbd.model.predicate import AllOf, TagEquals, TagPredicate, flattened
-from dsdbd.model.scan import ScanChunk, ScanRequest, runs_of
+from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, runs_of
 from dsdbd.model.summaries import has_summaries, stored_states
 from dsdbd.model.summary_fields import interval_of, may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Labels
+from dsdbd.promql.reading.examples import EXAMPLES, Examples
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, sample_values
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
@@ -30,18 +31,19 @@ from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.promql.reading.summaries import expand, needed_states
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.storage.nonblocking import check_may_scan
+from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
 
 class TooManySamples(Exception):
-    """A selection has more samples than the coordinator allows."""
+    """A selection has more samples than the coordinator allows, or than this node can hold."""
 
 
 class SampleScan:
     """Collects the samples of one selection in ``found``.
 
     ``max_samples`` limits ``FoundSamples.cost``. ``max_series`` limits the series of each measurement, unless it is 0.
+    The scan keeps no reference to a reader or its series.
     """
 
     def __init__(self, selection: Selection, max_samples: int, max_series: int, cancelled: Callable[[], bool]) -> None:
@@ -50,9 +52,13 @@ class SampleScan:
         self._max_samples, self._max_series = max_samples, max_series
         self._cancelled = cancelled
         self._cost = 0
+        self._examples = Examples() if selection.function == EXAMPLES else None
 
     def read(self, reader: ShardReader) -> None:
         """Add the samples in a set of shards. Raises TooManySamples, RequestError and QueryCancelled."""
+        if self._examples is not None:
+            self._draw(reader, self._examples)
+            return
         is_empty = True
         for source in sources(reader, self._selection, with_infinite_bound=True):
             is_empty = False
@@ -60,6 +66,34 @@ class SampleScan:
         for name in (self._selection.exact_names() or ())[:1] if is_empty else ():
             if any(HISTOGRAM in reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")):
                 self.found.native_histograms.append(name)
+
+    def _draw(self, reader: ShardReader, examples: Examples) -> None:
+        """Draw examples instead of reading samples. Also enforce ``max_series``, which no single batch may reach."""
+        check_may_wait()
+        min_ns, max_ns = self._selection.times_ns()
+        for source in sources(reader, self._selection, with_infinite_bound=True):
+            self._charge(0)
+            predicate = source_predicate(source, with_infinite_bound=True)
+            series = reader.series(source.measurement, predicate)
+            examples.add(series, source)
+            if 0 < self._max_series < len(series):
+                request = ScanRequest(
+                    measurement=source.measurement,
+                    predicate=predicate,
+                    min_ns=min_ns,
+                    max_ns=max_ns,
+                    fields=stored_fields(source, source.metrics),
+                    edge=Edge(1, newest=False),
+                )
+                rows: set[int] = set()
+                for chunk in reader.scan(request):
+                    rows.update(chunk.run_series.tolist())
+                    self._check_series(len(rows))
+        self.found.runs = [examples.runs()]
+
+    def _check_series(self, count: int) -> None:
+        if 0 < self._max_series < count:
+            raise RequestError(f"max-select-series limit exceeded: ({self._max_series + 1}/{self._max_series})")
 
     def _read_source(self, reader: ShardReader, source: Source) -> None:
         self._charge(0)
@@ -83,8 +117,7 @@ class SampleScan:
             chunks.setdefault(id(chunk.series), []).append(chunk)
         for of_series_set in chunks.values():
             rows = sorted({row for chunk in of_series_set for row in chunk.run_series.tolist()})
-            if 0 < self._max_series < len(rows):
-                raise RequestError(f"max-select-series limit exceeded: ({self._max_series + 1}/{self._max_series})")
+            self._check_series(len(rows))
             for number, metric in enumerate(source.metrics):
                 if number:
                     self._charge(sum(len(one) + SERIES_COST * len(one.run_starts) for one in of_series_set))
@@ -119,7 +152,7 @@ class SampleScan:
         if self._cancelled():
             raise QueryCancelled("query interrupted")
         self._cost += cost
-        if self._cost > self._max_samples:
+        if self._cost > self._max_samples or query_memory.exceeds_maximum(self._cost * SAMPLE_BYTES // 2):
             raise TooManySamples
         check_may_scan(cost // 2 + SERIES_COST)
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)

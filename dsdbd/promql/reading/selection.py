@@ -38,6 +38,10 @@ class Selection(NamedTuple):
         """Return the selection without the matchers on one label."""
         return self._replace(matchers=tuple([one for one in self.matchers if one.name != name]))
 
+    def within(self, batch: tuple[Matcher, ...]) -> Selection:
+        """Return the selection with the additional matchers of a batch of series."""
+        return self._replace(matchers=self.matchers + batch) if batch else self
+
     def exact_names(self) -> tuple[str, ...] | None:
         """Return the metric names that the matchers list, or None if any name may match."""
         for one in self.matchers:

@@ -12,10 +12,11 @@ import contextlib
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import numpy as np
 
+from dsdbd.errors import Unavailable
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
 from dsdbd.promql.errors import Info
@@ -102,6 +103,66 @@ class _Histogram(NamedTuple):
             )
         return below, np.logical_and.reduce(below >= above, axis=1)
 
+    def unknown_ranges(self) -> Iterator[tuple[float, float]]:
+        """Yield the inclusive ranges of the bounds at which a sparse point has no known count."""
+        own = np.array([-math.inf, *(bucket.bound for bucket in self.buckets)])
+        # All bounds between two stored bounds have the same counts.
+        with np.errstate(all="ignore"):
+            lows = np.unique([own, np.nextafter(own, math.inf)])
+            highs = np.append(np.nextafter(lows[1:], -math.inf), math.inf)
+        is_unknown = ~self.counts_at(lows, set())[1]
+        return zip(lows[is_unknown].tolist(), highs[is_unknown].tolist(), strict=True)
+
+
+class _Surveyed(NamedTuple):
+    """The stored bounds and the ``unknown_ranges`` of histograms that are in the same group as ``labels``."""
+
+    selection: Selection
+    labels: Labels
+    texts: set[str]
+    unknown: set[tuple[float, float]]
+
+
+_Member = TypeVar("_Member", _Histogram, _Surveyed)
+
+
+class BoundSurvey:
+    """Finds the common bounds of histograms that are read in batches. Add all batches before asking for the bounds."""
+
+    def __init__(self, scopes: Mapping[Selection, Scope]) -> None:
+        self.layouts: dict[str, set[frozenset[str]]] = {}
+        self.selections: set[Selection] = set()
+        self._scopes = scopes
+        self._surveyed: dict[object, _Surveyed] = {}
+        self._groups: dict[object, list[_Surveyed]] = {}
+
+    def add(self, found: Mapping[Selection, FoundSamples]) -> None:
+        """Record the bounds in a batch."""
+        for selection, read in found.items():
+            runs, markers = SeriesRuns(read.runs), SeriesRuns(read.histograms, allows_conflicts=True)
+            histograms = _separated(selection, runs.joined(), markers.joined())[1] if read.histograms else []
+            for name, layouts in _classic_layouts(histograms, {selection: runs}).items():
+                self.layouts.setdefault(name, set()).update(layouts)
+            for one in histograms:
+                self.selections.add(selection)
+                if len(one.sparse_ms):
+                    key = selection, self._scopes[selection].key(one.labels), label_value(one.labels, NAME_LABEL)
+                    entry = self._surveyed.setdefault(key, _Surveyed(selection, one.labels, set(), set()))
+                    entry.texts.update(bucket.text for bucket in one.buckets)
+                    entry.unknown.update(one.unknown_ranges())
+
+    def common(self, key: object, selection: Selection, stored: set[str], notes: set[str]) -> list[str]:
+        """Return the bounds of a group. A group that is newer than the survey keeps its first ``stored`` bounds."""
+        self._groups = self._groups or _addable_groups(list(self._surveyed.values()), self._scopes, self.selections)
+        if stored:
+            self._groups.setdefault(key, [_Surveyed(selection, (), stored, set())])
+        group = self._groups.get(key, [])
+        texts = _candidate_bounds(selection, {text for one in group for text in one.texts})
+        bounds, is_known = np.array([bound_of(text) for text in texts]), np.ones(len(texts), np.bool_)
+        for low, high in {pair for one in group for pair in one.unknown}:
+            is_known &= (bounds < low) | (bounds > high)
+        return [texts[row] for row in _known_rows(selection, texts, is_known, notes)]
+
 
 def needs_all_bounds(found: FoundSamples, selection: Selection) -> bool:
     """Return True if the selection must be read again without its matchers on ``le`` to complete the buckets."""
@@ -115,11 +176,13 @@ def selected_samples(
     notes: set[str],
     *,
     allows_conflicts: bool = False,
+    survey: BoundSurvey | None = None,
 ) -> dict[Selection, SeriesRuns]:
     """Group the runs of a query's selections by series, complete sparse histograms, and apply the matchers on ``le``.
 
     ``charge`` is called with the total number of completed samples before they are created, and may raise an error.
-    ``scopes`` determines which histograms get equal bounds. Warnings are added to ``notes``.
+    ``scopes`` determines which histograms get equal bounds. Warnings are added to ``notes``. If ``found`` is only a
+    batch of the series, the bounds come from a ``survey`` of all series.
     """
     samples = {one: SeriesRuns(read.runs, allows_conflicts=allows_conflicts) for one, read in found.items()}
     series: dict[Selection, list[_Series]] = {}
@@ -131,13 +194,20 @@ def selected_samples(
             histograms += marked
     if not series:
         return samples
-    layouts = _classic_layouts(histograms, samples) if any(len(one.sparse_ms) for one in histograms) else {}
+    if survey is None:
+        layouts = _classic_layouts(histograms, samples) if any(len(one.sparse_ms) for one in histograms) else {}
+    else:
+        layouts = survey.layouts
     total = 0
-    for group in _addable_groups(histograms, scopes):
-        texts = _candidate_bounds(group)
+    for key, group in _addable_groups(histograms, scopes, survey.selections if survey else ()).items():
+        stored = {bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets}
+        selection = group[0].selection
+        texts = survey.common(key, selection, stored, notes) if survey else _candidate_bounds(selection, stored)
         total += sum(max(len(texts), len(one.buckets)) * len(one.sparse_ms) for one in group)
         charge(total)
         for histogram, counts in zip(group, _common_counts(group, texts, notes), strict=True):
+            if survey and len(histogram.sparse_ms) and len(counts) < len(texts):
+                raise Unavailable("a histogram changed its resolution while it was being read; retry the query")
             series[histogram.selection] += _bucket_series(histogram, counts)
             if len(histogram.sparse_ms):
                 _check_layouts(histogram, counts, layouts, notes)
@@ -210,21 +280,23 @@ def _check_layouts(
         )
 
 
-def _addable_groups(histograms: Sequence[_Histogram], scopes: Mapping[Selection, Scope]) -> list[list[_Histogram]]:
+def _addable_groups(
+    histograms: Sequence[_Member], scopes: Mapping[Selection, Scope], surveyed: Iterable[Selection]
+) -> dict[object, list[_Member]]:
     """Group the histograms that need equal bounds, because the query may add or subtract them.
 
     Within a scope, all metrics that the query names form one group. Metrics that only match a pattern are usually
     unrelated. A selector that names its bounds does not depend on other selectors.
     """
     selections = {one.selection for one in histograms}
-    named = {name for one in selections for name in one.exact_names() or ()}
+    named = {name for one in surveyed or selections for name in one.exact_names() or ()}
     scope_of = {one: one if _named_bounds(one) else scopes[one] for one in selections}
-    groups: dict[tuple[object, Labels, str], list[_Histogram]] = {}
+    groups: dict[object, list[_Member]] = {}
     for one in histograms:
         name = label_value(one.labels, NAME_LABEL)
         key = scope_of[one.selection], scopes[one.selection].key(one.labels), "" if name in named else name
         groups.setdefault(key, []).append(one)
-    return list(groups.values())
+    return groups
 
 
 def _named_bounds(selection: Selection) -> list[str]:
@@ -238,11 +310,10 @@ def _named_bounds(selection: Selection) -> list[str]:
     ]
 
 
-def _candidate_bounds(group: Sequence[_Histogram]) -> list[str]:
-    """Return one value of ``le`` for each bound that is stored or that the selector names."""
-    texts = {bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets}
-    if named := _named_bounds(group[0].selection):
-        texts = {*named, *(text for text in texts if _selects(group[0].selection, text))}
+def _candidate_bounds(selection: Selection, texts: set[str]) -> list[str]:
+    """Return one value of ``le`` for each bound that is among the stored ``texts`` or that the selector names."""
+    if named := _named_bounds(selection):
+        texts = {*named, *(text for text in texts if _selects(selection, text))}
     return list({bound_of(text): text for text in sorted(texts, reverse=True)}.values())
 
 
@@ -253,7 +324,13 @@ def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set
     is_known = np.ones(len(texts), np.bool_)
     for _, known in filter(None, found):
         is_known &= known
-    if not is_known.all() and _named_bounds(group[0].selection):
+    rows = _known_rows(group[0].selection, texts, is_known, notes)
+    return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]
+
+
+def _known_rows(selection: Selection, texts: Sequence[str], is_known: Bools, notes: set[str]) -> list[int]:
+    """Return the indices of the bounds that have known counts, and add a note about the others."""
+    if not is_known.all() and _named_bounds(selection):
         notes.add(
             f'PromQL warning: le="{texts[int(is_known.argmin())]}" is inside a bucket of a native histogram, so its '
             "count is unknown; use histogram_fraction() to estimate it"
@@ -262,8 +339,8 @@ def _common_counts(group: Sequence[_Histogram], texts: Sequence[str], notes: set
         notes.add(
             Info("PromQL info: native histograms with different bucket layouts were reduced to their common bounds")
         )
-    rows = np.flatnonzero(is_known).tolist()
-    return [{texts[row]: one[0][row] for row in rows} if one else {} for one in found]
+    rows: list[int] = np.flatnonzero(is_known).tolist()
+    return rows
 
 
 def _bucket_series(histogram: _Histogram, counts: Mapping[str, Floats]) -> Iterator[_Series]:

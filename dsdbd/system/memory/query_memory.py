@@ -29,6 +29,8 @@ class QueryMemory:
         # A query may borrow from the budget shares whose memory can be released on demand.
         self._limit_bytes = sum(map(budget.limit_bytes, (Share.QUERIES, Share.CACHES, Share.SQL)))
         self.slice_bytes = min(MAX_SLICE_BYTES, budget.limit_bytes(Share.QUERIES, 1 / (2 * _COPIES)))
+        self.max_result_bytes = self._limit_bytes // _COPIES * 3 // 4
+        """The size up to which ``reserve`` can be expected to succeed on a node that runs no other query."""
         budget.track(Share.QUERIES, self._total_bytes)
 
     def run(self, function: Callable[[], _Result]) -> _Result:
@@ -80,6 +82,11 @@ def reserve(result_bytes: int) -> None:
     """
     if result_bytes > _UNCOUNTED_BYTES and _thread.memory is not None:
         _thread.memory.reserve(result_bytes * _COPIES)
+
+
+def exceeds_maximum(result_bytes: int) -> bool:
+    """Return True if intermediate results of the given size should be divided, because this node is too small."""
+    return _thread.memory is not None and result_bytes > _thread.memory.max_result_bytes
 
 
 def slice_bytes() -> int:

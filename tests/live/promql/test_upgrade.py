@@ -3,6 +3,7 @@
 import pytest
 
 from tests.live.daemons import wait_until
+from tests.live.promql.test_mixed_cluster import prefix
 from tests.live.released import released_environ
 from tests.reference.promql.servers import database_api
 from tests.rules.promql.test_cluster import DATA, EXPECTED, WEEK_MS, total
@@ -35,3 +36,13 @@ def test_points_of_the_first_release_are_metrics(cluster):
     node.stop()
     node.environ = {}
     assert total(node.start(), "d").series == EXPECTED
+
+
+def test_batches_with_an_owner_that_cannot_draw_examples(cluster):
+    (old,) = cluster.grow(1, environ=released_environ("0.3.0"))
+    small_limits = "import dsdbd.limits; dsdbd.limits.MAX_PROMQL_SAMPLES = 400"
+    new = cluster.add(join=[old.meta_address], installed=True, prefix=prefix(small_limits)).start()
+    cluster.wait_servers(2)
+    old.rows("CREATE DATABASE d WITH REPLICATION 1")
+    database_api(old.url(""), "d").write(DATA)
+    assert total(new, "d").series == total(old, "d").series == EXPECTED

@@ -1,0 +1,106 @@
+"""Evaluates one slice of a query from batches of series."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import numpy as np
+
+from dsdbd.promql.batching.merging import Merger
+from dsdbd.promql.batching.plan import Part
+from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
+from dsdbd.promql.evaluation.budget import Budget, Limits
+from dsdbd.promql.evaluation.evaluator import Evaluator
+from dsdbd.promql.evaluation.steps import Query, Steps
+from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.execution import Result, Usage, charge, downsampling_note, histogram_notes, shaped
+from dsdbd.promql.reading.runs import SERIES_COST, FoundSamples
+from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.reading.sparse_buckets import BoundSurvey, selected_samples
+from dsdbd.promql.syntax import tree
+
+
+class NeedsSurvey(Exception):
+    """A batch has sparse histograms, whose bounds depend on the other batches. ``survey`` must see all series first."""
+
+
+class BatchedEvaluation:
+    """The state of a slice. For each part, call ``begin``, then ``compute`` and ``merge`` per batch, and ``end``.
+
+    The methods must run in a query thread. They raise EvaluationError and the errors of ``Budget``.
+    """
+
+    def __init__(self, query: Query, steps: Steps, limits: Limits, cancelled: Callable[[], bool], usage: Usage) -> None:
+        self._query, self._steps, self._cancelled = query, steps, cancelled
+        self._budget = Budget(cancelled, limits)
+        self._known: dict[tuple[int, Steps], Vector] = {}
+        self._rest = Evaluator(query, {}, self._budget, self._known)
+        self._scopes = bucket_scopes(query, steps)
+        self._bounds: BoundSurvey | None = None
+        self._seen = {selection: FoundSamples() for selection in query.selections(steps)}
+        """The attributes of each selection that cause warnings, without the samples."""
+        self._with_series: set[Selection] = set()
+        self._usage = usage
+
+    def survey(self, found: Mapping[Selection, FoundSamples], limits: Limits) -> tuple[None, int]:
+        """Record the bounds of a batch's histograms, and return the size of the batch like ``compute``."""
+        charge(limits, 0, used := sum(one.cost() for one in found.values()))
+        self._bounds = self._bounds or BoundSurvey(self._scopes)
+        self._bounds.add(found)
+        return None, used
+
+    def begin(self, part: Part) -> Merger:
+        """Return the merger for the batches of a part."""
+        node = part.node
+        return Merger(part, self._rest.parameter(node, part.steps) if isinstance(node, tree.Aggregation) else None)
+
+    def compute(self, part: Part, found: Mapping[Selection, FoundSamples], limits: Limits) -> tuple[Vector, int]:
+        """Return the value of a part's operand for a batch, and the most samples or values that it needed at once.
+
+        After TooLarge, the series can be passed again in smaller batches. Also raises NeedsSurvey.
+        """
+        if self._bounds is None and any(one.has_sparse_buckets() for one in found.values()):
+            raise NeedsSurvey
+        peak = used = sum(one.cost() for one in found.values())
+
+        def complete(samples: int) -> None:
+            nonlocal peak
+            peak = used + samples
+            charge(limits, used, samples)
+
+        complete(0)
+        samples = selected_samples(found, self._scopes, complete, self._rest.notes, survey=self._bounds)
+        evaluator = Evaluator(self._query, samples, budget := Budget(self._cancelled, limits), self._known)
+        vector = evaluator.run(part.operand, part.steps)
+        assert isinstance(vector, Vector), "the operand of a part is an instant vector"
+        self._rest.notes |= evaluator.notes
+        self._usage.add(used, samples.values())
+        self._with_series.update(selection for selection in found if samples[selection].labels)
+        for selection, read in found.items():
+            seen = self._seen[selection]
+            seen.native_histograms = seen.native_histograms or read.native_histograms
+            if read.downsampled_ns > seen.downsampled_ns:
+                seen.downsampled_ns = read.downsampled_ns
+                downsampling_note(self._query, self._steps, self._seen)  # This rejects a subquery early.
+        return vector, max(peak, budget.peak_cells)
+
+    def merge(self, merger: Merger, vector: Vector) -> None:
+        """Add a result of ``compute`` to its part."""
+        with np.errstate(all="ignore"):
+            merger.add(vector, self._budget)
+
+    def end(self, part: Part, merger: Merger) -> None:
+        """Store the value of a part."""
+        with np.errstate(all="ignore"):
+            vector = self._known[id(part.node), part.steps] = merger.finish().pruned()
+        self._budget.held_cells += vector.values.size + SERIES_COST * len(vector.labels)
+
+    def result(self) -> Result:
+        """Evaluate the expression from the values of its parts."""
+        self._budget.held_cells = 0  # The evaluator accounts for each value when it uses it.
+        value, notes = self._rest.run(self._query.expression, self._steps), self._rest.notes
+        if any(one.downsampled_ns for one in self._seen.values()):
+            notes.add(downsampling_note(self._query, self._steps, self._seen))
+        for selection in self._seen.keys() - self._with_series:
+            notes.update(histogram_notes(self._seen[selection]))
+        return Result(shaped(value, self._steps), notes)
