@@ -3,7 +3,8 @@
 ``Store`` is the entry point. A write goes to the WAL (``wal``) and then to the head of its shard, an in-memory table of
 recent rows (``measurement``). One thread flushes heads to ``segment`` files and another compacts the files
 (``background``, ``compaction``). A query reads its shards through a ``ShardSet``, which merges their heads and segments
-(``scan``, ``blocks``).
+(``scan``, ``blocks``). Large shards that no longer receive writes are not in the series index (``residency``), and are
+read through their ``manifest`` (``cold``).
 
 On disk, a shard is a directory with Parquet files for each measurement; small measurements share files. A typical
 workload has thousands of small measurements spread over many shards. To make those cheap, a series has the same ID in
@@ -21,6 +22,7 @@ A corrupt file does not prevent startup: it is quarantined in an adjacent ``corr
 ``/health``, and the remaining data is served. ``quarantine`` tracks which rows may be missing.
 """
 
+from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.reader import CatalogReader
 from dsdbd.storage.reading.shard_set import ShardSet
@@ -28,19 +30,23 @@ from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard_readers import ShardReaders, StoredReader
 from dsdbd.storage.store import Store
 from dsdbd.storage.wal.format import Record, RecordKind
 
 __all__ = [
     "CatalogReader",
+    "ColdShard",
     "Inventory",
     "Record",
     "RecordKind",
     "Replica",
     "Shard",
     "ShardKey",
+    "ShardReaders",
     "ShardSet",
     "ShardSpan",
     "Store",
     "StoreSettings",
+    "StoredReader",
 ]

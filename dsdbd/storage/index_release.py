@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import gc
+import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
+import msgspec
+
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.catalog.series_memory import FULL_FRACTION, SeriesMemory
+from dsdbd.storage.catalog.series_memory import FULL_FRACTION
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle
 from dsdbd.storage.reading.series_counts import count_series
+from dsdbd.storage.residency import Residency, policy_of
+from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
 
 _RELEASE_INTERVAL_S = 1.0
@@ -37,6 +43,11 @@ _RECOUNT_DELAY_FACTOR, _RECOUNT_DELAY_FACTOR_LOW_MEMORY = 200, 10
 The second value applies under memory pressure.
 """
 _COLLECT_INTERVAL_S = 10.0
+"""The first delay between garbage collections. It doubles while a running query keeps a replaced catalog alive."""
+_COLD_IDLE_S = 30.0
+"""The time without a change after which a cold shard that a late write or a background job has loaded is unloaded."""
+_HANDOVER_S = 1.0
+"""A shard is inactive if its writes ended within this time of the creation of a busy shard, as in an import."""
 
 
 class _Count(NamedTuple):
@@ -51,14 +62,28 @@ class _Count(NamedTuple):
     took_s: float
 
 
-def active_shards(shards: Sequence[Shard], now_s: float) -> set[Shard]:
-    """Return the shards that are actively receiving writes."""
-    newest_s: dict[tuple[str, str], float] = {}
-    recent = [shard for shard in shards if now_s - shard.written_s < _INACTIVE_AFTER_S]
-    for shard in recent:
-        policy = shard.key.database, shard.key.policy
-        newest_s[policy] = max(shard.written_s, newest_s.get(policy, shard.written_s))
-    return {one for one in recent if newest_s[one.key.database, one.key.policy] - one.written_s < _SUPERSEDED_S}
+class _Watched(msgspec.Struct):
+    """The time at which a shard last changed, and its counts of points and deletes when it began to change."""
+
+    changed_s: float
+    points: int
+    deletes: int = 0
+
+
+def active_shards(shards: Iterable[Shard], now_s: float) -> set[Shard]:
+    """Return the resident shards that are actively receiving writes."""
+    by_policy: dict[tuple[str, str], list[Shard]] = {}
+    for shard in shards:
+        if shard.state.is_resident and now_s - shard.written_s < _INACTIVE_AFTER_S:
+            by_policy.setdefault(policy_of(shard.key), []).append(shard)
+    active: set[Shard] = set()
+    for recent in by_policy.values():
+        newest = max(recent, key=lambda shard: shard.written_s)
+        since_s = newest.written_s - _SUPERSEDED_S
+        if newest.written_s > newest.created_s + 2 * _HANDOVER_S:
+            since_s = max(since_s, newest.created_s + _HANDOVER_S)
+        active.update(shard for shard in recent if shard.written_s > since_s)
+    return active
 
 
 class IndexRelease:
@@ -66,27 +91,33 @@ class IndexRelease:
 
     A catalog holds the series IDs that several shards share, and only grows. It is rebuilt when deletes or dropped
     shards have left much of it unused, so that the old catalog can be garbage collected. Under memory pressure,
-    inactive shards are also unloaded until the next read.
+    inactive shards are also unloaded and become cold.
 
     Attributes:
         releases: The number of times that shards were moved to a new catalog.
+        is_due: Whether the next round must examine all catalogs, and not only the shards that have changed.
         failure: The error message of the last round, or an empty string.
     """
 
     def __init__(
-        self, shards: Callable[[], Sequence[Shard]], memory: SeriesMemory, move: Callable[[Sequence[Shard], bool], None]
+        self,
+        shards: Callable[[], Sequence[Shard]],
+        find: Callable[[int], Shard | None],
+        changes: Changes,
+        residency: Residency,
+        move: Callable[[Sequence[Shard]], None],
+        unload: Callable[[Sequence[Shard]], None],
     ) -> None:
-        """Create the background task that frees series index memory.
-
-        ``move(shards, takes_new_shards)`` must move the shards to one new series catalog.
-        """
+        """Create the task. ``move`` must move shards to one new series catalog, and ``unload`` must make them cold."""
         self.releases = 0
+        self.is_due = False
         self.failure = ""
-        self._shards = shards
-        self._memory = memory
-        self._move = move
+        self._shards, self._find, self._changes = shards, find, changes
+        self._residency, self._memory = residency, residency.memory
+        self._move, self._unload = move, unload
+        self._watched: dict[int, _Watched] = {}
         self._counts: WeakKeyDictionary[SeriesCatalog, _Count] = WeakKeyDictionary()
-        self._collected_s = 0.0
+        self._collected_s, self._collect_interval_s = -math.inf, _COLLECT_INTERVAL_S
         self._closing = threading.Event()
         self._running = threading.Lock()
 
@@ -99,41 +130,86 @@ class IndexRelease:
         while not self._closing.wait(_RELEASE_INTERVAL_S):
             self.run_once()
 
+    def active_bytes(self) -> int:
+        """Return the index memory of the shards that are actively receiving writes."""
+        return sum(map(_size_bytes, _by_catalog(list(self._active()))))
+
+    def _active(self) -> set[Shard]:
+        return active_shards(filter(None, map(self._find, {*self._watched, *self._changes})), time.monotonic())
+
     def run_once(self) -> None:
         """Release unused index memory once, and update whether the series index is full."""
         with self._running:
-            shards = self._shards()
-            active = active_shards(shards, time.monotonic())
-            is_settled, failure = True, ""
-            for group in sorted(_by_catalog(shards), key=_size_bytes, reverse=True):
-                try:
-                    is_settled &= not self._closing.is_set() and self._release_group(group, active)
-                except CompactionStopped:
-                    is_settled = False
-                except Exception as error:  # an error in one catalog must not prevent the others from being released
-                    is_settled, failure = False, f"cannot release series index memory: {error}"
-            self.failure = failure
-            needed_bytes = sum(map(_size_bytes, _by_catalog(list(active))))
-            is_over = needed_bytes >= self._memory.limit_bytes * FULL_FRACTION
-            self._memory.is_full = is_over and (is_settled or self._memory.is_full)
-            self._collect_garbage(shards)
-            for shard in shards:
-                shard.state.generations.remove()
+            failures: list[str] = []
+            for shard in filter(None, map(self._find, self._changes.take())):
+                self._watched.setdefault(shard.shard_id, _Watched(0.0, shard.points)).changed_s = time.monotonic()
+            active = self._active()
+            for shard_id in list(self._watched):
+                self._attempt(partial(self._follow, shard_id, active), failures)
+            if self.is_due or self._memory.is_short or self._memory.is_full:
+                self._release_all(failures)
+            self.failure = failures[-1] if failures else ""
+
+    def _attempt(self, step: Callable[[], bool], failures: list[str]) -> bool:
+        try:
+            return not self._closing.is_set() and step()
+        except CompactionStopped:
+            return False
+        except Exception as error:  # an error in one catalog must not prevent the others from being released
+            failures.append(f"cannot release series index memory: {error}")
+            return False
+
+    def _follow(self, shard_id: int, active: set[Shard]) -> bool:
+        """Index or unload a shard that has changed recently. Return True if the shard needs no further attention."""
+        shard, watched = self._find(shard_id), self._watched[shard_id]
+        if shard is not None:
+            state, idle_s = shard.state, time.monotonic() - watched.changed_s
+            if shard.deletes != watched.deletes:
+                watched.deletes, self.is_due = shard.deletes, True
+            if shard in active:
+                # Otherwise, a series that exists only on disk would be counted as new.
+                state.number_all_series(self._closing.is_set)
+            elif state.loaded and not state.is_resident:
+                points = shard.points - watched.points
+                # Indexing a shard pays off once it costs no more than the writes that the shard has received.
+                if points and points >= shard.manifest.estimate().series_count():
+                    self._residency.admit(shard)
+                elif idle_s > (_INACTIVE_AFTER_S if state.heads() else _COLD_IDLE_S):
+                    self._make_cold([shard])
+                return False
+            if state.generations.has_postponed_deletions:
+                state.generations.remove()
+                return False
+            if shard in active:
+                return False
+        del self._watched[shard_id]
+        return True
+
+    def _release_all(self, failures: list[str]) -> None:
+        self.is_due = False
+        shards, active = self._shards(), self._active()
+        groups = sorted(filter(_size_bytes, _by_catalog(shards)), key=_size_bytes, reverse=True)
+        # Cold shards come first, because unloading them may make it unnecessary to rebuild a catalog.
+        groups.sort(key=lambda group: group[0].state.is_resident)
+        results = [self._attempt(partial(self._release_group, group, active), failures) for group in groups]
+        is_over = sum(map(_size_bytes, _by_catalog(list(active)))) >= self._memory.limit_bytes * FULL_FRACTION
+        self._memory.is_full = is_over and (all(results) or self._memory.is_full)
+        if not self._collect_garbage(shards) or not all(results):
+            self.is_due = True
 
     def _release_group(self, shards: Sequence[Shard], active: set[Shard]) -> bool:
         """Release the unused memory of shards that share a catalog. Return True if nothing is left to release."""
-        for shard in active.intersection(shards):
-            # Otherwise, a series that exists only on disk would be counted as new.
-            shard.state.number_all_series(self._closing.is_set)
         catalog, is_short = shards[0].state.catalog, self._memory.is_short
         if is_short:
-            inactive = [shard for shard in shards if shard not in active]
-            shards = [shard for shard in shards if shard in active]
-            if inactive and (shards or self._should_unload(inactive)):
-                self._move_to_new_catalog(inactive, takes_new_shards=not shards)
-            if not shards:
+            idle = {shard for shard in shards if shard not in active and self._may_unload(shard)}
+            if len(idle) == len(shards):
+                self._residency.replace_catalog(shards[0], None)
+            if idle:
+                self._make_cold(list(idle))
+            shards = [shard for shard in shards if shard not in idle]
+            if active.isdisjoint(shards):
                 return True
-        elif catalog.meter.size_bytes < _MIN_CATALOG_BYTES:
+        elif catalog.meter.size_bytes < _MIN_CATALOG_BYTES or not shards[0].state.is_resident:
             return True
         unused_fraction = self._unused_fraction(catalog, shards, is_short=is_short)
         if unused_fraction is None:
@@ -141,13 +217,17 @@ class IndexRelease:
         if unused_fraction < (_UNUSED_FRACTION_LOW_MEMORY if is_short else _UNUSED_FRACTION):
             return True
         for shard in shards:
-            if shard.tombstone_count:
+            if shard.tombstone_count and shard in active:
                 # A deleted series would be indexed again as long as a file still contains its rows.
                 shard.flush()
                 shard.purge(time.time_ns(), Throttle(lambda _: None, self._closing.is_set))
         old_id = catalog.id
         del catalog  # the old catalog must be freed before the new one is filled
-        self._move_to_new_catalog(shards, takes_new_shards=True)
+        if kept := [shard for shard in shards if shard in active]:
+            self._move(kept)
+        else:
+            self._residency.replace_catalog(shards[0], None)
+        self._make_cold([shard for shard in shards if shard not in active])
         for shard in active.intersection(shards):
             shard.state.number_all_series(self._closing.is_set)
         for group in _by_catalog(shards):
@@ -156,16 +236,18 @@ class IndexRelease:
                 self._counts[group[0].state.catalog] = _Count(_basis(group), 0.0, time.monotonic(), 0.0)
         return not any(shard.state.catalog.id == old_id for shard in shards)
 
-    def _should_unload(self, shards: Sequence[Shard]) -> bool:
-        if not _size_bytes(shards):
-            return False
-        loaded_s = max(shard.state.loaded_s for shard in shards)
-        return time.monotonic() - loaded_s > _MIN_RESIDENCE_S or self._memory.used_bytes() > self._memory.limit_bytes
+    def _may_unload(self, shard: Shard) -> bool:
+        """Return False if an inactive shard was loaded for a read so recently that it should stay loaded."""
+        state = shard.state
+        return (
+            (state.is_resident and shard.written_s > -math.inf and not shard.was_moved)
+            or time.monotonic() - state.loaded_s > _MIN_RESIDENCE_S
+            or self._memory.used_bytes() > self._memory.limit_bytes * FULL_FRACTION
+        )
 
-    def _move_to_new_catalog(self, shards: Sequence[Shard], *, takes_new_shards: bool) -> None:
-        self._move(shards, takes_new_shards)
+    def _make_cold(self, shards: Sequence[Shard]) -> None:
+        self._unload(shards)
         self.releases += 1
-        self._memory.measure()
 
     def _unused_fraction(self, catalog: SeriesCatalog, shards: Sequence[Shard], *, is_short: bool) -> float | None:
         """Return the fraction of a catalog that the shards do not use, or None if it is too early to recount."""
@@ -185,12 +267,16 @@ class IndexRelease:
         self._counts[catalog] = _Count(basis, unused_fraction, time.monotonic(), time.thread_time() - started_s)
         return unused_fraction
 
-    def _collect_garbage(self, shards: Sequence[Shard]) -> None:
-        """Free old catalogs that are kept alive only by reference cycles, such as a failed query's traceback."""
-        retired_bytes = self._memory.measure() - sum(map(_size_bytes, _by_catalog(shards)))
-        if retired_bytes > _MIN_CATALOG_BYTES and time.monotonic() - self._collected_s > _COLLECT_INTERVAL_S:
+    def _collect_garbage(self, shards: Sequence[Shard]) -> bool:
+        """Free old catalogs that are kept alive only by reference cycles. Return True if there were none."""
+        if self._memory.used_bytes() - sum(map(_size_bytes, _by_catalog(shards))) <= _MIN_CATALOG_BYTES:
+            self._collect_interval_s = _COLLECT_INTERVAL_S
+            return True
+        if time.monotonic() - self._collected_s > self._collect_interval_s:
             self._collected_s = time.monotonic()
+            self._collect_interval_s = min(2 * self._collect_interval_s, _INACTIVE_AFTER_S)
             gc.collect()
+        return False
 
 
 def _basis(shards: Sequence[Shard]) -> object:

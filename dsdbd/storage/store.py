@@ -17,6 +17,7 @@ from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
+from dsdbd.storage.background.manifests import ManifestUpdater
 from dsdbd.storage.background.tombstone_gc import TombstoneCollector
 from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
@@ -31,6 +32,7 @@ from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
+from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
 from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
@@ -121,7 +123,8 @@ class Store:
         self.delete_log = DeleteLog()
         self._problems = Problems(_MAX_PROBLEMS)
         self.quarantine = Quarantine()
-        self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
+        self.changes = ChangeFeed()
+        self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache, self.changes)
         is_listing = self.live_catalogs.is_in_use
         self._resources = ShardResources(
             settings,
@@ -133,6 +136,8 @@ class Store:
             is_listing,
             self.quarantine,
             self.manifest_cache,
+            self.changes,
+            self.index.residency.catalog_if_small,
         )
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
@@ -161,7 +166,8 @@ class Store:
             report=self._report,
             on_failure=on_fatal,
         )
-        self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.memory.has_spare_capacity)
+        self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.residency)
+        self._manifests = ManifestUpdater(self.shard, self.changes.subscribe())
 
     # --- startup and shutdown
 
@@ -203,6 +209,7 @@ class Store:
         self._commits.open()
         self._start_thread("dsdb-log", self._commits.run)
         self._start_thread("dsdb-open", self._warmup.run)
+        self._start_thread("dsdb-manifest", self._manifests.run)
         self._start_thread("dsdb-index", self.index.release.run)
         if replayed.rows or replayed.skipped:
             # The replayed rows may already be flushed, in which case their WAL files can be removed.
@@ -248,7 +255,7 @@ class Store:
         newest = max((number for number, _ in log_files(self._wal_dir)), default=0)
         self._log_id = open_checkpoints(self._wal_dir, newest, [directory for _, directory in found])
         for key, directory in found:
-            self._add_shard(key, directory)
+            self._add_shard(key, directory, None)
 
     def _start_thread(self, name: str, target: Callable[[], None]) -> None:
         thread = threading.Thread(target=target, name=name, daemon=True)
@@ -271,6 +278,7 @@ class Store:
         self._flusher.stop()
         self._compactor.stop()
         self._warmup.stop()
+        self._manifests.stop()
         self.index.release.stop()
         self.measurement_cache.values.close()
         for thread in self._threads:
@@ -278,7 +286,9 @@ class Store:
         self._threads.clear()
         self._warmup.save_column_list()
         if self._is_recovered and flush_s > 0 and not self._commits.failed:
-            self._flush_until(time.monotonic() + flush_s)
+            deadline_s = time.monotonic() + flush_s
+            self._flush_until(deadline_s)
+            self._manifests.finish(deadline_s)
         self._log.close()
 
     def _flush_until(self, deadline_s: float) -> None:
@@ -457,7 +467,7 @@ class Store:
         with self._lock:
             shard = self._shards.get(key.shard_id)
             if shard is None:
-                shard = self._add_shard(key, self._directory(key))
+                shard = self._add_shard(key, self._directory(key), self.index.residency.catalog_for(key))
             elif shard.key != key:
                 raise ShardUnavailable(
                     f"shard {key.shard_id} belongs to {shard.key.database!r}.{shard.key.policy!r} on this node, "
@@ -465,8 +475,7 @@ class Store:
                 )
             return shard
 
-    def _add_shard(self, key: ShardKey, directory: Path) -> Shard:
-        catalog = self.index.catalog_for(key)
+    def _add_shard(self, key: ShardKey, directory: Path, catalog: SeriesCatalog | None) -> Shard:
         shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog)
         self.shard_lookups = {}
         return shard
@@ -483,6 +492,7 @@ class Store:
         return Replica(self._shard_for(key), start_ns, end_ns, self._on_new_file)
 
     def _on_new_file(self, shard: Shard) -> None:
+        shard.state.announce()
         self.index.limit.note_new_file(shard.shard_id)
         self._compactor.wake(shard)
 
@@ -532,7 +542,7 @@ class Store:
             self._commits.submit(pending)
             pending.done.result()
         if shards:
-            self.index.prune_caches(after_drop=True)
+            self.index.after_removal()
             self._flusher.measure()
             self._trim_log()
             # The newest WAL file may hold most of the removed shards' rows, so have the flusher rotate it.
@@ -548,7 +558,7 @@ class Store:
         """
         return self.index.prepare_write(self._shard_for(key), series)
 
-    def _move(self, shard: Shard, catalog: SeriesCatalog) -> None:
+    def _move(self, shard: Shard, catalog: SeriesCatalog | None) -> None:
         shard.move_to(catalog, self._commits.committing, self._forget_lookups)
         self._trim_wanted = True
 

@@ -170,7 +170,7 @@ def test_a_delete_unloads_shards_while_the_index_is_over_its_limit(tmp_path):
         put(store, 1, [(f"{number:0600}", 100, {"f": 1.0}) for number in range(1_000)])
         put(store, 2, rows(1), OTHER)
         store.shard(1).written_s -= 60
-        store.index.memory.limit_bytes = store.index.memory.measure() * 3 // 4
+        store.index.memory.limit_bytes = store.index.memory.used_bytes() * 3 // 4
         store.delete(KEY, EVERYTHING)
         assert not store.shard(1).state.loaded
         written = store.submit(KEY, make_batch(9, rows(1)))

@@ -60,19 +60,19 @@ def parquet_files(store: Store) -> set[Path]:
 def test_deleted_series_are_released(store: Store) -> None:
     put(store, 1, [*pods("old", 2_000), *pods("live", 1)])
     store.flush()
-    before_bytes, catalog = store.index.memory.measure(), weakref.ref(store.shard(1).state.catalog)
+    before_bytes, catalog = store.index.memory.used_bytes(), weakref.ref(store.shard(1).state.catalog)
     store.delete(KEY, [Tombstone("m", TagMatches("host", "^old"), MIN_NS, MAX_NS, 2)])
     eventually(lambda: catalog() is None)
     assert [row[0] for row in scan(store.shard(1))] == [series_of(pods("live", 1)[0][0])]
-    assert store.index.memory.measure() < before_bytes / 20
+    assert store.index.memory.used_bytes() < before_bytes / 20
 
 
 def test_series_of_a_dropped_shard_are_released(store: Store) -> None:
     put(store, 1, pods("old", 2_000))
     put(store, 2, pods("live", 1), key_of(2))
-    before_bytes = store.index.memory.measure()
+    before_bytes = store.index.memory.used_bytes()
     store.retain(lambda key: key.shard_id == 2)
-    eventually(lambda: store.index.memory.measure() < before_bytes / 20)
+    eventually(lambda: store.index.memory.used_bytes() < before_bytes / 20)
     assert len(scan(store.shard(2))) == 1
 
 
@@ -84,16 +84,16 @@ def test_inactive_shards_are_unloaded_only_when_memory_is_short(store: Store) ->
     assert active_shards([old, live], live.written_s) == {live}
     store.index.release.run_once()
     assert old.state.loaded
-    store.index.memory.limit_bytes = before_bytes = store.index.memory.measure()
+    store.index.memory.limit_bytes = before_bytes = store.index.memory.used_bytes()
     store.index.release.run_once()
     assert not old.state.loaded and not store.index.memory.is_full
-    assert store.index.memory.measure() < before_bytes / 10
+    assert store.index.memory.used_bytes() < before_bytes / 10
     assert len(scan(old)) == 1_000 and len(scan(live)) == 10
 
 
 def test_index_is_full_when_the_written_shard_needs_all_of_it(store: Store) -> None:
     put(store, 1, pods("a", 1_000))
-    store.index.memory.limit_bytes = store.index.memory.measure()
+    store.index.memory.limit_bytes = store.index.memory.used_bytes()
     store.index.release.run_once()
     assert store.index.memory.is_full
     keys = [series_of(host).key() for host, _, _ in (*pods("a", 1), *pods("b", 1))]
@@ -104,12 +104,11 @@ def test_reads_cannot_load_more_than_twice_the_limit(store: Store) -> None:
     for shard_id in SHARD_IDS:
         put(store, shard_id, pods(f"s{shard_id}", 1_000), key_of(shard_id))
     store.index.release.stop()
-    store.index.memory.limit_bytes = store.index.memory.measure() // 10
+    store.index.memory.limit_bytes = store.index.memory.used_bytes() // 10
     store.index.move_to_new_catalog(store.shards())
-    with pytest.raises(Overloaded, match="shorter time range"):
+    with pytest.raises(Overloaded, match="limit for reads"):
         for shard in store.shards():
             scan(shard)
-            store.index.memory.measure()
     # Deletes free memory, so they must still work.
     store.delete(key_of(5), [Tombstone("m", None, MIN_NS, MAX_NS, 9)])
 

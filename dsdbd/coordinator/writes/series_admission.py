@@ -151,7 +151,7 @@ class SeriesAdmission:
     def is_restricting(self) -> bool:
         """True if this node may currently reject new series. Thread-safe."""
         store = self._storage.opened
-        is_full = store is not None and not store.index.memory.accepts_new_series
+        is_full = store is not None and not store.index.accepts_new_series
         return is_full or self._node.config.data.series_limit > 0
 
     @property
@@ -163,7 +163,7 @@ class SeriesAdmission:
 
     def _checks(self) -> Iterator[Check]:
         store = self._storage.opened
-        if store is not None and not store.index.memory.accepts_new_series:
+        if store is not None and not store.index.accepts_new_series:
             yield Check("series", WARN, f"new series are rejected: {self._memory_reason(store)}")
 
     # --- the coordinator
@@ -317,7 +317,7 @@ class SeriesAdmission:
         known = store.indexed_series(key, request.series)
         if memory.is_full:
             return SeriesVerdict(known.tobytes(), (~known).tobytes(), MEMORY, self._memory_reason(store))
-        if not memory.accepts_new_series and not known.all():
+        if not store.index.accepts_new_series and not known.all():
             raise Overloaded(
                 f"nothing was stored: the series index of data node {self._node.data_id} has reached its limit of "
                 f"{memory.limit_bytes >> 20} MiB and is releasing memory; retry later"

@@ -52,15 +52,14 @@ def run_partial(
     left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
     if len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN:
         left = [_add_small(plan, measurements, reader, collected) for reader in readers]
-    if None not in left:
-        named = {name for others in left for name in others or ()}
-        measurements = [one for one in measurements if one.name in named] if named else []
-    for measurement in measurements:
-        read_plan = _from_bucket_start(plan) if measurement.windows else plan
-        lower, upper = read_range(read_plan)
-        for reader, others in zip(readers, left, strict=True):
-            rest = reader if others is None else others.get(measurement.name)
-            within = None if rest is None else rest.between(lower, upper)
+    # Finish one reader before the next, so that measurements that share a file are read together.
+    for reader, others in zip(readers, left, strict=True):
+        for measurement in measurements if others is None or others else ():
+            if (rest := reader if others is None else others.get(measurement.name)) is None:
+                continue
+            read_plan = _from_bucket_start(plan) if measurement.windows else plan
+            lower, upper = read_range(read_plan)
+            within = rest.between(lower, upper)
             if within is None:
                 continue
             if cancelled():

@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from dsdbd.errors import DSDBError
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
+from dsdbd.storage.residency import Residency, policy_of
 from dsdbd.storage.segment.cache_snapshot import (
     CachedColumnList,
     load_column_list,
@@ -19,18 +22,18 @@ from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
-_MAX_SHARDS = 256
-_MAX_SERIES = 4_000_000
-"""Limits on the shards and series to warm up. Indexes of older shards would use memory but are rarely queried."""
-_MAX_SLEEP_S = 1.0
+_MAX_CANDIDATES = 64
+"""The number of a retention policy's last created shards among which the shards with the newest points are sought."""
+_MAX_OPENING_BYTES, _FOOTER_BYTES = 4 << 20, 64 << 10
+"""The bytes that may be read to load small old shards, and the bytes that opening a file reads at most."""
 _MAX_DECODING_S = 10.0
 """Time budget for decoding segment columns into the cache after startup, before any query needs them."""
 
 
 class Warmup:
-    """Opens files, builds series indexes and decodes columns after startup, newest shard first.
+    """Indexes the newest shards after startup, and compares the manifests of all shards with their directories.
 
-    All methods are thread-safe. ``is_done`` is True once ``run`` has finished without being stopped.
+    All methods are thread-safe. ``is_done`` is True once the caches have been filled.
     """
 
     def __init__(
@@ -38,14 +41,14 @@ class Warmup:
         shards: Callable[[], Sequence[Shard]],
         cache: ColumnCache,
         data_dir: Path,
-        has_room: Callable[[], bool] = lambda: True,
+        residency: Residency,
     ) -> None:
-        """Create the warmup task. ``has_room`` returns True if the series index has spare memory."""
-        self._has_room = has_room
+        self._residency = residency
         self._shards = shards
         self._cache = cache
         self._data_dir = data_dir
         self._closing = threading.Event()
+        self._opening_bytes = 0
         self.is_done = False
 
     def stop(self) -> None:
@@ -65,39 +68,59 @@ class Warmup:
     def run(self) -> None:
         """Warm up the shards in a background thread until done or until ``stop`` is called.
 
-        Index building uses at most half of the elapsed time. Unreadable shards are skipped; the query that needs such a
-        shard reports the error.
+        Unreadable shards are skipped; the query that needs such a shard reports the error.
         """
-        newest_first = sorted(self._shards(), key=lambda shard: -shard.shard_id)[:_MAX_SHARDS]
-        # Open the files first: every query needs them, and most queries need nothing else.
-        for shard in newest_first:
-            if self._closing.is_set():
-                return
-            if not self._has_room():
-                break
-            with contextlib.suppress(OSError):
-                shard.load()
+        shards = sorted(self._shards(), key=lambda shard: -shard.shard_id)
+        current = self._current_shards(shards)
+        self._each(current, self._residency.admit)
+        self._each(current, self._index)
+        self._each(shards, self._index_if_small)
         load_libraries()
-        columns = load_column_list(self._data_dir)
-        series = 0
-        decoding_s = 0.0
-        for shard in newest_first:
-            if not self._has_room():
-                break
-            started_s = time.monotonic()
-            try:
-                series += number_all_series(shard.state, lambda: self._closing.is_set() or not self._has_room())
-                numbered_s = time.monotonic()
-                if decoding_s < _MAX_DECODING_S:
-                    self._decode(shard, columns, numbered_s + _MAX_DECODING_S - decoding_s)
-                    decoding_s += time.monotonic() - numbered_s
-            except (OSError, DSDBError):
-                continue
-            if self._closing.is_set():
-                return
-            if series > _MAX_SERIES or self._closing.wait(min(numbered_s - started_s, _MAX_SLEEP_S)):
-                break
+        columns, deadline_s = load_column_list(self._data_dir), time.monotonic() + _MAX_DECODING_S
+        self._each(shards, lambda shard: self._decode(shard, columns, deadline_s))
         self.is_done = not self._closing.is_set()
+        self._each(shards, self._check)
+
+    def _each(self, shards: Sequence[Shard], step: Callable[[Shard], None]) -> None:
+        for shard in shards:
+            if not self._closing.is_set():
+                with contextlib.suppress(OSError, DSDBError):
+                    step(shard)
+
+    def _current_shards(self, shards: Sequence[Shard]) -> list[Shard]:
+        """Return the shards that overlap the newest shard of their retention policy, ignoring future shards."""
+        times: dict[tuple[str, str], dict[Shard, tuple[int, int]]] = defaultdict(dict)
+
+        def add(shard: Shard) -> None:
+            known = times[policy_of(shard.key)]
+            # Building the manifests of an earlier release takes too long to wait for.
+            if len(known) < _MAX_CANDIDATES and (not known or (shard.directory / MANIFEST_FILE).exists()):
+                parts = shard.manifest.estimate().parts
+                if len(parts.rows) and int(parts.min_ns.min()) <= time.time_ns():
+                    known[shard] = int(parts.min_ns.min()), int(parts.max_ns.max())
+
+        self._each(shards, add)
+        return [shard for known in times.values() for shard in known if known[shard][1] >= max(known.values())[0]]
+
+    def _is_stopped(self) -> bool:
+        return self._closing.is_set() or not self._residency.memory.has_spare_capacity()
+
+    def _index(self, shard: Shard) -> None:
+        if not self._is_stopped():
+            shard.state.number_all_series(self._is_stopped)
+
+    def _index_if_small(self, shard: Shard) -> None:
+        if self._opening_bytes < _MAX_OPENING_BYTES and not self._is_stopped():
+            self._opening_bytes += int(shard.manifest.estimate().file_sizes.clip(0, _FOOTER_BYTES).sum())
+            self._residency.index_if_small(shard)
+
+    def _check(self, shard: Shard) -> None:
+        """Report quarantined files, rebuild the manifest and clean up after a crash, using half of the time."""
+        started_s = time.thread_time()
+        shard.manifest.current()
+        if shard.manifest.has_leftovers:
+            shard.state.load()
+        self._closing.wait(time.thread_time() - started_s)
 
     def _decode(self, shard: Shard, columns: CachedColumnList, deadline_s: float) -> None:
         cache_columns(
@@ -105,13 +128,6 @@ class Warmup:
             columns,
             lambda: self._closing.is_set() or time.monotonic() > deadline_s or not self._cache.has_room(),
         )
-
-
-def number_all_series(state: ShardState, is_stopped: Callable[[], bool]) -> int:
-    """Build a shard's series indexes ahead of the first query and return the number of series. Raises OSError."""
-    state.number_all_series(is_stopped)
-    with state.lock:
-        return sum(measurement.series.count for measurement in state.made.values())
 
 
 def cache_columns(state: ShardState, columns: CachedColumnList, is_stopped: Callable[[], bool]) -> None:

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import threading
-import time
-from weakref import WeakSet
-
 from dsdbd.errors import Overloaded
-from dsdbd.storage.index.accounting import KeyCaches, Meter
+from dsdbd.storage.index.accounting import KeyCaches, Meter, OwnedMeter
 
 _RELEASE_FRACTION = 0.6
 """The fraction of the series index memory limit above which shards that are not being written are unloaded."""
 FULL_FRACTION = 0.8
 """The series index is considered full when actively written shards use this fraction of its memory limit."""
-_QUERY_LIMIT_FACTOR = 2
-"""How far queries may grow the series index, as a multiple of its memory limit.
+_READ_LIMIT_FACTOR = 2
+"""How far background jobs may grow the series index, as a multiple of its memory limit.
 
 The headroom allows one full shard to be read while another is being written.
 """
-_USAGE_MAX_AGE_S = 0.02
 
 
 class SeriesMemory:
@@ -36,28 +31,15 @@ class SeriesMemory:
         self.limit_bytes = limit_bytes
         self.is_full = False
         self.key_caches = KeyCaches(key_cache_bytes)
-        self._meters: WeakSet[Meter] = WeakSet()
-        self._lock = threading.Lock()
-        self._used_bytes = 0
-        self._measured_s = 0.0
+        self._total = Meter()
 
     def meter(self) -> Meter:
         """Return a new memory usage counter, which counts towards the series index until it is garbage collected."""
-        meter = Meter()
-        with self._lock:
-            self._meters.add(meter)
-        return meter
-
-    def measure(self) -> int:
-        """Recompute and return the memory used by the series index, in bytes."""
-        with self._lock:
-            self._used_bytes = sum(meter.size_bytes for meter in self._meters)
-            self._measured_s = time.monotonic()
-            return self._used_bytes
+        return OwnedMeter(self._total)
 
     def used_bytes(self) -> int:
-        """Return the memory used by the series index, recomputing it if the cached value is stale."""
-        return self.measure() if time.monotonic() - self._measured_s > _USAGE_MAX_AGE_S else self._used_bytes
+        """Return the memory used by the series index, in bytes."""
+        return self._total.size_bytes
 
     @property
     def is_short(self) -> bool:
@@ -68,17 +50,11 @@ class SeriesMemory:
         """Return True if there is spare memory to index series before any request needs them."""
         return self.used_bytes() < self.limit_bytes * _RELEASE_FRACTION / 2
 
-    @property
-    def accepts_new_series(self) -> bool:
-        """Whether writes are currently allowed to create new series."""
-        return not self.is_full and self.used_bytes() < self.limit_bytes
-
     def check_read_limit(self, shard_id: int) -> None:
-        """Raise Overloaded if the series index is too large for a query to load more series."""
-        max_bytes = _QUERY_LIMIT_FACTOR * self.limit_bytes
-        if self.used_bytes() > max_bytes and self.measure() > max_bytes:
+        """Raise Overloaded if the series index is too large for a background job to load more series."""
+        max_bytes = _READ_LIMIT_FACTOR * self.limit_bytes
+        if self.used_bytes() > max_bytes:
             raise Overloaded(
                 f"cannot load the series of shard {shard_id}: the series index has reached its {max_bytes >> 20} "
-                "MiB limit for reads; retry, query a shorter time range, or give the node more memory ([data] "
-                "max-memory)"
+                "MiB limit for reads; retry, or give the node more memory ([data] max-memory)"
             )

@@ -32,6 +32,19 @@ class Meter:
         if self._parent is not None:
             self._parent.add(size_bytes)
 
+    def set(self, size_bytes: int) -> None:
+        """Replace the recorded memory usage."""
+        self.add(size_bytes - self.size_bytes)
+
+
+class OwnedMeter(Meter):
+    """A meter whose usage is deducted from its parent when it is garbage collected."""
+
+    __slots__ = ()
+
+    def __del__(self) -> None:
+        self.add(-self.size_bytes)
+
 
 class KeyCaches:
     """Limits the total size of the tables that cache series IDs by series key. Thread-safe.

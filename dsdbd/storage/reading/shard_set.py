@@ -71,6 +71,10 @@ class ShardSet:
         """Return a new ``ShardSet`` over the same shards, without the state cached for the previous query."""
         return ShardSet(self.spans, self._cache, self._ids)
 
+    def by_shard(self) -> list[ShardSet]:
+        """Return a reader for each shard."""
+        return [ShardSet([span]) for span in self.spans]
+
     def between(self, min_ns: int, max_ns: int) -> ShardSet | None:
         """Return the subset of shards that overlap an inclusive time range, or None if there are none."""
         for span in self.spans:
@@ -269,8 +273,9 @@ class ShardSet:
                 check_may_read()
                 span.state.load()
 
-    def may_have_summaries(self) -> bool:
-        """Return True if any shard that shares this set's catalog has downsampling summaries."""
+    def may_have_summaries(self, measurements: Iterable[str]) -> bool:
+        """Return True if any shard that shares this set's catalog has downsampling summaries, in any measurement."""
+        del measurements
         self._load()
         return self.spans[0].state.catalog.fields.has_summaries
 

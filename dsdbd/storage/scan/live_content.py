@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.block import Block
+from dsdbd.storage.blocks.block import Block, Runs
 from dsdbd.storage.blocks.row_ranges import coalesce
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, deleted_rows
@@ -33,7 +33,7 @@ def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
     ``masks`` describes the deletes, and must have one entry per series in the block's order. Raises CorruptData or
     OSError.
     """
-    series = _live_series(block, masks) if masks else block.runs().series
+    series = live_series(block, block.runs(), masks) if masks else block.runs().series
     if not len(series):
         return LiveContent(series, {})
     empty = _empty_fields(block, masks)
@@ -60,12 +60,11 @@ def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
     return empty
 
 
-def _live_series(block: Block, masks: Sequence[DeletionMask]) -> Int64s:
-    """Return the series that still have a row after deletes.
+def live_series(block: Block, runs: Runs, masks: Sequence[DeletionMask]) -> Int64s:
+    """Return the series among ``runs`` that still have a row after deletes.
 
     The rows of a series are read only if both its first and its last timestamp are deleted.
     """
-    runs = block.runs()
     first: Bools = np.zeros(len(runs.series), dtype=np.bool_)
     last: Bools = np.zeros(len(runs.series), dtype=np.bool_)
     for one in masks:
@@ -79,13 +78,12 @@ def _live_series(block: Block, masks: Sequence[DeletionMask]) -> Int64s:
         done = int(ends[batch_start - 1]) if batch_start else 0
         end = max(batch_start + 1, int(np.searchsorted(ends, done + _DELETION_CHECK_BATCH_ROWS, side="right")))
         chosen = doubtful[batch_start:end]
-        live[chosen] = _have_rows(block, masks, chosen)
+        live[chosen] = _have_rows(block, runs, masks, chosen)
         batch_start = end
     return runs.series[live]
 
 
-def _have_rows(block: Block, masks: Sequence[DeletionMask], chosen: Int64s) -> Bools:
-    runs = block.runs()
+def _have_rows(block: Block, runs: Runs, masks: Sequence[DeletionMask], chosen: Int64s) -> Bools:
     starts, lengths = runs.starts[chosen], runs.lengths[chosen]
     ranges = coalesce(starts, starts + lengths)
     rows = Rows(np.repeat(chosen, lengths), block.times(*ranges), block.versions(*ranges), {})

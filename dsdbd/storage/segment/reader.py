@@ -10,7 +10,8 @@ import errno
 import re
 import zlib
 from bisect import bisect_right
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -23,7 +24,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import TagColumn
 from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.block import CorruptBlock, Decoded, Runs
-from dsdbd.storage.blocks.row_ranges import coalesce
+from dsdbd.storage.blocks.row_ranges import coalesce, expand
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
@@ -171,6 +172,10 @@ class Segment:
         """Evict the segment's cached columns and close its file. A later read reopens the file if it still exists."""
         self._cache.drop(self._id)
 
+    def close_file(self) -> None:
+        """Close the segment's file, but keep its cached columns."""
+        self._cache.files.drop(self._id)
+
     @property
     def memory_bytes(self) -> int:
         """The approximate decoded size of all rows, in bytes."""
@@ -209,6 +214,10 @@ class Segment:
     def read_some_tags(self, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
         """Return the segment's series count and the given tag columns, uncached. Raises CorruptData or OSError."""
         return self._reading(lambda: decode_some_tags(self._encoded_runs(), keys))
+
+    def read_run_table(self) -> RunTable:
+        """Return the list of the segment's series with their tags, uncached. Raises CorruptData or OSError."""
+        return self._reading(self._read_table)
 
     def _table(self, *, with_tags: bool = False) -> RunTable:
         """Return the list of the segment's series (the run table), reading it from the file if necessary.
@@ -344,6 +353,17 @@ class Segment:
     def row_groups(self) -> int:
         """The number of Parquet row groups in the segment."""
         return len(self._columns.sizes_bytes)
+
+    def read_runs(self, runs: Runs, fields: Sequence[str]) -> Iterator[Rows]:
+        """Yield the rows of some series by row group, bypassing the cache. Raises CorruptData or OSError."""
+        stops, bounds = runs.starts + runs.lengths, self._columns.bounds
+        rows, series = expand(runs.starts, stops), np.repeat(runs.series, runs.lengths)
+        names = [TIME, VERSION, *(self._field_columns[key] for key in fields)]
+        for group in self._columns.groups_of(runs.starts, stops):
+            inside = slice(*rows.searchsorted(bounds[group : group + 2]))
+            columns = self._reading(partial(self._columns.decode, names, [group]))
+            times, versions, *values = (columns[name].take(rows[inside] - bounds[group]) for name in names)
+            yield Rows(series[inside], times.values, versions.values, dict(zip(fields, values, strict=True)))
 
     def read_group(self, group: int, run_series: Int64s) -> Rows:
         """Read all rows of a row group, bypassing the cache. Raises CorruptData or OSError.

@@ -40,6 +40,7 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_segment
 from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
+from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.generations import FileRef
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
@@ -167,6 +168,7 @@ class ShardResources(msgspec.Struct, frozen=True):
         on_problem: Called with a message for the operator.
         on_damaged: Called with the ID of a shard that has lost rows to a corrupt file.
         file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
+        catalog_if_small: Maps the ID of a cold shard that is being loaded to a catalog, if it becomes resident.
         is_listing: Returns True if a SHOW statement is reading shards.
     """
 
@@ -179,6 +181,8 @@ class ShardResources(msgspec.Struct, frozen=True):
     is_listing: Callable[[], bool] = lambda: False
     quarantine: Quarantine = msgspec.field(default_factory=Quarantine)
     manifest_cache: SizedCache = msgspec.field(default_factory=SizedCache)
+    changes: ChangeFeed = msgspec.field(default_factory=ChangeFeed)
+    catalog_if_small: Callable[[int], SeriesCatalog | None] = lambda _: None
 
 
 class ShardDirectory:
@@ -199,6 +203,10 @@ class ShardDirectory:
         self._key = key
         self._resources = resources
         self._report = report
+        self._catalog = catalog
+
+    def use_catalog(self, catalog: SeriesCatalog) -> None:
+        """Change the catalog for the shared segments that are opened from now on."""
         self._catalog = catalog
 
     # --- segments

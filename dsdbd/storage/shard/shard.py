@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 from pathlib import Path
@@ -72,15 +73,17 @@ class Shard:
         """Create the shard object. Files are loaded lazily.
 
         ``log_id`` identifies the WAL that holds the shard's new rows. Shards that are read together must share a
-        ``catalog``.
+        ``catalog``. A shard without one is cold.
         """
         self.key = key
         self.shard_id = key.shard_id
         self.directory = directory
-        self.state = ShardState(key, directory, resources, log_id, catalog or SeriesCatalog(), Generations())
+        self.state = ShardState(key, directory, resources, log_id, catalog, Generations())
         self.schema = ShardSchema(self.state)
         self.disk_files = DiskFiles(self.state)
         self.manifest = ShardManifest(directory, self.disk_files, self.state.files_lock, resources.manifest_cache)
+        self.created_s = -math.inf if catalog is None else time.monotonic()
+        """The monotonic time at which the shard was created, or minus infinity if it existed at startup."""
         self.written_s = -math.inf
         """The monotonic time of the last write, including one that was rejected because the series index is full."""
         self.deletes = 0
@@ -114,13 +117,13 @@ class Shard:
 
     # --- the series index
 
-    def move_to(self, catalog: SeriesCatalog, inserting: threading.Lock, on_moved: Callable[[], None]) -> None:
+    def move_to(self, catalog: SeriesCatalog | None, inserting: threading.Lock, on_moved: Callable[[], None]) -> None:
         """Flush and unload the shard, and switch it to another series catalog. Raises OSError.
 
         Does nothing while the shard is being compacted.
 
         Args:
-            catalog: The new catalog.
+            catalog: The new catalog, or None if the shard becomes cold.
             inserting: A lock that excludes ``check_types`` and ``insert``.
             on_moved: Called before any row can change in the new state.
         """
@@ -135,6 +138,7 @@ class Shard:
                 self.schema = ShardSchema(self.state)
                 self.was_moved = True
                 on_moved()
+                self.state.announce()
         finally:
             merge_lock.release()
 
@@ -198,6 +202,7 @@ class Shard:
                 state.head = Head(wal_sequence, now_s, state.add_head_bytes, state.catalog.fields)
             state.head.logged = wal_sequence, wal_end
             state.head.written_s = self.written_s = now_s
+            state.announce()
             before = state.changes
             self._add(batch, state.head, fields)
             state.write_changes += state.changes - before
@@ -258,6 +263,7 @@ class Shard:
             for name in names:
                 state.drop_deleted_rows(name)
             self.deletes += 1
+            state.announce()
 
     def forget_deleted_series(self, measurements: Iterable[str]) -> None:
         """Clear the series and field types of fully deleted measurements.
@@ -349,6 +355,7 @@ class Shard:
             finally:
                 state.file_changes += 1
                 state.update_meter()
+                state.announce()
 
     def newest_segment_s(self) -> float:
         """Return the newest segment's Unix time, or infinity if the shard has unflushed rows or no segments."""

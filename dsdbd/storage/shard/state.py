@@ -103,7 +103,9 @@ class ShardState:
         file_changes: Increases after a flush or compaction, and after the series of files are indexed.
         damages: Increases when a corrupt file is found, before any reader continues without the file.
         log_id: The ID of the WAL that supplies the rows, or empty if no checkpoint is needed.
-        catalog: The series catalog, which is shared with other shards.
+        catalog: The series catalog. Unless the shard is resident, it can change until the shard is loaded.
+        is_resident: Whether the shard keeps its series in the index (see ``residency``).
+        is_large: Whether the shard is known to be too large to be indexed for a query.
         meter: The memory used by open files and their series.
         is_numbered: Whether the series of all files have been added to the catalog.
         small_digests: The cached digests of the small measurements.
@@ -115,13 +117,14 @@ class ShardState:
         path: Path,
         resources: ShardResources,
         log_id: str,
-        catalog: SeriesCatalog,
+        catalog: SeriesCatalog | None,
         generations: Generations,
     ) -> None:
         self._key = key
         self.generations = generations
         self.shard_id = key.shard_id
-        self.catalog = catalog
+        self.is_resident, self.is_large = catalog is not None, False
+        self.catalog = catalog = catalog or SeriesCatalog(resources.series_memory)
         self.settings = resources.settings
         # Avoid a reference cycle, so that the catalog is freed as soon as the last reader finishes.
         this = weakref.proxy(self)
@@ -178,6 +181,19 @@ class ShardState:
                     self.tombstones.inherit(self.directory.load_tombstones())
                     self._has_read_tombstones = True
 
+    def make_resident(self, catalog: SeriesCatalog) -> None:
+        """Keep the series in ``catalog``, which must not change once the shard is loaded. Requires ``files_lock``."""
+        if catalog is not self.catalog:
+            assert not self.loaded, "a loaded shard uses the IDs of its catalog"
+            self.catalog, self.fields = catalog, ShardFields(catalog.fields)
+            self.made, self.shared, self._shared_rows, self._changed = {}, (), {}, IntegerMap()
+            self.directory.use_catalog(catalog)
+        self.is_resident = True
+
+    def announce(self) -> None:
+        """Tell the background jobs that the shard has changed."""
+        self._resources.changes.announce(self.shard_id)
+
     def report_corruption(self, problem: str) -> None:
         """Count and report a corrupt file."""
         self.damages += 1
@@ -196,6 +212,10 @@ class ShardState:
         with self.files_lock:
             if self.loaded:
                 return
+            if not (self.is_resident or self._is_retired) and (
+                catalog := self._resources.catalog_if_small(self.shard_id)
+            ):
+                self.make_resident(catalog)
             segments, shared = self._open_files()
             with self.lock:
                 for name, number in self._inherited.next_numbers.items() if self._inherited else ():
@@ -212,7 +232,9 @@ class ShardState:
             self.forget_deleted_series(deleted_from)
             self.update_meter()
             self.loaded, self.loaded_s = True, time.monotonic()
+            self.is_numbered = not segments
             self._inherited = None
+            self.announce()
 
     def _open_files(self) -> tuple[list[Segment], list[SharedSegment]]:
         """Open the segments and shared segments, and load the tombstones. Requires ``files_lock``."""
@@ -249,7 +271,7 @@ class ShardState:
         with self.lock:
             segments = self.segments()
             runs = sum(len(segment.run_series) for segment in segments if segment.run_series is not None)
-            self.meter.size_bytes = (
+            self.meter.set(
                 _MEASUREMENT_BYTES * len(self.made)
                 + _SEGMENT_BYTES * (len(segments) + len(self.shared))
                 + _RUN_BYTES * runs
@@ -258,7 +280,7 @@ class ShardState:
 
     # --- replacing the state
 
-    def retire(self, catalog: SeriesCatalog) -> ShardState:
+    def retire(self, catalog: SeriesCatalog | None) -> ShardState:
         """Replace this in-memory state of the shard, and return a new, unloaded state that uses ``catalog``.
 
         Running queries can continue to read the old (retired) state. The caller must hold ``merge_lock`` and

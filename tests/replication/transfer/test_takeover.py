@@ -144,7 +144,7 @@ def test_shard_is_not_read_locally_during_takeover(tmp_path: Path) -> None:
         await moment.ended()
         found = reads.cluster.local_shards.find("d", "p", 0, 9)
         assert found is not None
-        assert found.sets == []
+        assert found.readers.open() == []
 
     during(tmp_path, act)
 

@@ -96,7 +96,7 @@ def test_heartbeats_report_a_missed_delete(cluster: InProcessCluster, restarts: 
 def test_a_full_index_checks_only_new_series_and_fields(cluster: InProcessCluster) -> None:
     owner, coordinator = owner_and_coordinator(cluster, limit=0)
     memory = owner.call(lambda services: services.storage.require().index.memory)
-    memory.limit_bytes = memory.measure()
+    memory.limit_bytes = memory.used_bytes()
     wait_until(lambda: memory.is_full, "the index is full")
     cluster.advance(1)
     assert [checks(coordinator, lines(HOSTS)) for _ in range(2)] == [1, 0]

@@ -23,7 +23,7 @@ def test_share_of_a_busy_host(cluster, monkeypatch, is_sampled, has_stray_points
 
     def survey(services):
         shards = services.reader.cluster.local_shards.find("d", "autogen", 0, 1)
-        return load_survey.survey(shards.sets, 10**18, lambda: None)
+        return load_survey.survey(shards.readers.open(), 10**18, lambda: None)
 
     found, busy = node.call(survey), sum("busy" in line for line in lines)
     assert found.tags["host"].values["busy"] / found.total == pytest.approx(

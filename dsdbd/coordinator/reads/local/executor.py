@@ -14,7 +14,7 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
-from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
+from dsdbd.coordinator.reads.local.shards import FoundShards, shard_readers
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from dsdbd.influxql import ast_show
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
-    from dsdbd.storage import Store
+    from dsdbd.storage import Store, StoredReader
 
 log = structlog.get_logger("query")
 
@@ -56,12 +56,12 @@ class LocalExecutor:
         store = self._storage.opened
         if store is None:
             raise ShardUnavailable(self._storage.refusal)
-        return FoundShards(tuple(places), shard_sets(store, places))
+        return FoundShards(tuple(places), shard_readers(store, places))
 
     def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
         with self._require_complete(request, None, shards):
-            return query.shard_schema(shards.sets, _measurement_filters(request))
+            return query.shard_schema(shards.readers.open(), _measurement_filters(request))
 
     def run(
         self,
@@ -78,7 +78,7 @@ class LocalExecutor:
         Raises NotOwner, ShardUnavailable, RequestError or QueryCancelled.
         """
         with self._require_complete(request, plan, shards, salvages=salvages):
-            return self._read(request, shards.sets, cancelled, plan)
+            return self._read(request, shards.readers.open(), cancelled, plan)
 
     def stream(
         self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
@@ -86,13 +86,13 @@ class LocalExecutor:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
         with (check := self._require_complete(request, plan, shards)):
             source = (plan.sources[0].database, plan.sources[0].policy)
-            readers = self._with_limits(plan, source, shards.sets, cancelled)
+            readers = self._with_limits(plan, source, shards.readers.open(), cancelled)
             for batch in query.scan_batches(plan, source, readers, cancelled):
                 check.verify_files()  # The consumer may stop before the end of the scan.
                 yield batch
 
     def _read(
-        self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation, plan: SelectPlan | None
+        self, request: ReadRequest, readers: Sequence[StoredReader], cancelled: Cancellation, plan: SelectPlan | None
     ) -> OwnerResponse:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
@@ -111,20 +111,20 @@ class LocalExecutor:
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
             catalogs = self._storage.require().live_catalogs
             with catalogs.in_use():
-                listed = [CatalogReader(reader, catalogs) for reader in readers]
+                listed = [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
                 return query.show_partial(statement, listed, request.now_ns, cancelled)
         if request.kind == "samples":
             return self._samples(request, readers, cancelled)
         if request.kind == "labels":
             catalogs = self._storage.require().live_catalogs
             with catalogs.in_use():
-                listed = [CatalogReader(reader, catalogs) for reader in readers]
+                listed = [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
                 return list_labels(listed, decode_request(request.argument, ListRequest), cancelled)
         if request.kind == "loads":
             return encode(survey(readers, request.now_ns, cancelled.check))
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
-    def _samples(self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation) -> OwnerResponse:
+    def _samples(self, request: ReadRequest, readers: Sequence[StoredReader], cancelled: Cancellation) -> OwnerResponse:
         settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)
         scan = SampleScan(selection, request.most_rows, settings.max_select_series, cancelled)
         try:
@@ -136,7 +136,7 @@ class LocalExecutor:
         return scan.found
 
     def _run_plan(
-        self, request: ReadRequest, plan: SelectPlan, readers: Sequence[ShardSet], cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, readers: Sequence[StoredReader], cancelled: Cancellation
     ) -> OwnerResponse:
         source = (request.database, request.policy)
         limited = self._with_limits(plan, source, readers, cancelled)
@@ -146,13 +146,14 @@ class LocalExecutor:
             if request.kind == "rows":
                 return query.read_batches(plan, source, limited, cancelled, request.most_rows)
             run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
-            with_summaries = any(map(ShardSet.may_have_summaries, readers))
+            names = [one.name for part in plan.sources for one in part.measurements]
+            with_summaries = any(reader.may_have_summaries(names) for reader in readers)
             return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
             return NoResult.DECLINED
 
     def _with_limits(
-        self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardSet], cancelled: Cancellation
+        self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[StoredReader], cancelled: Cancellation
     ) -> Sequence[query.ShardReader]:
         """Return readers that enforce the configured SELECT limits. Raises RequestError for too many series."""
         settings = self._node.config.cluster
@@ -162,7 +163,7 @@ class LocalExecutor:
                 (one.name, predicate_from_wire(one.predicate)) for part in plan.sources for one in part.measurements
             ]
             large = [reader for reader in readers if any(reader.may_have_more_series(*one, most) for one in read)]
-            check_series(plan, source, [ShardSet([span]) for reader in large for span in reader.spans], most)
+            check_series(plan, source, [one for reader in large for one in reader.by_shard()], most)
         if not settings.max_select_point:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
@@ -245,7 +246,7 @@ def _measurement_filters(request: ReadRequest) -> list[Any]:
     return [*request.names, *(re2.compile(pattern) for pattern in request.patterns)]
 
 
-def _between(readers: Iterable[ShardSet], min_ns: int, max_ns: int) -> list[ShardSet]:
+def _between(readers: Iterable[StoredReader], min_ns: int, max_ns: int) -> list[StoredReader]:
     return [within for reader in readers if (within := reader.between(min_ns, max_ns)) is not None]
 
 

@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
     from dsdbd.model.scan import MeasurementSummary
     from dsdbd.model.tag_loads import TagLoads
-    from dsdbd.storage import ShardSet
+    from dsdbd.storage import StoredReader
 
 _MAX_MEASUREMENTS = 200
 _MAX_ROWS = 2_000_000
 _MAX_OVERSHOOT = 8
 
 
-def survey(readers: Sequence[ShardSet], now_ns: int, check_cancelled: Callable[[], None]) -> TagLoads:
+def survey(readers: Sequence[StoredReader], now_ns: int, check_cancelled: Callable[[], None]) -> TagLoads:
     """Return the loads in the given shards. This blocks, so call it in a worker thread."""
     found = [(reader, *one) for reader in readers for one in reader.summaries(reader.measurements())]
     sizes = [sum(extent.rows for extent in summary.extents) for _, _, summary in found]
@@ -42,7 +42,7 @@ def survey(readers: Sequence[ShardSet], now_ns: int, check_cancelled: Callable[[
 
 
 def _estimated_rows(
-    reader: ShardSet, name: str, summary: MeasurementSummary, now_ns: int, goal_rows: int
+    reader: StoredReader, name: str, summary: MeasurementSummary, now_ns: int, goal_rows: int
 ) -> tuple[SeriesSet, npt.NDArray[np.float64]]:
     """Estimate the rows of each series from the latest time range that should have ``goal_rows`` rows.
 

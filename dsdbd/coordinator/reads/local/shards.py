@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.coordinator.reads.queried_shards import shards_between
 from dsdbd.meta.state import lookups
-from dsdbd.storage import ShardSet, ShardSpan
+from dsdbd.storage import ShardReaders
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -31,7 +31,7 @@ class FoundShards(NamedTuple):
     """
 
     places: tuple[ShardPlace, ...]
-    sets: list[ShardSet]
+    readers: ShardReaders
     sole_owner_in: MetaState | None = None
 
 
@@ -54,17 +54,17 @@ class LocalShards:
         if store is None:
             return None
         if not groups:
-            return FoundShards((), [])
+            return FoundShards((), ShardReaders(store, ()))
         cache = self._cache(state, store)
         key = database, policy, groups[0].id, groups[-1].id
         known = cache.get(key)
         if known is None:
             places = shards_between(state, database, policy, min_ns, max_ns)
             are_only_here = all(place.shard.owners == (self._node.data_id,) for place in places)
-            known = cache[key] = FoundShards(places, shard_sets(store, places), state if are_only_here else None)
+            known = cache[key] = FoundShards(places, shard_readers(store, places), state if are_only_here else None)
         if not self._health.are_read_locally(known.places, are_only_here=known.sole_owner_in is not None):
             return None
-        return FoundShards(known.places, [one.renewed() for one in known.sets], known.sole_owner_in)
+        return known
 
     def of(self, places: tuple[ShardPlace, ...]) -> FoundShards | None:
         """Return the given shards, or None if any of them cannot be read locally."""
@@ -74,8 +74,8 @@ class LocalShards:
         # ShardPruner returns the same tuple for the same shards. The entry keeps the tuple, so its ID is not reused.
         cache = self._cache(self._node.metadata.state, store)
         if (known := cache.get(id(places))) is None:
-            known = cache[id(places)] = FoundShards(places, shard_sets(store, places))
-        return FoundShards(places, [one.renewed() for one in known.sets])
+            known = cache[id(places)] = FoundShards(places, shard_readers(store, places))
+        return known
 
     def _cache(self, state: MetaState, store: Store) -> dict[object, FoundShards]:
         cache = store.shard_lookups
@@ -85,8 +85,7 @@ class LocalShards:
         return cache
 
 
-def shard_sets(store: Store, places: Iterable[ShardPlace]) -> list[ShardSet]:
+def shard_readers(store: Store, places: Iterable[ShardPlace]) -> ShardReaders:
     """Return readers for the given shards, skipping shards that have no local data."""
     found = [(store.shard(place.shard.id), place.group) for place in places]
-    spans = (ShardSpan(shard, of.start_ns, of.end_ns) for shard, of in found if shard is not None)
-    return ShardSet.group(spans, store.measurement_cache)
+    return ShardReaders(store, [(shard, of.start_ns, of.end_ns) for shard, of in found if shard is not None])

@@ -1,0 +1,247 @@
+"""The reader through which queries access a shard whose series are not in the series index."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import TypeVar
+
+import numpy as np
+from msgspec.structs import replace
+
+from dsdbd.errors import CorruptData, ShardUnavailable
+from dsdbd.model.field_type import has_changed_types
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.scan import Extent, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.summary_fields import is_summary_field
+from dsdbd.storage.blocks.block import CorruptBlock
+from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
+from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
+from dsdbd.storage.manifest.contents import Part
+from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
+from dsdbd.storage.reading import changed_types
+from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
+from dsdbd.storage.scan.live_content import live_series
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.sized_cache import SizedCache
+
+_T = TypeVar("_T")
+_MAX_CACHED_SELECTION_BYTES = 2 << 20
+_KEY_BYTES = 150
+"""The approximate memory used by each field or tag key of a cached summary."""
+_SCAN_COST = 10 * SHARD_COST
+
+
+class ColdShard:
+    """Reads one shard for one query, with the same results as a ``ShardSet``. It keeps nothing between calls.
+
+    The shard's group covers ``start_ns`` to ``end_ns`` (exclusive). Every method may raise OSError, ShardUnavailable
+    and WouldBlock, and RequestError or Overloaded if the selected series do not fit in the query's memory.
+    """
+
+    def __init__(self, shard: Shard, start_ns: int, end_ns: int, cache: SizedCache, shared: SharedParts) -> None:
+        self.shard, self.start_ns, self.end_ns = shard, start_ns, end_ns
+        self._cache, self._shared = cache, shared
+
+    def by_shard(self) -> list[ColdShard]:
+        """Return a reader for each shard."""
+        return [self]
+
+    def between(self, min_ns: int, max_ns: int) -> ColdShard | None:
+        """Return this reader if the shard overlaps an inclusive time range, and otherwise None."""
+        return self if self.start_ns <= max_ns and self.end_ns > min_ns else None
+
+    def measurements(self) -> list[str]:
+        """Return the sorted names of the measurements that have points. Callers must not modify the list."""
+        state = self.shard.state
+        with locked(state.lock):
+            written = state.names() if state.heads() else []
+        names = self.shard.manifest.current().names
+        check_may_scan(SHARD_COST + len(names))
+        unsure = set(written).difference(names) | self.shard.state.tombstones.measurements
+        if not unsure:
+            return names
+        return sorted({*names} - unsure | {name for name in unsure if self.summary(name).fields})
+
+    def may_have_summaries(self, measurements: Iterable[str]) -> bool:
+        """Return True if any of the measurements has downsampling summaries."""
+        return any(is_summary_field(key) for name in measurements for key in self._snapshot(name).types)
+
+    def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
+        """Yield the name and the summary of each measurement."""
+        return ((name, self.summary(name)) for name in measurements)
+
+    def summary(self, measurement: str) -> MeasurementSummary:
+        """Return a measurement's fields, tag keys, row count estimate and time range."""
+        snapshot = self._snapshot(measurement)
+        found = _stored_summary(snapshot)
+        if snapshot.may_have_deleted_rows():
+            found = self._summary_after_deletes(snapshot, found)
+        return changed_types.summarize(*found[:3]) if has_changed_types(found.fields) else found
+
+    def _summary_after_deletes(self, snapshot: Snapshot, stored: MeasurementSummary) -> MeasurementSummary:
+        key = snapshot.version, snapshot.name, MeasurementSummary
+        found: MeasurementSummary | None = None if snapshot.unflushed else self._cache.get(key)
+        if found is None:
+            check_may_read()
+            # A few series usually prove that every field and tag key still exists.
+            for is_sample in (True, False):
+                wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=is_sample)
+                (found,) = self._read(snapshot.name, wanted, _live_summary)
+                if found[:2] == stored[:2]:
+                    break
+            if not snapshot.unflushed:
+                self._cache.put(key, found, _KEY_BYTES * (4 + len(found.fields) + len(found.tags)))
+        assert found is not None
+        return found
+
+    def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
+        """Return the series that match the predicate and have rows."""
+        wanted = Wanted(predicate, frozenset(), every_row=True)
+        (found,) = self._read(measurement, wanted, lambda *selected: iter([_live_series(*selected, predicate)]))
+        return found
+
+    def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
+        """Return True if the shard may have more than ``most`` matching series."""
+        del predicate
+        snapshot = self._snapshot(measurement)
+        return snapshot.unflushed is not None or sum(part.series for part in snapshot.parts) > most
+
+    def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
+        """Yield the requested rows in batches, with one row per series and timestamp."""
+        name, types = request.measurement, self._snapshot(request.measurement).types
+        if not types:
+            return
+        changed = changed_types.summarize(types, frozenset(), ()).changed if has_changed_types(types) else {}
+        request = changed_types.with_all_keys(request, changed)
+        wanted = Wanted(request.predicate, frozenset(request.fields), not request.only_with_values)
+        for batch in self._read(name, wanted, partial(self._scan, request), request.min_ns, request.max_ns):
+            yield from changed_types.of_one_type(batch, changed)
+
+    def _scan(self, request: ScanRequest, snapshot: Snapshot, selection: Selection) -> Iterator[ScanChunk]:
+        types = {key: snapshot.types[key] for key in request.fields if key in snapshot.types}
+        if selection.sources and (types or not request.only_with_values):
+            chosen, sources = SelectedSeries(selection.index, request), selection.sources
+            masks = chosen.deletions(snapshot.tombstones) if snapshot.tombstones else ()
+            small = None if masks else chosen.scan_small(sources, types, self.shard.state.settings, [], [], [])
+            if small is None:
+                yield from chosen.scan([replace(source, deletions=masks) for source in sources], types)
+            else:
+                yield from small
+
+    def _snapshot(self, name: str) -> Snapshot:
+        check_may_scan(SHARD_COST)
+        return take_snapshot(self.shard, name, self._cache)
+
+    def _read(
+        self,
+        name: str,
+        wanted: Wanted,
+        read: Callable[[Snapshot, Selection], Iterator[_T]],
+        min_ns: int = MIN_NS,
+        max_ns: int = MAX_NS,
+    ) -> Iterator[_T]:
+        """Yield the results of ``read``, starting again if a file proves to be corrupt before the first result."""
+        shard, has_yielded = self.shard, False
+        check_may_scan(_SCAN_COST)
+        while True:
+            with contextlib.ExitStack() as cleanup:
+                snapshot = self._snapshot(name)
+                parts = [part for part in snapshot.parts if part.min_ns <= max_ns and part.max_ns >= min_ns]
+                cleanup.enter_context(
+                    shard.state.generations.keeping([shard.directory / one.file.path for one in parts])
+                )
+                if shard.disk_files.version() != snapshot.version:
+                    continue
+                try:
+                    selection = self._select(snapshot, parts, wanted)
+                    for segment in selection.segments:
+                        cleanup.callback(segment.close_file)  # an open file would keep its disk space after a drop
+                    for result in read(snapshot, selection):
+                        has_yielded = True
+                        yield result
+                    return
+                except (CorruptFile, CorruptBlock, FileNotFoundError) as error:
+                    self._recover(error, snapshot)
+                    if has_yielded and not shard.dropped:
+                        raise ShardUnavailable(
+                            f"{error}; this was detected while reading shard {shard.shard_id}; retry the query"
+                        ) from error
+
+    def _recover(self, error: CorruptFile | CorruptBlock | FileNotFoundError, snapshot: Snapshot) -> None:
+        """Quarantine a corrupt file. Raises the error again unless another attempt can succeed."""
+        check_may_wait()
+        if isinstance(error, CorruptFile):
+            self.shard.disk_files.quarantine(error.path, error)
+        elif isinstance(error, CorruptBlock) and isinstance(error.block, Segment):
+            self.shard.disk_files.quarantine(error.block.path, error)
+        if self.shard.disk_files.version() == snapshot.version:
+            raise error
+
+    def _select(self, snapshot: Snapshot, parts: Sequence[Part], wanted: Wanted) -> Selection:
+        key = snapshot.version, snapshot.name, wanted, *(part.file for part in parts)
+        found: Selection | None = None if snapshot.unflushed else self._cache.get(key)
+        if found is None:
+            check_may_read()
+            found = Selector(self.shard.state.directory, snapshot, wanted, self._cache).select(parts, self._shared)
+            size_bytes = found.meter.size_bytes + len(repr(wanted))
+            if size_bytes <= _MAX_CACHED_SELECTION_BYTES and not snapshot.unflushed and not wanted.is_sample:
+                self._cache.put(key, found, size_bytes)
+        return found
+
+
+def _stored_summary(snapshot: Snapshot) -> MeasurementSummary:
+    """Summarize a measurement by its storage keys, including deleted rows."""
+    tags = {key for part in snapshot.parts for key in part.schema.tags}
+    sizes = [(part.rows, part.min_ns, part.max_ns) for part in snapshot.parts]
+    if snapshot.unflushed is not None:
+        rows, index = snapshot.unflushed
+        tags |= index.tag_keys(np.concatenate([one.series for one in rows]))
+        sizes += [(len(one), int(one.time_ns.min()), int(one.time_ns.max())) for one in rows]
+    if not sizes:
+        return EMPTY_SUMMARY
+    counts, firsts, lasts = zip(*sizes, strict=True)
+    return MeasurementSummary(snapshot.types, tags, (Extent(sum(counts), min(firsts), max(lasts)),))
+
+
+def _all_rows(name: str, fields: Sequence[str] = ()) -> ScanRequest:
+    return ScanRequest(measurement=name, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=fields)
+
+
+def _live_series(snapshot: Snapshot, selection: Selection, predicate: TagPredicate) -> SeriesSet:
+    """Return the matching series of a selection that have a row which is not deleted."""
+    index = selection.index
+    check_may_scan(len(index))
+    numbers = index.select(predicate)
+    if snapshot.tombstones and (
+        masks := SelectedSeries(index, _all_rows(snapshot.name)).deletions(snapshot.tombstones)
+    ):
+        is_live = np.zeros(len(index), np.bool_)
+        for source in selection.sources:
+            runs = source.lookup.runs
+            of_runs = [replace(mask, series=mask.series[runs.series]) for mask in masks]
+            try:
+                is_live[live_series(source.block, runs, of_runs)] = True
+            except CorruptData as error:
+                raise CorruptBlock(error.message, source.block) from error
+        numbers = numbers[is_live[numbers]]
+    return index.subset(snapshot.name, numbers)
+
+
+def _live_summary(snapshot: Snapshot, selection: Selection) -> Iterator[MeasurementSummary]:
+    """Yield one summary, with the fields and tag keys of the selected rows that are not deleted."""
+    series = _live_series(snapshot, selection, EVERY_SERIES)
+    chosen = SelectedSeries(selection.index, _all_rows(snapshot.name, list(snapshot.types)))
+    masks, fields = chosen.deletions(snapshot.tombstones), {}
+    for key, kind in snapshot.types.items() if len(series) else ():
+        sources = [replace(one, deletions=masks) for one in selection.sources if one.block.fields.get(key) is kind]
+        is_in_all_rows = sum(key not in one.block.nullable_fields for one in sources) == len(selection.sources)
+        if is_in_all_rows or (sources and any(chosen.scan(sources, {key: kind}))):
+            fields[key] = kind
+    tags, extents = selection.index.tag_keys(series.numbers), _stored_summary(snapshot).extents
+    yield MeasurementSummary(fields, tags, extents) if fields else EMPTY_SUMMARY

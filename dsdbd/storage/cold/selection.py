@@ -1,0 +1,182 @@
+"""Indexes the series of a cold shard that match a predicate, and locates their rows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from msgspec.structs import replace
+
+from dsdbd.errors import CorruptData
+from dsdbd.model.columns import Int64s
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.scan import TagColumn
+from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.blocks.block import Runs
+from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
+from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.cold.snapshot import Snapshot, Unflushed
+from dsdbd.storage.cold.tag_filter import keys_of, matching
+from dsdbd.storage.index.accounting import KeyCaches, Meter
+from dsdbd.storage.index.series_index import SeriesIndex
+from dsdbd.storage.manifest.contents import Part
+from dsdbd.storage.measurement.head_table import in_portions
+from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.scan.block_reader import ScanSource
+from dsdbd.storage.scan.run_selection import RunLookup
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.directory import ShardDirectory
+from dsdbd.storage.sized_cache import SizedCache
+from dsdbd.system.memory import query_memory
+
+_MAX_COPIED_ROWS = 2_048
+"""Up to this many rows are copied from a file, so that the column cache does not keep whole row groups for them."""
+_SAMPLE_SERIES = 256
+_SOURCE_BYTES, _RUN_BYTES, _ROW_GROUP_BYTES = 4_000, 56, 80
+"""The memory used per file, per selected series in a file, and per row group of an open file."""
+
+
+class Wanted(NamedTuple):
+    """The rows to select.
+
+    Attributes:
+        fields: The fields whose values will be read.
+        every_row: Whether rows without a value in any of these fields are needed.
+        is_sample: Whether some of the matching series of each file are enough.
+    """
+
+    predicate: TagPredicate
+    fields: frozenset[str]
+    every_row: bool
+    is_sample: bool = False
+
+
+class CorruptFile(CorruptData):
+    """A CorruptData error that identifies the file."""
+
+    def __init__(self, message: str, path: Path) -> None:
+        super().__init__(message)
+        self.path = path
+
+
+class Selection:
+    """The rows of the series that match a predicate. Other series and deleted rows may be included.
+
+    Attributes:
+        index: The series.
+        sources: The blocks that hold the rows. The lookup of a segment lists only the selected series.
+        segments: The segments among the sources, whose files must exist while they are read.
+        meter: The memory used by the selection.
+    """
+
+    def __init__(self) -> None:
+        self.meter = Meter()
+        self.index = SeriesIndex(meter=self.meter, key_caches=KeyCaches(0))
+        self.sources: list[ScanSource] = []
+        self.segments: list[Segment] = []
+
+
+class Selector:
+    """Builds one ``Selection``, and charges its memory to the running query."""
+
+    def __init__(self, directory: ShardDirectory, snapshot: Snapshot, wanted: Wanted, cache: SizedCache) -> None:
+        self._directory, self._snapshot, self._wanted, self._cache = directory, snapshot, wanted, cache
+        self._found = Selection()
+
+    def select(self, parts: Sequence[Part], shared: SharedParts) -> Selection:
+        """Select from the parts and the unflushed rows. Raises CorruptFile, OSError, RequestError or Overloaded."""
+        for part in sorted(parts, key=lambda part: not part.file.is_shared):
+            try:
+                if part.file.is_shared:
+                    self._add_shared(part, shared)
+                else:
+                    self._add_segment(part)
+            except CorruptData as error:
+                raise CorruptFile(error.message, self._directory.path / part.file.path) from error
+        if self._snapshot.unflushed is not None:
+            self._add_unflushed(self._snapshot.unflushed)
+        return self._found
+
+    def _reserve(self, more_bytes: int = 0) -> None:
+        # A reservation covers four copies of a result, whereas building a selection needs about two.
+        query_memory.reserve((self._found.meter.size_bytes + more_bytes) // 2)
+
+    def _add_shared(self, part: Part, shared: SharedParts) -> None:
+        wanted, found, size_bytes = self._wanted, [], 0
+        fields = None if wanted.every_row else wanted.fields
+        if fields is None or any(key in fields for key, _ in part.schema.fields):
+            for rows in shared.read(self._directory.path, part, wanted.predicate, fields, self._found.index):
+                found.append(rows)
+                size_bytes += 3 * rows.time_ns.nbytes + sum(map(column_bytes, rows.fields.values()))
+                self._reserve(size_bytes)
+            self._add_rows(join_fields(map(self._with_wanted_fields, found)) if len(found) > 1 else found)
+
+    def _add_unflushed(self, unflushed: Unflushed) -> None:
+        index = unflushed.series_index
+        chosen = np.concatenate([rows.series for rows in unflushed.rows])
+        chosen = np.intersect1d(chosen, index.select(self._wanted.predicate))
+        numbers = np.full(len(index), -1, np.int64)
+        numbers[chosen] = self._found.index.numbers(index.keys.take(chosen))
+        renumbered = [replace(rows, series=numbers[rows.series]) for rows in unflushed.rows]
+        self._add_rows([rows.take(np.flatnonzero(rows.series >= 0)) for rows in renumbered])
+
+    def _with_wanted_fields(self, rows: Rows) -> Rows:
+        keys, types = self._wanted.fields, self._snapshot.types
+        return replace(
+            rows, fields={key: one for key, one in rows.fields.items() if key in keys and one.type is types[key]}
+        )
+
+    def _add_rows(self, batches: Sequence[Rows]) -> None:
+        for rows in in_portions([self._with_wanted_fields(rows) for rows in batches if len(rows)]):
+            block = MemoryBlock.from_unsorted(rows)
+            self._found.sources.append(ScanSource(block, RunLookup(block.runs())))
+            self._found.meter.add(_SOURCE_BYTES + block.size_bytes)
+
+    def _add_segment(self, part: Part) -> None:
+        # Reusing the segment object lets queries with different predicates share its cached columns.
+        key = self._snapshot.version, part.file
+        segment = self._cache.get(key) or self._directory.open(self._directory.path / part.file.path, 0, 0)
+        try:
+            self._cache.put(key, segment, _SOURCE_BYTES + _ROW_GROUP_BYTES * segment.row_groups)
+            self._reserve(_RUN_BYTES * part.series)
+            runs = self._matching_runs(segment, part.series)
+            if runs is None:
+                return
+            fields = [key for key in segment.fields if key in self._wanted.fields]
+            if fields and not self._wanted.is_sample and int(runs.lengths.sum()) <= _MAX_COPIED_ROWS:
+                self._add_rows(list(segment.read_runs(runs, fields)))
+            else:
+                self._found.sources.append(ScanSource(segment, RunLookup(runs)))
+                self._found.segments.append(segment)
+                self._found.meter.add(_SOURCE_BYTES + _RUN_BYTES * len(runs.series))
+        finally:
+            segment.close_file()
+
+    def _matching_runs(self, segment: Segment, count: int) -> Runs | None:
+        chosen, predicate = np.arange(count), self._wanted.predicate
+        if predicate != EVERY_SERIES:
+            chosen = np.flatnonzero(matching(predicate, segment.read_some_tags(keys_of(predicate))[1], count))
+            if not len(chosen):
+                return None
+        table = segment.read_run_table()
+        if self._wanted.is_sample:
+            with_each_tag = np.array([column.codes.argmax() for column in table.tags.values()], np.int64)
+            chosen = np.union1d(chosen[:: 1 + len(chosen) // _SAMPLE_SERIES], with_each_tag)
+        tags = table.tags if len(chosen) == count else {key: _take(one, chosen) for key, one in table.tags.items()}
+        numbers = []
+        for step in self._found.index.steps_of_columns(segment.measurement, tags):
+            numbers.append(step())
+            self._reserve(_RUN_BYTES * count)
+        lengths = table.lengths[chosen]
+        starts = np.cumsum(table.lengths)[chosen] - lengths
+        return Runs(np.concatenate(numbers), starts, lengths, table.first_ns[chosen], table.last_ns[chosen])
+
+
+def _take(column: TagColumn, chosen: Int64s) -> TagColumn:
+    """Return a tag column for some series, without the values of the other series."""
+    used, codes = np.unique(column.codes[chosen], return_inverse=True)
+    absent = int(used[0] < 0)
+    values = StringDictionary.of(column.values).take(used[absent:])
+    return TagColumn((codes - absent).astype(np.int32), StringDictionary(values))

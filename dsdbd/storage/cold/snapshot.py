@@ -1,0 +1,87 @@
+"""Finds the files, unflushed rows and tombstones of one measurement in a cold shard."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping, Sequence
+from typing import NamedTuple
+
+from dsdbd.model.field_type import FieldType
+from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones
+from dsdbd.storage.index.series_index import SeriesIndex
+from dsdbd.storage.manifest.contents import Part
+from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.nonblocking import check_may_read
+from dsdbd.storage.segment.file_name import parse_segment_name
+from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.sized_cache import SizedCache
+
+_ENTRY_BYTES = 700
+"""The approximate memory used by a snapshot, and by each of its parts."""
+
+
+class Unflushed(NamedTuple):
+    """Rows that a late write has added to a cold shard, and the index that their series IDs belong to."""
+
+    rows: Sequence[Rows]
+    series_index: SeriesIndex
+
+
+class Snapshot(NamedTuple):
+    """The contents of a measurement at one version of a shard's files (see ``DiskFiles.version``).
+
+    ``parts`` omits the parts that a single tombstone deletes entirely. ``types`` maps storage keys to types.
+    """
+
+    name: str
+    version: Hashable
+    parts: Sequence[Part]
+    unflushed: Unflushed | None
+    tombstones: MeasurementTombstones
+    types: Mapping[str, FieldType]
+
+    def may_have_deleted_rows(self) -> bool:
+        """Return False if the tombstones hide no stored row, for example because their rows have been purged."""
+        if not self.tombstones or self.unflushed:
+            return bool(self.tombstones)
+        affected = frozenset().union(*(one.files for one in self.tombstones))
+        for part in self.parts:
+            numbers = SHARED_NUMBERS if part.file.is_shared else parse_segment_name(part.file.path.partition("/")[2])
+            if numbers is None or any(numbers[0] <= low and high <= numbers[1] for low, high in affected):
+                return True
+        return False
+
+
+def take_snapshot(shard: Shard, name: str, cache: SizedCache) -> Snapshot:
+    """Return a snapshot with every write that was acknowledged before the call. Raises OSError or WouldBlock."""
+    found: Snapshot | None = cache.get((shard.disk_files.version(), name))
+    if found is not None:
+        return found
+    check_may_read()
+    with shard.state.files_lock:
+        state = shard.state
+        state.load_tombstones()
+        tombstones = state.tombstones.of(name)
+        parts = [part for part in shard.manifest.parts_of(name) if not _is_deleted(part, tombstones)]
+        with state.lock:
+            version, has_heads = shard.disk_files.version(), bool(state.heads())
+            tables = state.head_tables(name) if has_heads and state.find(name) else []
+            rows = [rows for table in tables for rows in table.all_rows() if len(rows)]
+    types: dict[str, FieldType] = {}
+    for key, kind in (
+        *(field for part in parts for field in part.schema.fields),
+        *((key, column.type) for some in rows for key, column in some.fields.items()),
+    ):
+        types.setdefault(key, kind)
+    unflushed = Unflushed(rows, state.catalog.entry(name).index) if rows else None
+    found = Snapshot(name, version, parts, unflushed, tombstones, types)
+    if not has_heads:  # further writes would not change the version
+        cache.put((version, name), found, _ENTRY_BYTES * (1 + len(parts) + len(types) // 4))
+    return found
+
+
+def _is_deleted(part: Part, tombstones: MeasurementTombstones) -> bool:
+    return any(
+        one.predicate is None and one.min_ns <= part.min_ns and one.max_ns >= part.max_ns and part.newest < one.version
+        for one in tombstones
+    )

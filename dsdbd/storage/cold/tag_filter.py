@@ -1,0 +1,70 @@
+"""Evaluates tag predicates on tag columns and on series keys, without a series index."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+import re2
+
+from dsdbd.model.columns import Bools
+from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate, required_values
+from dsdbd.model.scan import TagColumn
+from dsdbd.model.string_dictionary import StringDictionary
+
+
+def keys_of(predicate: TagPredicate) -> set[str]:
+    """Return the tag keys that a predicate tests."""
+    if isinstance(predicate, TagEquals | TagMatches):
+        return {predicate.key}
+    return set[str]().union(*map(keys_of, predicate.parts))
+
+
+def matching(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int) -> Bools:
+    """Evaluate a tag predicate for ``count`` series, treating an absent tag as the empty string."""
+    if isinstance(predicate, TagEquals | TagMatches):
+        column = tags.get(predicate.key) or TagColumn(np.full(count, -1, np.int32), ())
+        if isinstance(predicate, TagEquals):
+            mask = _is_among(column, {predicate.value})
+        else:
+            by_value = pc.match_substring_regex(StringDictionary.of(column.values).array, predicate.pattern)
+            mask = _by_series(column, by_value, if_absent=re2.search(predicate.pattern, "") is not None)
+        return ~mask if predicate.negated else mask
+    is_all = isinstance(predicate, AllOf)
+    if not is_all and all(isinstance(part, TagEquals) for part in predicate.parts):
+        for key in keys_of(predicate) & tags.keys():
+            if (values := required_values(predicate, key)) is not None:
+                return _is_among(tags[key], values)
+    mask = np.full(count, is_all)
+    for part in predicate.parts:
+        (np.logical_and if is_all else np.logical_or)(mask, matching(part, tags, count), out=mask)
+    return mask
+
+
+def _is_among(column: TagColumn, values: set[str]) -> Bools:
+    by_value = pc.is_in(StringDictionary.of(column.values).array, pa.array(list(values), pa.large_string()))
+    return _by_series(column, by_value, if_absent="" in values)
+
+
+def _by_series(column: TagColumn, by_value: Any, *, if_absent: bool) -> Bools:
+    # The code of an absent tag is -1, which selects the last element.
+    return np.append(by_value.to_numpy(zero_copy_only=False), if_absent).take(column.codes)
+
+
+def may_match(predicate: TagPredicate, keys: Any) -> Bools:
+    """Evaluate a tag predicate for an Arrow array of series keys. A key with an escape always passes."""
+    tags = {}
+    for key in keys_of(predicate):
+        if set(key).isdisjoint(",=\\"):
+            rest = pc.list_slice(pc.split_pattern(keys, f",{key}=", max_splits=1), 1)
+            values = pc.list_element(pc.split_pattern(rest.flatten(), ",", max_splits=1), 0).dictionary_encode()
+            codes = np.full(len(keys), -1, np.int32)
+            codes[pc.list_parent_indices(rest).to_numpy()] = values.indices.to_numpy()
+            tags[key] = TagColumn(codes, StringDictionary(values.dictionary.cast(pa.large_string())))
+    mask = matching(predicate, tags, len(keys))
+    if not mask.all():
+        mask |= pc.match_substring(keys, "\\").to_numpy(zero_copy_only=False)
+    return mask

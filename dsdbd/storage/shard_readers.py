@@ -1,0 +1,48 @@
+"""Chooses the readers for the shards of a query."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeAlias
+
+from dsdbd.storage.cold.cold_shard import ColdShard
+from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
+from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.store import Store
+
+StoredReader: TypeAlias = ShardSet | ColdShard
+
+
+class ShardReaders:
+    """Some shards of a store, each with the half-open time range of its shard group.
+
+    Queries may share an instance until the store resets its ``shard_lookups``.
+    """
+
+    def __init__(self, store: Store, shards: Sequence[tuple[Shard, int, int]]) -> None:
+        self._store = store
+        self._shards = shards
+        self._sets: list[ShardSet] | None = None
+        """The readers, once the series of all shards are in the index."""
+
+    def open(self) -> list[StoredReader]:
+        """Return new readers that together cover the shards. Raises OSError or WouldBlock."""
+        if self._sets is not None:
+            return [one.renewed() for one in self._sets]
+        store, shared = self._store, SharedParts()
+        indexed, cold = [], []
+        # If the index has room for only some small shards, prefer the newest.
+        for shard, start_ns, end_ns in reversed(self._shards):
+            if not shard.state.is_numbered:
+                store.index.residency.index_if_small(shard)
+            span = ShardSpan(shard, start_ns, end_ns)
+            if span.state.is_numbered and (span.state.is_resident or span.state.heads()):
+                indexed.append(span)
+            else:
+                cold.append(ColdShard(shard, start_ns, end_ns, store.manifest_cache, shared))
+        sets = ShardSet.group(reversed(indexed), store.measurement_cache)
+        if not cold:
+            self._sets = [one.renewed() for one in sets]
+        return [*reversed(cold), *sets]
