@@ -17,6 +17,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
+from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.rows import Rows
 
 _SERIES_BITS = 32
@@ -43,6 +44,26 @@ def field_bounds(columns: Int64s, fields: Sequence[int] | Int64s) -> list[tuple[
     firsts = np.array(fields, np.int64) << _SERIES_BITS
     starts, stops = columns.searchsorted(np.stack([firsts, firsts + (1 << _SERIES_BITS)])).tolist()
     return list(zip(starts, stops, strict=True))
+
+
+def column_order(columns: Int64s, fields: Int64s | None = None) -> Int64s:
+    """Return the permutation that stably sorts column IDs. Fields are ordered by ID, or as in ``fields``."""
+    keys, series = fields_of(columns), series_of(columns)
+    if fields is not None:
+        ranks = np.empty(int(fields.max()) + 1, np.int64)
+        ranks[fields] = np.arange(len(fields))
+        keys = ranks[keys]
+    keys <<= int(series.max(initial=0)).bit_length()
+    keys |= series
+    position_bits = len(keys).bit_length()
+    if int(keys.max(initial=0)) << position_bits > np.iinfo(np.int64).max:
+        return np.argsort(keys, kind="stable")
+    # Sorting keys that include their position is several times faster than a stable argsort.
+    keys <<= position_bits
+    keys |= np.arange(len(keys))
+    keys.sort()
+    keys &= (1 << position_bits) - 1
+    return keys
 
 
 def type_codes(fields: Int64s) -> Int64s:
@@ -118,23 +139,35 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         part = slice(start, stop)
         return ValueTable(self.column[part], self.time_ns[part], self.version[part], self.words[part], self.texts)
 
-    def in_order(self) -> ValueTable:
+    def in_order(self, fields: Int64s | None = None) -> ValueTable:
         """Return the values sorted by field, series and time, keeping only the highest version of each value.
 
-        If versions are equal, the last value wins.
+        If versions are equal, the last value wins. Fields are ordered by ID, or as in ``fields``, which must list all.
         """
         if len(self) < 2:
             return self
-        table = self
-        if (table.column[1:] < table.column[:-1]).any():
-            table = table.take(np.argsort(table.column, kind="stable"))
-        same_column = table.column[1:] == table.column[:-1]
-        later = table.time_ns[1:] > table.time_ns[:-1]
-        if (later | ~same_column).all():
+        table = self._by_column(fields)
+        is_next_column = table.column[1:] != table.column[:-1]
+        is_ordered = is_next_column | (table.time_ns[1:] > table.time_ns[:-1])
+        if is_ordered.all():
             return table
-        table = table.take(np.lexsort((table.version, table.time_ns, table.column)))
+        # Sort only the columns that need it, because a few late values are common.
+        run_of = np.append(0, np.cumsum(is_next_column))
+        order, at = np.arange(len(table)), np.flatnonzero(np.isin(run_of, run_of[1:][~is_ordered]))
+        order[at] = at[np.lexsort((table.version[at], table.time_ns[at], run_of[at]))]
+        table = table.take(order)
         replaced = (table.column[1:] == table.column[:-1]) & (table.time_ns[1:] == table.time_ns[:-1])
         return table.take(np.append(~replaced, True)) if replaced.any() else table
+
+    def _by_column(self, fields: Int64s | None) -> ValueTable:
+        """Return the values stably sorted by field and series; see ``in_order``."""
+        if 2 * np.count_nonzero(self.column[1:] != self.column[:-1]) > len(self):
+            return self.take(column_order(self.column, fields))
+        starts = self.starts()
+        order = column_order(self.column[starts], fields)
+        if (order[1:] > order[:-1]).all():
+            return self
+        return self.take(expand(starts[order], np.append(starts[1:], len(self))[order]))
 
     def starts(self) -> Int64s:
         """Return the index at which each (field, series) pair starts in this table, which must be sorted."""

@@ -13,12 +13,13 @@ import numpy as np
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.series import parse_key
 from dsdbd.storage.blocks.file_columns import FileColumns
+from dsdbd.storage.blocks.value_table import column_numbers
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
+from dsdbd.storage.catalog.sample_keys import SampleKeys
 from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
-from dsdbd.storage.index.key_numbers import new_key_numbers
 from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
@@ -202,6 +203,7 @@ class SeriesCatalog:
     Attributes:
         fields: The field and measurement IDs.
         known_columns: Cached column lists of segment files, keyed by a digest of the column names.
+        sample_keys: The cached keys and IDs of series that were written as samples.
         id: A process-wide unique ID, used in the keys of caches that hold series IDs.
         meter: The catalog's memory usage, which counts towards ``memory``.
         schema_version: A counter that is incremented by ``note_schema_changes``.
@@ -217,8 +219,7 @@ class SeriesCatalog:
         self.schema_version = 0
         self._schema_versions = IntegerMap()
         self._schema_lock = threading.Lock()
-        self._numbers = new_key_numbers()
-        """Cache of series IDs by key, for series that were written as samples."""
+        self.sample_keys = SampleKeys()
         self._entries: dict[str, CatalogEntry] = {}
 
     def entry(self, measurement: str) -> CatalogEntry:
@@ -235,8 +236,7 @@ class SeriesCatalog:
         ``measurements_of`` returns the measurement names for the given indexes into ``keys``. IDs are cached, because
         agents write the same series repeatedly.
         """
-        known = self._numbers
-        numbers, unknown_count = known.find(keys)
+        numbers, unknown_count = self.sample_keys.numbers.find(keys)
         if not unknown_count:
             return numbers
         unknown = np.flatnonzero(numbers < 0)
@@ -246,7 +246,8 @@ class SeriesCatalog:
         for measurement, places in new.items():
             some = [keys[place] for place in places]
             numbers[places] = found = self.entry(measurement).numbers(some)
-            self._key_caches.add(known, some, found.tolist())
+            packed = column_numbers(np.int64(self.fields.measurement(measurement)), found)
+            self._key_caches.add(self.sample_keys, some, packed.tolist())
         return numbers
 
     def find(self, measurement: str) -> CatalogEntry | None:

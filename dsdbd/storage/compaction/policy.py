@@ -63,3 +63,11 @@ def within_memory(group_bytes: Sequence[int], start: int, stop: int, *, max_byte
         total += group_bytes[end]
         end += 1
     return end
+
+
+def balanced_suffix(sizes: Sequence[int], growth: int) -> int:
+    """Return the first index from which two or more segments total ``growth`` times the largest, or ``len(sizes)``.
+
+    Compacting only such ranges rewrites each row a logarithmic number of times.
+    """
+    return next((at for at in range(len(sizes) - 1) if sum(sizes[at:]) >= growth * max(sizes[at:])), len(sizes))

@@ -31,11 +31,19 @@ Only one list is cached, and only if it also has at most ``_MAX_CACHED_COLUMNS``
 """
 
 
-def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
-    """Resolve a file's columns to IDs, registering their fields and series in the catalog. Raises CorruptData."""
-    known = catalog.known_columns.get(table.digest)
-    if known is not None:
-        return known
+def number_columns(table: ColumnTable, catalog: SeriesCatalog, written: Int64s | None = None) -> FileColumns:
+    """Resolve a file's columns to IDs, registering their fields and series in the catalog. Raises CorruptData.
+
+    ``written`` holds the IDs if the file was just written from this catalog.
+    """
+    columns = catalog.known_columns.get(table.digest)
+    if columns is None:
+        columns = FileColumns(_numbers_of(table, catalog) if written is None else written)
+        catalog.cache_columns(table.digest, columns)
+    return columns
+
+
+def _numbers_of(table: ColumnTable, catalog: SeriesCatalog) -> Int64s:
     names = table.names()
     fields = [
         catalog.fields.number(names.measurements[place], key, TYPES[kind])
@@ -53,10 +61,7 @@ def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
             series[mine[0]] = catalog.entry(name).number(names.series[mine[0]])
         elif mine:
             series[mine] = catalog.entry(name).numbers([names.series[at] for at in mine])
-    numbers = column_numbers(np.array(fields, np.int64)[names.column_field], series[names.column_series])
-    columns = FileColumns(numbers)
-    catalog.cache_columns(table.digest, columns)
-    return columns
+    return column_numbers(np.array(fields, np.int64)[names.column_field], series[names.column_series])
 
 
 def fields_in_file_order(fields: Int64s, catalog: SeriesCatalog) -> Int64s:
@@ -118,7 +123,10 @@ def series_keys(series: Int64s, name_of: Callable[[int], str], catalog: SeriesCa
     measurements, numbers = fields_of(series), series_of(series)
     starts = np.flatnonzero(np.diff(measurements, prepend=-1))
     bounds = [*starts.tolist(), len(series)]
-    keys: list[bytes] = []
-    for number, start, stop in zip(measurements[starts].tolist(), bounds, bounds[1:], strict=False):
-        keys += catalog.entry(name_of(number)).keys(numbers[start:stop])
+    entries = [catalog.entry(name_of(number)) for number in measurements[starts].tolist()]
+    in_catalog = np.array([entry.number_of_measurement for entry in entries], np.int64).repeat(np.diff(bounds))
+    keys = catalog.sample_keys.keys_of(column_numbers(in_catalog, numbers))
+    for entry, start, stop in zip(entries, bounds, bounds[1:], strict=False):
+        if not all(keys[start:stop]):
+            keys[start:stop] = entry.keys(numbers[start:stop])
     return keys

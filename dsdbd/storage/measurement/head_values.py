@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from dsdbd.model.columns import Int64s
-from dsdbd.storage.blocks.value_table import ValueTable, concat_values, field_bounds
+from dsdbd.storage.blocks.value_table import ValueTable, column_order, concat_values, field_bounds
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
@@ -48,7 +48,7 @@ class _Sorted(NamedTuple):
 
     @staticmethod
     def of(first: int, values: ValueTable) -> _Sorted:
-        order = np.argsort(values.column, kind="stable")
+        order = column_order(values.column)
         return _Sorted(first, values, order, values.column[order])
 
 

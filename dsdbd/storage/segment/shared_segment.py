@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import os
 import zlib
@@ -25,6 +26,7 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of, series_of, type_codes
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
+from dsdbd.storage.segment.columns import open_reader
 from dsdbd.storage.segment.encodings import choose_encoding, time_and_version_encodings, writer_options
 from dsdbd.storage.segment.format import NANOS, TIME, VERSION, RunTableLocation, encode_footer
 from dsdbd.storage.segment.shared_format import (
@@ -40,8 +42,13 @@ from dsdbd.storage.segment.shared_format import (
 )
 from dsdbd.system.disk import durable_files
 
-GROUP_ROWS = 131_072
-"""Rows per row group. Reading a single measurement decodes at least one whole row group."""
+GROUP_ROWS, _GROUP_COLUMNS = 65_536, 4_096
+"""The maximum number of rows and of (field, series) pairs per row group.
+
+Reading a single measurement decodes at least one whole row group, and possibly its series keys.
+"""
+_MIN_GROUPS_TO_KEEP_OPEN = 8
+"""The number of row groups from which a file's reader is reused, because its footer is slow to parse."""
 _TAIL_READ_BYTES = 65_536
 """Bytes read from the end of a shared segment when it is opened, usually enough for its field and series list."""
 _DICTIONARY_STRING = pa.dictionary(pa.int32(), pa.string())
@@ -62,11 +69,11 @@ _CACHED_ARRAY_NAMES = (TIME, VERSION, "words", "texts")
 _T = TypeVar("_T")
 
 
-def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Callable[[Int64s], ColumnNames]) -> None:
+def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Callable[[Int64s], ColumnNames]) -> Int64s:
     """Write a shared segment from batches in file order, holding only one batch in memory at a time.
 
-    ``name`` returns the names for column IDs in file order. The file is durable on return. If an OSError occurs or
-    ``portions`` raises, the exception propagates and no file is left behind.
+    ``name`` returns the names for column IDs in file order. Returns the file's column IDs once the file is durable. If
+    an OSError occurs or ``portions`` raises, the exception propagates and no file is left behind.
     """
     columns, bounds, count = [np.empty(0, np.int64)], [ColumnBounds(*np.empty((4, 0), np.int64))], 0
     with durable_files.replacing(path) as temporary, pa.OSFile(str(temporary), "wb") as sink:
@@ -76,21 +83,25 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
             while len(values):
                 starts = values.starts()
                 columns.append(values.column[starts])
-                bounds.append(_write_portion(writer, name(columns[-1]), values, starts))
+                names = name(columns[-1])
+                bounds.append(_write_portion(writer, names, values, starts))
                 count += len(values)
                 values = next(remaining, ValueTable.empty())
             # Parquet readers follow the offsets in the footer, so they ignore data between the pages and the footer.
             all_bounds = ColumnBounds(*map(np.concatenate, zip(*bounds, strict=True)))
-            encoded = encode_columns(name(np.concatenate(columns)), all_bounds)
+            all_columns = np.concatenate(columns)
+            encoded = encode_columns(names if len(columns) == 2 else name(all_columns), all_bounds)
             at = RunTableLocation(sink.tell(), len(encoded), zlib.crc32(encoded))
             sink.write(encoded)
             writer.add_key_value_metadata({SHARED_KEY: encode_footer(SharedFooter(SHARED_FORMAT, count, at))})
+    return all_columns
 
 
 def _options(values: ValueTable) -> dict[str, Any]:
     """Return the Parquet options for a file that starts with ``values``. They apply to all row groups."""
     encodings = time_and_version_encodings(values.time_ns, values.version)
-    kinds = type_codes(values.fields)
+    starts = values.starts()
+    kinds = type_codes(fields_of(values.column[starts])).astype(np.int8).repeat(np.diff(starts, append=len(values)))
     for kind, dtype in ((FieldType.FLOAT, np.float64), (FieldType.INTEGER, np.int64)):
         encodings[kind.value] = choose_encoding(values.words[kinds == TYPES.index(kind)].view(dtype))
     return writer_options(encodings, _STRING_COLUMNS)
@@ -102,13 +113,22 @@ def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: 
     ``starts`` holds the index of each pair's first value.
     """
     stops = np.append(starts[1:], len(values))
-    for start in range(0, len(values), GROUP_ROWS):
-        stop = min(start + GROUP_ROWS, len(values))
+    for start, stop in _group_bounds(starts, len(values)):
         first, last = _columns_between(starts, start, stop)
         counts = np.minimum(stops[first:last], stop) - np.maximum(starts[first:last], start)
         writer.write_table(_row_group(names, np.arange(first, last), counts, values.slice(start, stop)), GROUP_ROWS)
     newest = np.maximum.reduceat(values.version, starts)
     return ColumnBounds(stops - starts, values.time_ns[starts], values.time_ns[stops - 1], newest)
+
+
+def _group_bounds(starts: Int64s, count: int) -> Iterator[tuple[int, int]]:
+    """Yield the row range of each row group for ``count`` values whose (field, series) pairs begin at ``starts``."""
+    start = 0
+    while start < count:
+        end_column = int(starts.searchsorted(start, "right")) - 1 + _GROUP_COLUMNS
+        stop = min(start + GROUP_ROWS, int(starts[end_column]) if end_column < len(starts) else count)
+        yield start, stop
+        start = stop
 
 
 def _columns_between(starts: Int64s, start: int, stop: int) -> tuple[int, int]:
@@ -123,14 +143,14 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
     each pair.
     """
     fields, series = names.column_field[places], names.column_series[places]
-    kinds = np.repeat(names.field_type[fields], counts)
+    kinds, micros = names.field_type[fields], values.time_ns // 1000
     columns = [
         _dictionary_array(names.measurements, names.field_measurement[fields], counts),
         _dictionary_array(names.series, series, counts),
         _dictionary_array(names.fields, fields, counts),
-        pa.array(values.time_ns // 1000).cast(_SCHEMA.field(TIME).type),
-        pa.array(values.time_ns % 1000, pa.int32()),
-        *(_of_type(values, kind, kinds == code) for code, kind in enumerate(TYPES)),
+        pa.array(micros).view(_SCHEMA.field(TIME).type),
+        pa.array((values.time_ns - micros * 1000).astype(np.int32)),
+        *(_of_type(values, kind, kinds == code, counts) for code, kind in enumerate(TYPES)),
         pa.array(values.version),
     ]
     return pa.Table.from_arrays(columns, schema=_SCHEMA)
@@ -139,14 +159,16 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
 def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
     used, codes = np.unique(places, return_inverse=True)
     texts = pa.array([names[place] for place in used.tolist()], pa.binary() if isinstance(names[0], bytes) else None)
-    return pa.DictionaryArray.from_arrays(pa.array(np.repeat(codes, counts), pa.int32()), texts.cast(pa.string()))
+    return pa.DictionaryArray.from_arrays(
+        pa.array(codes.astype(np.int32).repeat(counts)), texts.cast(pa.string()), safe=False
+    )
 
 
-def _of_type(values: ValueTable, kind: FieldType, mine: Bools) -> Any:
-    """Return an Arrow array of the values of one type, with nulls in the rows of other types."""
+def _of_type(values: ValueTable, kind: FieldType, mine: Bools, counts: Int64s) -> Any:
+    """Return an Arrow array of the values of the (field, series) pairs marked in ``mine``, with nulls elsewhere."""
     if not mine.any():
         return pa.nulls(len(values), ARROW_TYPES[kind])
-    others = None if mine.all() else ~mine
+    others = None if mine.all() else np.repeat(~mine, counts)
     if kind is FieldType.STRING:
         return values.texts.take(pa.array(values.words, mask=others))
     words = values.words.view(np.float64) if kind is FieldType.FLOAT else values.words
@@ -182,6 +204,7 @@ class SharedSegment:
         self.obsolete = False
         self.columns: Int64s = np.empty(0, np.int64)
         self._cache = ColumnCache(0, 1) if cache is None else cache
+        self._is_closed = False
         self._id = next_file_id()
         self._table: ColumnTable | None = None
         self._group_starts: Int64s | None = None
@@ -239,6 +262,7 @@ class SharedSegment:
 
     def close(self) -> None:
         """Evict the segment's columns from the cache."""
+        self._is_closed = True
         self._cache.drop(self._id)
 
     # --- columns
@@ -282,6 +306,20 @@ class SharedSegment:
                 np.stack([self._file_columns.starts[at], self._file_columns.stops[at]], axis=1)
             ]
         return found
+
+    def span_of(self, fields: Int64s) -> tuple[int, int]:
+        """Return the smallest half-open row range that includes the given fields, or (0, 0) if all are absent."""
+        bounds = [
+            (self.starts.item(at.start), self.starts.item(at.stop))
+            for field in fields.tolist()
+            if (at := self.columns_of(field))
+        ]
+        return (min(bounds)[0], max(bounds)[1]) if bounds else (0, 0)
+
+    @property
+    def group_values(self) -> int:
+        """The approximate number of values in a row group, which is known without reading the footer."""
+        return min(self.values, GROUP_ROWS)
 
     # --- values
 
@@ -360,13 +398,23 @@ class SharedSegment:
             yield [column.values for column in columns]
 
     def _read_groups(self, groups: Sequence[int]) -> list[list[Column]]:
-        with pq.ParquetFile(self.path, page_checksum_verification=True, pre_buffer=False) as reader:
-            return [self._read_group(reader, group) for group in groups]
+        reader = open_reader(self.path, self._cache, self._id)
+        with contextlib.ExitStack() as closing:
+            closing.callback(reader.close)
+            found = [self._read_group(reader, group) for group in groups]
+            if len(self.group_starts()) > _MIN_GROUPS_TO_KEEP_OPEN:
+                closing.pop_all()
+                self._cache.files.put_back(self._id, reader)
+                if self._is_closed:  # an idle reader would keep the disk space of a deleted file in use
+                    self._cache.files.drop(self._id)
+        return found
 
     def _read_group(self, reader: Any, group: int) -> list[Column]:
         start, stop = self.group_starts()[group : group + 2].tolist()
-        kinds = type_codes(fields_of(self._column_of(start, stop)))
-        held = [(code, TYPES[code]) for code in np.unique(kinds).tolist()]
+        kinds = type_codes(fields_of(self.columns[slice(*_columns_between(self.starts, start, stop))]))
+        held = [(code, TYPES[code]) for code in np.flatnonzero(np.bincount(kinds)).tolist()]
+        if len(held) > 1:
+            kinds = type_codes(fields_of(self._column_of(start, stop)))
         names = [TIME, NANOS, VERSION, *(kind.value for _, kind in held)]
         table = reader.read_row_group(group, names, use_threads=False)
         if len(table) != stop - start:

@@ -244,9 +244,10 @@ class SegmentWriter:
         """
         if self._format == FIRST_FORMAT:
             return [pa.Array.from_buffers(_FIRST_TIME_TYPE, len(time_ns), [None, pa.py_buffer(_flat(time_ns))])]
-        rest = (time_ns % 1000).astype(np.int32)
+        micros = time_ns // 1000
+        rest = (time_ns - micros * 1000).astype(np.int32)
         self._nanos = self._nanos or bool(rest.any())
-        return [pa.Array.from_buffers(_TIME_TYPE, len(time_ns), [None, pa.py_buffer(time_ns // 1000)]), pa.array(rest)]
+        return [pa.Array.from_buffers(_TIME_TYPE, len(time_ns), [None, pa.py_buffer(micros)]), pa.array(rest)]
 
     def _options(self, rows: Rows) -> dict[str, Any]:
         """Return the Parquet options for a file that starts with ``rows``. They apply to all row groups."""

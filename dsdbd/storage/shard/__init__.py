@@ -3,7 +3,8 @@
 ``Shard`` accepts writes and deletes. Its components share a ``ShardState``, which holds the data and the locks:
 
 - ``schema`` lists the measurements, fields, tags and series, and ``schema_changes`` detects changes to them.
-- ``flush`` and ``shared_flush`` write in-memory rows to segments.
+- ``flush``, ``dedicated_flush`` and ``shared_flush`` write in-memory rows to the segments that ``placement`` chooses.
+- ``separation`` moves large measurements out of shared segments.
 - ``merge`` compacts segments and purges deleted rows.
 - ``tombstones`` stores the delete markers, and ``delete_log`` records what they removed.
 - ``file_exchange`` exports segment files to other replicas and imports theirs.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import math
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
@@ -50,6 +51,13 @@ from dsdbd.system.disk.free_space import reserve_of, space_of
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"
 TOMBSTONES_FILE = "tombstones.json"
+_SEPARATION_FILE = "separation+pending"
+"""An empty file that dates the oldest rows of large measurements in shared segments.
+
+No measurement's directory has this name, because a plus sign would be escaped.
+"""
+SEPARATION_DELAY_S = 6 * 3600.0
+"""The time for which rows of large measurements may remain in shared segments."""
 _FREE_SPACE_PER_FILE_SIZE = 8
 """Lets a small segment use reserved disk space, if this multiple of the file's size remains free."""
 
@@ -333,9 +341,67 @@ class ShardDirectory:
             durable_files.make_dirs(directory)
         path = directory / segment_name(low, high)
         with removed_on_failure(path):
-            write_shared_segment(path, portions, lambda columns: name_columns(columns, self._catalog))
-            self._check_space(path)
-            return self.open_shared(path, low, high)
+            return self._open_written(path, low, high, self._write_shared(path, portions))
+
+    @contextlib.contextmanager
+    def staged_shared(
+        self, portions: Iterable[ValueTable], low: int, high: int
+    ) -> Iterator[Callable[[], SharedSegment]]:
+        """Write a shared segment under a temporary name, and yield a function that durably renames and opens it.
+
+        The file is removed if that function is not called. The directory must exist. Raises as ``write_shared`` does.
+        """
+        path = self.path / SHARED_DIR / segment_name(low, high)
+        staged = path.with_name(path.name + durable_files.TEMPORARY_SUFFIX)
+
+        def publish() -> SharedSegment:
+            with removed_on_failure(path):
+                staged.rename(path)
+                durable_files.fsync_dir(path.parent)
+                return self._open_written(path, low, high, columns)
+
+        try:
+            columns = self._write_shared(staged, portions)
+            yield publish
+        finally:
+            with contextlib.suppress(OSError):
+                staged.unlink()
+
+    def _write_shared(self, path: Path, portions: Iterable[ValueTable]) -> Int64s:
+        columns = write_shared_segment(path, portions, lambda some: name_columns(some, self._catalog))
+        self._check_space(path)
+        return columns
+
+    def _open_written(self, path: Path, low: int, high: int, columns: Int64s) -> SharedSegment:
+        """Open a new shared segment whose column IDs are known, without decoding their names."""
+        segment = SharedSegment(path, low, high, self._resources.cache)
+        segment.number_columns(lambda table: number_columns(table, self._catalog, columns))
+        segment.group_starts()
+        return segment
+
+    def separation_due_s(self) -> float:
+        """Return the Unix time by which large measurements must leave the shared segments, or infinity."""
+        try:
+            return (self.path / _SEPARATION_FILE).stat().st_mtime + SEPARATION_DELAY_S
+        except OSError:
+            return math.inf
+
+    def schedule_separation(self, since_s: float | None = None) -> None:
+        """Durably record that shared segments hold rows of large measurements. Raises OSError.
+
+        An earlier deadline is kept, unless ``since_s`` gives the Unix time at which the oldest such row was flushed.
+        """
+        path = self.path / _SEPARATION_FILE
+        if not path.exists():
+            self.create()
+            durable_files.write_atomic(path, b"")
+        if since_s is not None:
+            os.utime(path, (since_s, since_s))
+
+    def cancel_separation(self) -> None:
+        """Record that no shared segment holds rows of a large measurement. Raises OSError."""
+        if self.separation_due_s() < math.inf:
+            (self.path / _SEPARATION_FILE).unlink(missing_ok=True)
 
     def _check_space(self, path: Path) -> None:
         """Raise OSError if a new segment file leaves too little free disk space for deletes to succeed.

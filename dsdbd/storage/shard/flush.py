@@ -5,12 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
-import numpy as np
-
-from dsdbd.storage.blocks.tombstone import without_deleted
-from dsdbd.storage.digest.digests import sums_of_new_file
 from dsdbd.storage.measurement.head import Head
-from dsdbd.storage.measurement.head_table import segment_rows
+from dsdbd.storage.shard.dedicated_flush import flush_blocks
+from dsdbd.storage.shard.placement import Placement
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import store_checkpoint
@@ -44,14 +41,17 @@ class HeadFlusher:
                     state.head = None
                 frozen = list(state.frozen)
             for head in frozen:
-                own, moved = self._shared.dedicated_measurements(head), []
+                own, has_other_large = Placement(state).dedicated_measurements(head)
+                # Moving rows rewrites the shared segments, which is left to compaction if that has to run anyway.
+                split = [name for name in own if state.is_in_shared_segment(name)]
+                moved = [name for name in split if not has_other_large and self._shared.can_move(name)]
+                if (has_other_large or moved != split) and not state.dropped:
+                    state.directory.schedule_separation()
                 for number, name in enumerate(own):
                     if is_stopped(len(own) - number):
                         return written
                     if not state.dropped:
-                        if state.is_in_shared_segment(name):
-                            moved.append(name)
-                        self._flush_tables(head, name)
+                        self._flush_tables(head, name, is_moved=name in moved)
                         written += 1
                 if (head.has_rows or moved) and not state.dropped:
                     if is_stopped(1):
@@ -67,7 +67,7 @@ class HeadFlusher:
                     store_checkpoint(path, state.log_id, frozen[-1].logged)
         return written
 
-    def _flush_tables(self, head: Head, name: str) -> None:
+    def _flush_tables(self, head: Head, name: str, *, is_moved: bool) -> None:
         """Flush the in-memory rows of a measurement to a dedicated segment."""
         state = self._state
         with state.lock:
@@ -76,23 +76,13 @@ class HeadFlusher:
         for table in tables:
             table.sort_new_rows(state.lock, state.add_head_bytes, _NO_MERGE)
         # Include the rows from shared segments, so that external readers find all rows in the measurement's files.
-        before = self._shared.blocks_to_move(name)
+        before = state.shared_blocks(name)[1] if is_moved else []
         with state.lock:
-            types = dict(measurement.types)
-            number = measurement.allocate_segment_number()
             blocks = [*before, *(block for table in tables for block in table.snapshot())]
-        numbers = np.unique(np.concatenate([block.runs().series for block in blocks]))
-        order, ranks, series, masks = state.segment_series(measurement, name, numbers)
-        rows = without_deleted(masks, segment_rows(blocks, types, ranks))
-        segment = None
-        if len(rows):
-            segment = state.directory.write(measurement.directory, order, series, rows, number, types)
-        sums = None if segment is None else sums_of_new_file(measurement, blocks, segment, order, rows)
-        with state.lock:
-            # Swap under the lock, so that readers always see the rows in either the head or the segment.
-            if segment is not None:
-                measurement.segments.append(segment)
-                if sums is not None:
-                    measurement.sums[segment] = sums
+
+        def drop_tables() -> None:
+            # This runs under the lock, so that readers always see the rows in either the head or the segment.
             for table in tables:
                 head.drop(name, table)
+
+        flush_blocks(state, name, blocks, drop_tables)

@@ -23,6 +23,7 @@ from dsdbd.storage.segment.file_digest import BlockSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import removed_on_failure
+from dsdbd.storage.shard.separation import Separator
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
 
@@ -43,7 +44,10 @@ class SegmentMerger:
         state, merges = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
-            for name in list(state.made):
+            merges += Separator(state, throttle).run(full=full)
+            for name, measurement in list(state.made.items()):
+                if len(measurement.segments) < (2 if full else state.settings.merge_files):
+                    continue
                 while not state.dropped and self._merge_once(name, throttle, full):
                     merges += 1
             while full and not throttle.is_stopped() and (size_bytes := self._consolidate_small_measurements()):
@@ -68,6 +72,9 @@ class SegmentMerger:
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
             if any(one.version < horizon and SHARED_NUMBERS in one.files for one in state.tombstones.all):
+                if not self._shared.is_small:
+                    # Purging blocks flushes, so first reduce the shared segments to the small measurements.
+                    Separator(state, throttle).run(full=True)
                 with state.files_lock:
                     self._shared.purge()
                     purged += 1

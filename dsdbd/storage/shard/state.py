@@ -96,6 +96,7 @@ class ShardState:
         made: The measurements that have dense rows or dedicated files, or that have been read.
         fields: The fields of all measurements.
         shared: The shared segments, oldest first. The tuple is replaced, never modified.
+        compacting: The shared segments that a background compaction is reading, which a flush must not merge.
         head: The head that receives new rows.
         frozen: The heads that are being flushed, oldest first.
         head_bytes: The memory used by all heads. May be read without the lock.
@@ -133,6 +134,7 @@ class ShardState:
         self.made: dict[str, Measurement] = {}
         self.fields = ShardFields(catalog.fields)
         self.shared: tuple[SharedSegment, ...] = ()
+        self.compacting: tuple[SharedSegment, ...] = ()
         self.head: Head | None = None
         self.frozen: list[Head] = []
         self.lock = threading.RLock()
@@ -275,8 +277,12 @@ class ShardState:
                 _MEASUREMENT_BYTES * len(self.made)
                 + _SEGMENT_BYTES * (len(segments) + len(self.shared))
                 + _RUN_BYTES * runs
-                + _COLUMN_BYTES * sum(len(file.columns) for file in self.shared)
+                + self.shared_index_bytes()
             )
+
+    def shared_index_bytes(self) -> int:
+        """Return the memory used by the column tables of the shared segments."""
+        return _COLUMN_BYTES * sum(len(file.columns) for file in self.shared)
 
     # --- replacing the state
 
@@ -453,7 +459,7 @@ class ShardState:
 
     def add_shared(self, file: SharedSegment) -> None:
         """Add a shared segment to the shard, making its rows visible. Requires ``lock``."""
-        self.shared = (*self.shared, file)
+        self.shared = tuple(sorted((*self.shared, file), key=lambda one: one.low))
         self._shared_rows = {}
         fields = file.fields
         for name, version in self.tombstones.erased.items():

@@ -1,0 +1,42 @@
+"""Writes in-memory blocks of one measurement to a new dedicated segment."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from dsdbd.storage.blocks.tombstone import without_deleted
+from dsdbd.storage.digest.digests import sums_of_new_file
+from dsdbd.storage.measurement.head_table import segment_rows
+from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.state import ShardState
+
+
+def flush_blocks(
+    state: ShardState, name: str, blocks: Sequence[MemoryBlock], on_added: Callable[[], None] = lambda: None
+) -> Segment | None:
+    """Add a segment with the rows of ``blocks`` to the shard. Return None if all rows are deleted. Raises OSError.
+
+    The caller must hold ``files_lock``, so that no delete arrives before the segment is added. ``on_added`` is called
+    under the shard's lock at the moment at which the segment becomes visible.
+    """
+    with state.lock:
+        measurement = state.measurement(name)
+        types = dict(measurement.types)
+        number = measurement.allocate_segment_number()
+    numbers = np.unique(np.concatenate([block.runs().series for block in blocks]))
+    order, ranks, series, masks = state.segment_series(measurement, name, numbers)
+    rows = without_deleted(masks, segment_rows(blocks, types, ranks))
+    segment = None
+    if len(rows):
+        segment = state.directory.write(measurement.directory, order, series, rows, number, types)
+    sums = None if segment is None else sums_of_new_file(measurement, blocks, segment, order, rows)
+    with state.lock:
+        if segment is not None:
+            measurement.segments.append(segment)
+            if sums is not None:
+                measurement.sums[segment] = sums
+        on_added()
+    return segment

@@ -1,0 +1,231 @@
+"""Background compaction of shared segments, which moves large measurements to their own (dedicated) segments."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.storage.blocks.rows import join_fields
+from dsdbd.storage.blocks.value_table import ValueTable, concat_values
+from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space
+from dsdbd.storage.compaction.policy import balanced_suffix
+from dsdbd.storage.compaction.shared_merge import CorruptSharedSegment, SharedSource, merged_portions
+from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.shard.dedicated_flush import flush_blocks
+from dsdbd.storage.shard.placement import Placement
+from dsdbd.storage.shard.state import ShardState
+
+_MAX_SHARED_FILES = 24
+"""The number of shared segments at which they are compacted, however few values each measurement has in them."""
+_INDEX_MEMORY_DIVISOR = 4
+"""Shared segments are also compacted when their column tables use this fraction of the series index's memory."""
+_MIN_GROWTH = 3
+"""A compaction that only reduces the number of files reads at least this many times the values of its largest input."""
+_MIN_VALUES_TO_SEPARATE = 32_768
+"""The number of values from which a dedicated segment is cheaper than copying the values between shared segments."""
+_DECODED_VALUE_BYTES = 24
+
+
+class Separator:
+    """Compacts the shared segments of a loaded shard. The caller must hold ``merge_lock``.
+
+    Flushes and deletes wait only while a single dedicated segment is written. The inputs are replaced last, so a crash
+    leaves some rows in two files, which reads deduplicate.
+    """
+
+    def __init__(self, state: ShardState, throttle: Throttle) -> None:
+        self._state = state
+        self._throttle = throttle
+        self._placement = Placement(state)
+
+    def run(self, *, full: bool = False) -> int:
+        """Run the compactions that are due, and return their number. Raises OSError or CompactionStopped.
+
+        If ``full`` is True, all large measurements are separated.
+        """
+        state, began_s, count = self._state, time.time(), 0
+        full = full or state.directory.separation_due_s() <= began_s
+        newest = max((file.high for file in state.shared), default=0)
+        try:
+            # Later flushes schedule another run, and must not keep this run from ending.
+            while (plan := self._reserve(newest, full)) is not None:
+                files, names = plan
+                size_bytes = sum(file.size_bytes for file in files)
+                if not has_disk_space(state.directory.path, size_bytes, state.settings.reserve_bytes):
+                    return count
+                self._compact(files, names)
+                count += 1
+        except FileNotFoundError:
+            if not state.dropped:
+                raise
+        finally:
+            state.compacting = ()
+        with state.files_lock:
+            if not state.dropped:
+                self._update_deadline(newest, began_s)
+        return count
+
+    def _update_deadline(self, newest: int, began_s: float) -> None:
+        """Record whether large measurements still have rows in shared segments. Requires ``files_lock``."""
+        state, placement, files = self._state, self._placement, self._state.shared
+        counts = placement.counts(files)
+        is_large = placement.are_large(counts)
+        older = [file for file in files if file.low <= newest]
+        if any(placement.separable(is_large & (placement.counts(older)[: len(counts)] > 0), files)):
+            state.directory.schedule_separation()
+        elif any(placement.separable(is_large, files)):
+            state.directory.schedule_separation(began_s)
+        else:
+            state.directory.cancel_separation()
+
+    # --- planning
+
+    def _reserve(self, newest: int, full: bool) -> tuple[Sequence[SharedSegment], list[str]] | None:
+        """Return the next inputs and the measurements to move out of them, and stop flushes from merging the inputs."""
+        state = self._state
+        with state.files_lock:
+            files = [file for file in state.shared if file.low <= newest]
+            if state.dropped or not files:
+                return None
+            files, names = self._plan(files, full)
+            if not files:
+                return None
+            if len(files) == 1:
+                # The output is named after the range of its inputs, and needs a name that differs from theirs.
+                if files[0] is state.shared[-1]:
+                    empty = state.directory.write_shared((), files[0].high + 1, files[0].high + 1)
+                    with state.lock:
+                        state.add_shared(empty)
+                files += [file for file in state.shared if file.low > files[0].low][:1]
+            state.compacting = tuple(files)
+            return files, names
+
+    def _plan(self, files: list[SharedSegment], full: bool) -> tuple[list[SharedSegment], list[str]]:
+        """Return the adjacent files to compact, if any, and the sorted names of the measurements to move."""
+        placement = self._placement
+        counts = placement.counts(files)
+        is_large = placement.are_large(counts)
+        is_due = is_large if full else counts > self._state.directory.max_shared_values
+        due = self._numbers(list(placement.separable(is_due, files)))
+        if len(due):
+            chosen = files[next(at for at, file in enumerate(files) if placement.counts([file])[due].any()) :]
+            # Each value that is copied to another shared segment is paid for by a value that leaves them for good.
+            if full or 2 * int(counts[due].sum()) >= sum(file.values for file in chosen):
+                is_moved = is_due | (is_large & (counts >= _MIN_VALUES_TO_SEPARATE))
+                return self._limited(chosen, is_moved)
+        if self._crowding() < 1:
+            return [], []
+        chosen = files[balanced_suffix([file.values for file in files], _MIN_GROWTH) :]
+        counts = placement.counts(chosen)
+        return self._limited(chosen, (counts >= _MIN_VALUES_TO_SEPARATE) | placement.have_too_many_keys(counts > 0))
+
+    def _limited(self, files: list[SharedSegment], is_moved: Bools) -> tuple[list[SharedSegment], list[str]]:
+        """Return the first files whose row groups fit in memory together, and the marked measurements' names."""
+        sizes = np.cumsum([SharedSource.memory_bytes(file) for file in files])
+        count = max(_MIN_GROWTH, int(sizes.searchsorted(2 * self._state.settings.merge_memory_bytes)))
+        return files[:count], sorted(self._placement.separable(is_moved, files))
+
+    def _numbers(self, names: Sequence[str]) -> Int64s:
+        return np.array([self._state.catalog.fields.measurement(name) for name in names], np.int64)
+
+    def _crowding(self) -> float:
+        """Return the number or the index memory of the shared segments relative to its limit, whichever is higher."""
+        state = self._state
+        memory = state.shared_index_bytes() * _INDEX_MEMORY_DIVISOR / state.settings.series_bytes
+        return max(len(state.shared) / _MAX_SHARED_FILES, memory)
+
+    # --- compacting
+
+    def _compact(self, files: Sequence[SharedSegment], names: Sequence[str]) -> None:
+        """Move measurements to dedicated segments, and replace ``files`` with one file that has the other rows."""
+        state, added = self._state, list[Segment]()
+        try:
+            sources = [SharedSource(file) for file in files]
+            for name in names:
+                for values in self._batches(name, sources):
+                    added += self._move(name, values)
+                    self._rest(values)
+            del sources
+            self._replace(files, [field for name in names for field in state.catalog.fields.of(name)], added)
+        except CorruptSharedSegment as error:
+            state.quarantine_shared(error.file, error)
+        except Exception:
+            self._undo(files, added)
+            raise
+
+    def _batches(self, name: str, sources: Sequence[SharedSource]) -> Iterator[ValueTable]:
+        """Yield a measurement's values, oldest file first, in batches that fit in memory as a table."""
+        fields = np.array(self._state.catalog.fields.of(name), np.int64)
+        limit = self._placement.batch_values(name, [source.file for source in sources])
+        parts: list[ValueTable] = []
+        for source in sources:
+            start, stop = source.file.span_of(fields)
+            for first in range(start, stop, limit):
+                end = min(first + limit, stop)
+                if sum(map(len, parts)) + end - first > limit:
+                    yield concat_values(parts)
+                    parts = []
+                parts += source.read(first, end)
+        if parts:
+            yield concat_values(parts)
+
+    def _move(self, name: str, values: ValueTable) -> list[Segment]:
+        """Write a batch of a measurement's values to a dedicated segment, and return it unless they are all deleted."""
+        state, numbers = self._state, self._state.catalog.fields
+        values = values.in_order()
+        with state.files_lock:
+            if state.dropped:
+                raise CompactionStopped
+            with state.lock:
+                # This registers the measurement's series, which a dedicated segment does not do.
+                fields = state.fields.numbers_of(name) if state.shared_rows_of(name) else []
+            parts = join_fields(part.rows(numbers.field(field).key) for field, part in values.of_fields(fields))
+            segment = flush_blocks(state, name, [MemoryBlock.from_sorted(rows) for rows in parts]) if parts else None
+            state.file_changes += 1
+        return [] if segment is None else [segment]
+
+    def _replace(self, files: Sequence[SharedSegment], moved: Sequence[int], added: list[Segment]) -> None:
+        """Replace ``files`` with one shared segment that lacks the ``moved`` fields.
+
+        The tombstones need no update, because they refer to all shared segments at once.
+        """
+        state = self._state
+
+        def portions() -> Iterator[ValueTable]:
+            limit, deletes = state.settings.portion_values, state.tombstones
+            for values in merged_portions(files, [], moved, state.catalog, deletes, limit):
+                yield values
+                self._rest(values)
+
+        with state.directory.staged_shared(portions(), files[0].low, files[-1].high) as publish, state.files_lock:
+            # If an input was quarantined, a flush may have reused its number, which the output's name would cover.
+            if state.dropped or not set(files) <= set(state.shared):
+                return
+            added.clear()  # even a failed rename may survive a crash, so the dedicated segments must remain
+            output = publish()
+            with state.lock:
+                state.remove_shared(files)
+                state.add_shared(output)
+                state.discard(files)
+
+    def _undo(self, files: Sequence[SharedSegment], added: Sequence[Segment]) -> None:
+        """Remove the segments of a failed compaction, so that retries do not fill the disk with duplicates."""
+        state = self._state
+        with state.files_lock, state.lock:
+            for segment in added if set(files) <= set(state.shared) else ():
+                segments = state.measurement(segment.measurement).segments
+                if segment in segments:
+                    segments.remove(segment)
+                    state.discard([segment])
+
+    def _rest(self, values: ValueTable) -> None:
+        """Apply the rate limit, unless shared segments accumulate faster than it allows them to be compacted."""
+        if self._throttle.is_stopped():
+            raise CompactionStopped
+        if self._crowding() < 2:
+            self._throttle.rest(len(values) * _DECODED_VALUE_BYTES)
