@@ -58,6 +58,7 @@ from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.pgsql.listener import PgsqlListener
 from dsdbd.query_tracking.running_queries import RunningQueries
 from dsdbd.replication.handoff.service import HintedHandoff
+from dsdbd.replication.repair.scrub import Scrub
 from dsdbd.replication.repair.service import AntiEntropy
 from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
 from dsdbd.replication.takeovers import PendingTakeovers
@@ -318,6 +319,7 @@ async def _run_member(
             ShardCleanup(node, services.storage, services.detector).run(),
             OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
             *((services.repair.run(), services.transfer.run()) if node.config.data.enabled else ()),
+            *([Scrub(node, services.storage).run()] if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
             Backups(node, services.detector, applications.open_for_backups).run(),
             UnknownShards(node, services.storage, services.writer, services.deleter).run(),

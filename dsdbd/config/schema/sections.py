@@ -486,6 +486,10 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
             "Fully compact a shard after it has received no writes for this long.",
         ),
     ]
+    scrub_interval_s: Annotated[
+        float,
+        duration("scrub-interval", "168h", "Check every data file for corruption this often. 0: never.", least="0s"),
+    ]
     compact_min_file_count: Annotated[
         int,
         integer(

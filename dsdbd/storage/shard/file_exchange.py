@@ -13,17 +13,18 @@ import numpy as np
 
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.digest import Grid, TimeRanges
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.digests import Digester, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
-from dsdbd.storage.manifest.listing import SHARED_DIR
+from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile
 from dsdbd.storage.measurement.column_names import number_columns
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.segment.verification import verify_segment, verify_shared
+from dsdbd.storage.shard.disk_files import DiskFiles
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system.disk import durable_files
 
@@ -95,29 +96,30 @@ class FileExchange:
         finally:
             state.unpin(segments)
 
+    def on_disk(self) -> list[ListedFile]:
+        """List the segment files in the order of their paths, without loading the shard. Raises OSError."""
+        with self._current_state().files_lock:
+            return DiskFiles(self._current_state()).listing().files
+
     def verify(self) -> None:
         """Read all segment files from disk, and quarantine the corrupt ones. Raises OSError or ShardUnavailable."""
-        state = self._current_state()
-        state.load()
-        with state.lock:
-            found = [(one, segment) for one in state.made.values() for segment in one.segments]
-            shared, pinned = state.shared, state.files()
-            state.pin(pinned)
-        try:
-            for measurement, segment in found:
-                try:
-                    _read_segment(segment.path)
-                except CorruptData as error:
-                    state.quarantine(measurement, CorruptBlock(error.message, segment))
-            for file in shared:
-                try:
-                    with contextlib.closing(SharedSegment(file.path, 0, 0)) as uncached:
-                        uncached.number_columns(lambda table: number_columns(table, state.catalog))
-                        uncached.verify()
-                except CorruptData as error:
-                    state.quarantine_shared(file, error)
-        finally:
-            state.unpin(pinned)
+        for file in self.on_disk():
+            deque(self.verify_in_steps(file), maxlen=0)
+
+    def verify_in_steps(self, file: ListedFile, on_corrupt: Callable[[], None] = lambda: None) -> Iterator[int]:
+        """Do the work of ``verify`` for one file, yielding the number of bytes after each row group.
+
+        The file is not pinned, because a file that a compaction or a delete removes needs no check.
+        """
+        path = self._current_state().directory.path / file.path
+        with contextlib.suppress(FileNotFoundError):
+            try:
+                yield from verify_shared(path) if file.is_shared else verify_segment(path)
+            except CorruptData as error:
+                with self._current_state().files_lock:
+                    if file in self.on_disk():
+                        self._current_state().quarantine_file(path, error)
+                        on_corrupt()
 
     def adopt(self, measurement: str, path: Path, ranges: TimeRanges, sums: FileSums | None = None) -> None:
         """Move a segment file written by another replica into this shard.
@@ -193,15 +195,6 @@ class FileExchange:
             with contextlib.suppress(OSError):
                 target.rename(path)
             raise
-
-
-def _read_segment(path: Path) -> None:
-    """Decode a whole segment file without a cache. Raises CorruptData or OSError."""
-    with contextlib.closing(Segment(path, 0, 0)) as segment:
-        segment.read_tags()
-        numbers = np.arange(len(segment.run_starts), dtype=np.int64)
-        for group in range(segment.row_groups):
-            segment.read_group(group, numbers)
 
 
 def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums | None) -> BlockSums | None:
