@@ -32,11 +32,13 @@ class Limits(msgspec.Struct, frozen=True):
         piece_rows: The maximum number of rows per batch.
         text_rows: The maximum number of rows per batch if string fields, which may be long, are read.
         join_rows: Selections with fewer rows are combined with those from other blocks to reduce per-batch overhead.
+        trim_rows: The maximum number of timestamps that are read from a block at once to find the time range in it.
     """
 
     piece_rows: int = DEFAULT_BATCH_ROWS
     text_rows: int = 32_768
     join_rows: int = 16_384
+    trim_rows: int = 1 << 21
 
 
 class ScanSource(msgspec.Struct, frozen=True):
@@ -78,6 +80,19 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         """Return True if any selected block has rows outside the scan's time range."""
         lookups = [self.sources[part.source].lookup for part in parts]
         return any(lookup.min_ns < self.min_ns or lookup.max_ns > self.max_ns for lookup in lookups)
+
+    def trimmed(self, parts: list[RunSelection]) -> Iterator[list[RunSelection]]:
+        """Yield the row ranges within the scan's time range, in groups of series if that takes many timestamps."""
+        for part in parts:
+            if len(part) > 1 and part.rows() > self.limits.trim_rows:
+                cut = part.where((part.first_ns < self.min_ns) | (part.last_ns > self.max_ns))
+                if len(cut) > 1 and cut.rows() > self.limits.trim_rows:
+                    first = cut.position[: len(cut) // 2]
+                    for invert in (False, True):
+                        half = (one.where(np.isin(one.position, first, invert=invert)) for one in parts)
+                        yield from self.trimmed(list(filter(len, half)))
+                    return
+        yield self.narrow(parts, self.min_ns, self.max_ns)
 
     def narrow(self, parts: Sequence[RunSelection], low: int | Int64s, high: int | Int64s) -> list[RunSelection]:
         """Trim the selected row ranges to an inclusive time range.

@@ -78,14 +78,10 @@ class Scan(msgspec.Struct, frozen=True):
                 parts.append(part)
         # Charge the read budget for the timestamp search that trims the runs. Column reads are charged below.
         check_may_scan(sum(part.rows() for part in parts) // _TIMESTAMPS_PER_VALUE_COST)
-        if reader.exceeds_times(parts):
-            parts = reader.narrow(parts, reader.min_ns, reader.max_ns)
         strings = list(reader.types.values()).count(FieldType.STRING)
-        check_may_scan(sum(part.rows() for part in parts) * (1 + len(reader.types) + strings * _STRING_COST))
-        if self.edge is None:
-            yield from self._read_all(parts)
-        else:
-            yield from self._read_edge(parts, self.edge)
+        for group in reader.trimmed(parts) if reader.exceeds_times(parts) else [parts]:
+            check_may_scan(sum(part.rows() for part in group) * (1 + len(reader.types) + strings * _STRING_COST))
+            yield from self._read_all(group) if self.edge is None else self._read_edge(group, self.edge)
 
     def _series_to_merge(self, parts: Sequence[RunSelection], found: Bools | None) -> Bools | None:
         """Return a mask of the scan's series that need row-by-row deduplication, or None if there are none.

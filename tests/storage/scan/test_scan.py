@@ -35,7 +35,7 @@ times = st.one_of(st.integers(0, 12), st.sampled_from([MIN_NS, MAX_NS]))
 rows_written = st.lists(st.tuples(st.sampled_from(HOSTS), times, CELLS), min_size=1, max_size=14)
 bounds = st.one_of(st.integers(-1, 13), st.sampled_from([MIN_NS, MAX_NS]))
 edges = st.one_of(st.none(), st.builds(Edge, st.integers(1, 4), st.booleans()))
-limits = st.builds(Limits, st.integers(1, 9), st.integers(1, 9), st.integers(1, 9))
+limits = st.builds(Limits, st.integers(1, 9), st.integers(1, 9), st.integers(1, 9), st.integers(1, 9))
 chosen_hosts = st.sets(st.sampled_from(HOSTS), min_size=1)
 field_choices = st.one_of(st.just(()), st.sets(st.sampled_from("fisb"), min_size=1).map(tuple))
 deletions = st.lists(
@@ -161,6 +161,11 @@ def test_blocks_with_disjoint_time_ranges_are_read_without_copying() -> None:
 def test_small_selections_from_many_blocks_form_one_chunk() -> None:
     (piece,) = scan_of(far_apart(4, 500, 3), {"b"}, 400, 1_100, ()).pieces()
     assert piece.time_ns.tolist() == list(range(400, 1_101)) and len(piece.run_starts) == 1
+
+
+def test_large_selection_is_trimmed_in_groups_of_series() -> None:
+    scan = scan_of(far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), limits=Limits(trim_rows=1_000))
+    assert [len(piece.run_series) for piece in scan.pieces()] == [2, 2]
 
 
 def test_only_series_with_duplicate_timestamps_are_copied() -> None:
