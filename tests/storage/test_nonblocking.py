@@ -10,7 +10,6 @@ import pytest
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanRequest
-from dsdbd.storage.background.warmup import number_all_series
 from dsdbd.storage.nonblocking import (
     TemporarilyBlocked,
     WouldBlock,
@@ -123,7 +122,7 @@ def test_reading_a_file_raises_would_block(tmp_path: Path) -> None:
     shard.flush()
     with nonblocking(1_000), pytest.raises(WouldBlock):
         read(shard)
-    number_all_series(shard.state, lambda: False)
+    shard.state.number_all_series()
     with nonblocking(1_000), pytest.raises(TemporarilyBlocked):
         read(shard)
     expected = read(shard)

@@ -86,24 +86,25 @@ class ColdShard:
 
     def _summary_after_deletes(self, snapshot: Snapshot, stored: MeasurementSummary) -> MeasurementSummary:
         key = snapshot.version, snapshot.name, MeasurementSummary
-        found: MeasurementSummary | None = None if snapshot.unflushed else self._cache.get(key)
-        if found is None:
-            check_may_read()
-            # A few series usually prove that every field and tag key still exists.
-            for is_sample in (True, False):
-                wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=is_sample)
-                (found,) = self._read(snapshot.name, wanted, _live_summary)
-                if found[:2] == stored[:2]:
-                    break
-            if not snapshot.unflushed:
-                self._cache.put(key, found, _KEY_BYTES * (4 + len(found.fields) + len(found.tags)))
-        assert found is not None
+        known: MeasurementSummary | None = None if snapshot.unflushed else self._cache.get(key)
+        if known is not None:
+            return known
+        check_may_read()
+        # A few series usually prove that every field and tag key still exists.
+        wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=True)
+        (found,) = self._read(snapshot.name, wanted, _live_summary)
+        if found[:2] != stored[:2]:
+            (found,) = self._read(snapshot.name, wanted._replace(is_sample=False), _live_summary)
+        if not snapshot.unflushed:
+            self._cache.put(key, found, _KEY_BYTES * (4 + len(found.fields) + len(found.tags)))
         return found
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows."""
         wanted = Wanted(predicate, frozenset(), every_row=True)
-        (found,) = self._read(measurement, wanted, lambda *selected: iter([_live_series(*selected, predicate)]))
+        (found,) = self._read(
+            measurement, wanted, lambda snapshot, rows: iter([_live_series(snapshot, rows, predicate)])
+        )
         return found
 
     def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,7 +58,7 @@ class Listing(NamedTuple):
     leftovers: list[str]
 
 
-def list_files(root: Path, replaced: Container[Path], directories: Iterable[str] | None = None) -> Listing:
+def list_files(root: Path, replaced: Collection[Path], directories: Iterable[str] | None = None) -> Listing:
     """List all subdirectories of a shard, or the given ones, omitting the files in ``replaced``. Raises OSError."""
     listing = Listing([], [], [])
     if directories is None:
@@ -72,7 +72,7 @@ def list_files(root: Path, replaced: Container[Path], directories: Iterable[str]
     return listing
 
 
-def _add_directory(listing: Listing, root: Path, directory: str, replaced: Container[Path]) -> None:
+def _add_directory(listing: Listing, root: Path, directory: str, replaced: Collection[Path]) -> None:
     files = {}
     for entry in _entries(f"{root}/{directory}"):
         if (numbers := parse_segment_name(entry.name)) is not None:
