@@ -59,7 +59,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "index.series_table": {"_ZONE_ROWS": 4},
     "index.tag_values": {"_MAX_DICT_VALUES": 4, "_MAX_CACHED_PATTERNS": 2},
     "index_release": {"_MIN_CATALOG_BYTES": 1},
-    "inventory.live": {"_RUNS_PER_STEP": 8},
+    "inventory.live": {"_RUNS_PER_STEP": 8, "_DERIVED_BYTES": 1_024},
     "inventory.tags": {"_KEYS_PER_STEP": 4, "_MAX_PIECES": 3},
     "live_catalog.cache": {"_MIN_INVENTORIES": 1},
     "live_catalog.contents": {"_MAX_PENDING_COLUMNS": 16},

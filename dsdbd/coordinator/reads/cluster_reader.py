@@ -345,7 +345,7 @@ class ClusterReader:
         cancelled: Cancellation,
         when_behind: WhenBehind = WhenBehind.READ,
     ) -> OwnerResponse:
-        if request.kind in ("show", "samples"):
+        if request.kind in ("show", "samples", "labels"):
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
             is_small = request.kind == "schema" and _has_few_measurements(request)

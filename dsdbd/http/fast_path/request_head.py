@@ -35,7 +35,8 @@ _VERSION = " HTTP/1.1"
 _HEADER_NAME = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(rb"[\t\x20-\x7e]*")
 _PLAIN_QUERY = re.compile(r"[!$&'()*+,./0-9:;=?@A-Z_a-z~%-]*")
-_QUERY_PATH = r"/query|/prometheus(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*){1,2}/api/v1/query(?:_range)?"
+_PROMQL_ENDPOINT = r"query|query_range|series|labels|label/[A-Za-z0-9_]+/values"
+_QUERY_PATH = rf"/query|/prometheus(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*){{1,2}}/api/v1/(?:{_PROMQL_ENDPOINT})"
 _QUERY_LINE = re.compile(rf"(GET|POST) (({_QUERY_PATH})(?:\?({_PLAIN_QUERY.pattern}))?){re.escape(_VERSION)}")
 _MAX_FORM_BYTES = 4096
 _FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
@@ -170,6 +171,8 @@ def _parameters(query: str) -> dict[str, str] | None:
                 value = value.replace("%", "\\x").encode().decode("unicode_escape").encode("latin-1").decode()
             except UnicodeError:
                 return None
+        if name == "match%5B%5D":
+            name = "match[]"
         if name in params or "%" in name:
             return None
         if pair:

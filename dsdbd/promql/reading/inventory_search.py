@@ -38,7 +38,8 @@ class InventorySearch:
 
     Attributes:
         has_one_metric: A mask of the measurements for which that assumption always holds.
-        omitted: A mask of the measurements that are not searched, because their metrics depend on more than fields.
+        omitted: The measurements that are not searched, because the inventory does not determine their metrics.
+        is_self_contained: Whether the inventory determines the metrics of all measurements.
     """
 
     def __init__(self, inventory: Inventory, reader: ShardReader, selection: Selection) -> None:
@@ -46,17 +47,22 @@ class InventorySearch:
         has_name_tag = self._tags.with_key(NAME_LABEL)
         self._families = (inventory.measurements * 2 + has_name_tag).astype(np.int64)
         table = metric_table(inventory.names, inventory.fields, selection.exact_names())
-        is_stable = table.is_remote_write & ~self.measurements_of(~has_name_tag)
-        if len(unsure := inventory.deleted_from[(table.has_several_fields & ~is_stable)[inventory.deleted_from]]):
+        is_stable = table.is_remote_write & ~inventory.measurements_of(~has_name_tag)
+        unsure = inventory.deleted_from[(table.has_several_fields & ~is_stable)[inventory.deleted_from]]
+        if len(unsure):
             fields = list(inventory.fields)
             for at in unsure.tolist():
                 fields[at] = frozenset(reader.summary(inventory.names[at]).fields.items())
             table = metric_table(inventory.names, tuple(fields), selection.exact_names())
         self.has_one_metric: Bools = table.has_one_metric
-        self.omitted: Bools = table.has_changed_types | (table.has_only_markers & ~is_stable)
+        is_omitted = table.has_changed_types | (table.has_only_markers & ~is_stable)
+        if inventory.unlisted:
+            is_omitted |= np.array([name in inventory.unlisted for name in inventory.names], np.bool_)
+        self.omitted = inventory.unlisted.union(inventory.names_of(is_omitted))
+        self.is_self_contained = not self.omitted and not len(unsure)
         self._matches = []
         for group in table.groups:
-            metrics = group.matching(selection.matchers) & ~self.omitted[group.families >> 1]
+            metrics = group.matching(selection.matchers) & ~is_omitted[group.families >> 1]
             if metrics.any():
                 families = marks(group.families[metrics], 2 * len(inventory.names))
                 on_tags = (selection.without(group.label) if group.label else selection).matchers
@@ -64,10 +70,6 @@ class InventorySearch:
                 self._matches.append(
                     _Match(group, metrics, rows if families.all() else rows & families[self._families])
                 )
-
-    def measurements_of(self, rows: Bools) -> Bools:
-        """Return a mask of the measurements that have one of the rows."""
-        return marks(self._inventory.measurements[rows], len(self._inventory.names))
 
     def selected(self, rows: Bools) -> Bools:
         """Return the rows that belong to a selected series."""
@@ -156,8 +158,8 @@ def possible_measurements(inventory: Inventory, reader: ShardReader, selection: 
     # A scan also reads the bucket +Inf, and downsampling summaries that are stored after the time range.
     search = InventorySearch(inventory, reader, selection.without(BOUND_LABEL))
     certain, doubtful = inventory.times.between(selection.times_ns()[0], MAX_TIME_NS)
-    found = search.measurements_of(search.selected(certain | doubtful)) | search.omitted
-    return sorted(inventory.names[at] for at in np.flatnonzero(found).tolist())
+    found = inventory.measurements_of(search.selected(certain | doubtful))
+    return sorted(search.omitted.union(inventory.names_of(found)))
 
 
 def _added_values(group: MetricGroup, label: str) -> Any:

@@ -27,9 +27,13 @@ from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.storage import CatalogReader, Inventory
+from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
 _SERIES_AT_ONCE = 10_000
+_LOOKUP_COST, _SERIES_PER_VALUE = 1_000, 32
+"""Looking up a cached list costs as much as scanning this many values, and one more for this many series."""
+_ENTRY_BYTES = 500
 _SCANS_BEFORE_EXAMINING = 16
 """The number of measurements in one round of scans from which all small measurements are examined together instead."""
 
@@ -110,6 +114,7 @@ class _Lister(NamedTuple):
 
     def add_measurements(self, names: Sequence[str] | None) -> None:
         """Read the given measurements, or all of them, one at a time."""
+        check_may_wait()
         if names and isinstance(self.reader, CatalogReader):
             self.reader.load(names)
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=names):
@@ -124,17 +129,39 @@ class _Lister(NamedTuple):
 
     def add_inventory(self, inventory: Inventory) -> None:
         """Add what the inventory proves, and then read the measurements that may have further entries."""
+        check_may_scan(_LOOKUP_COST + inventory.tags.count // _SERIES_PER_VALUE)
+        certain, doubtful = inventory.times.between(*self.selection.times_ns())
+        if inventory.derived is None or self.request.kind == "series":
+            self._search(inventory, certain, doubtful)
+            return
+        # A dashboard's time range moves with each request, but it usually selects the same series.
+        key = self.request.kind, self.request.label, self.selection.matchers
+        rows = np.packbits(certain).tobytes() + np.packbits(doubtful).tobytes()
+        cached_rows, encoded = inventory.derived.get(key) or (None, b"")
+        if cached_rows == rows:
+            check_may_scan(len(encoded) // 4)
+            self.listed.texts.update(decode_msgpack(encoded, list[str]))
+        else:
+            own = Listed(set(), set())
+            if self._replace(listed=own)._search(inventory, certain, doubtful):
+                encoded = msgspec.msgpack.encode(own.texts)
+                inventory.derived.put(key, (rows, encoded), _ENTRY_BYTES + len(repr(key)) + len(rows) + len(encoded))
+            self.listed.texts.update(own.texts)
+        self.listed.check_size()
+
+    def _search(self, inventory: Inventory, certain: Bools, doubtful: Bools) -> bool:
+        """Add the entries, and return True if they depend only on the arguments."""
+        check_may_wait()
         search, times_ns = InventorySearch(inventory, self.reader, self.selection), self.selection.times_ns()
-        certain, doubtful = inventory.times.between(*times_ns)
         needs_scan = np.zeros_like(certain)
         if self.selection.matchers and not search.has_one_metric.all():
             needs_scan = ~search.has_one_metric.take(inventory.measurements)
         self._add_rows(search, certain & ~needs_scan)
-        self.add_measurements([inventory.names[at] for at in np.flatnonzero(search.omitted).tolist()])
+        self.add_measurements(sorted(search.omitted))
         left, count, examine = doubtful | (certain & needs_scan), 1, inventory.examine
         # Measurements have most labels in common, so the first few scans often make the others unnecessary.
         while not self.is_full() and (left := self._with_new_entries(search, left)).any():
-            chosen = np.flatnonzero(search.measurements_of(left))[:count]
+            chosen = np.flatnonzero(inventory.measurements_of(left))[:count]
             if examine is not None and len(chosen) >= _SCANS_BEFORE_EXAMINING and (left & ~needs_scan).any():
                 (certain, doubtful), examine = examine(*times_ns), None
                 self._add_rows(search, left & certain & ~needs_scan)
@@ -143,6 +170,7 @@ class _Lister(NamedTuple):
             self.add_measurements([inventory.names[at] for at in chosen.tolist()])
             left &= inventory.measurements > chosen[-1]
             count *= 4
+        return search.is_self_contained and count == 1
 
     def _add_rows(self, search: InventorySearch, rows: Bools) -> None:
         listed = self.listed

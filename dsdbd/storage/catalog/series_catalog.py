@@ -187,7 +187,8 @@ class CatalogEntry:
         new = list(self._new)  # read before ``_index``: building the index resets ``_new``
         if self._index is None:
             return new[first : first + most]
-        return self._index.keys.take(np.arange(first, min(first + most, len(self._index))))
+        keys, end = self._index.keys, min(first + most, len(self._index))
+        return [keys.key(first)] if end == first + 1 else keys.take(np.arange(first, end))
 
     def tag_keys(self, numbers: Int64s) -> Iterable[str]:
         """Return the union of the tag keys of the given series."""

@@ -22,13 +22,16 @@ from dsdbd.storage.inventory.table import Inventory, StoredFields
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Deletes, Presence, RunBounds, SeriesTimes
 from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.nonblocking import check_may_wait, locked
 from dsdbd.storage.scan.run_selection import MAX_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.sized_cache import SizedCache
 
 _RUNS_PER_STEP = 1 << 17
 _MEASUREMENT_BYTES, _SHARD_BYTES = 50, 1_500
+_DERIVED_BYTES = 512 << 10
 _Runs = tuple[Int64s, ...]
 """The measurement ID, series ID, first timestamp, last timestamp and highest version of each run."""
 
@@ -56,16 +59,25 @@ class LiveInventory:
         """The rows, sorted by measurement ID and series ID."""
         self._tags = TagTable()
         self._times = SeriesTimes.empty(0)
+        self._derived = SizedCache(_DERIVED_BYTES)
 
     def current(self, states: Sequence[ShardState]) -> Inventory:
-        """Return the inventory, including every write that has been acknowledged. Raises OSError or Overloaded."""
-        with self._lock:
+        """Return the inventory with every acknowledged write. Raises OSError, Overloaded or WouldBlock."""
+        with locked(self._lock):
             if [one.changes for one in self._cursors] != [state.changes for state in states]:
+                check_may_wait()
                 self._update(states)
             examine = partial(self._examine, states, self._tags.count)
             fields = tuple(self._fields)
             return Inventory(
-                self._names, fields, self._deleted_from, self._measurements, self._tags, self._times, examine
+                self._names,
+                fields,
+                self._deleted_from,
+                self._measurements,
+                self._tags,
+                self._times,
+                examine,
+                self._derived,
             )
 
     def _update(self, states: Sequence[ShardState]) -> None:
@@ -74,7 +86,7 @@ class LiveInventory:
         if not cursors or not all(map(ShardCursor.is_valid, cursors, states)):
             cursors = list(map(ShardCursor, states))
             self._times, self._fields, self._distinct_fields = SeriesTimes.empty(self._tags.count), [], {}
-            self._has_field = np.zeros(0, np.bool_)
+            self._has_field, self._derived = np.zeros(0, np.bool_), SizedCache(_DERIVED_BYTES)
             entries = (catalog.find(name) for name in set[str]().union(*(one.deleted_from for one in cursors)))
             self._deleted_from = np.array([one.number_of_measurement for one in entries if one is not None], np.int64)
         for cursor, state in zip(cursors, states, strict=True):
@@ -84,7 +96,7 @@ class LiveInventory:
                     self._times.add(runs, deleted)
         self._cursors = cursors
         self.size_bytes = self._tags.size_bytes() + self._times.size_bytes() + 2 * self._rows.nbytes
-        self.size_bytes += _MEASUREMENT_BYTES * len(self._names) + _SHARD_BYTES * len(states)
+        self.size_bytes += _MEASUREMENT_BYTES * len(self._names) + _SHARD_BYTES * len(states) + _DERIVED_BYTES
 
     def _advance(self, cursor: ShardCursor, state: ShardState) -> Additions:
         """Return the new rows of a shard, after making room for their measurements and fields."""
@@ -99,6 +111,9 @@ class LiveInventory:
 
     def _add_fields(self, measurement: int, fields: Iterable[tuple[str, FieldType]]) -> None:
         united = self._fields[measurement].union(fields)
+        if len(united) == len(self._fields[measurement]):
+            return
+        self._derived = SizedCache(_DERIVED_BYTES)
         if len(self._distinct_fields) > len(self._names):
             self._distinct_fields.clear()
         self._fields[measurement] = self._distinct_fields.setdefault(united, united)
@@ -172,6 +187,7 @@ class LiveInventory:
             tags,
         )
         self._counts[grown] += counts
+        self._derived = SizedCache(_DERIVED_BYTES)
 
     def _examine(self, states: Sequence[ShardState], count: int, min_ns: int, max_ns: int) -> Presence:
         """Return the presence of the first ``count`` rows, from each run and from the values of small measurements."""

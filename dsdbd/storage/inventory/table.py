@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import compress
 from typing import NamedTuple
 
-from dsdbd.model.columns import Int32s, Int64s
+from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.inventory.tags import TagTable
+from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Presence, SeriesTimes
+from dsdbd.storage.sized_cache import SizedCache
 
 StoredFields = frozenset[tuple[str, FieldType]]
 """The storage keys and types of a measurement's fields."""
@@ -23,6 +25,8 @@ class Inventory(NamedTuple):
         deleted_from: The measurements whose ``fields`` may include some without values, as indexes into ``names``.
         measurements: For each row, an index into ``names``.
         examine: A slower form of ``times.between``, which reads timestamps and therefore leaves fewer doubts.
+        derived: A cache for the readers, which is replaced when anything other than ``times`` changes.
+        unlisted: The measurements that have further rows, which the table does not describe.
     """
 
     names: tuple[str, ...]
@@ -32,3 +36,13 @@ class Inventory(NamedTuple):
     tags: TagTable
     times: SeriesTimes
     examine: Callable[[int, int], Presence] | None = None
+    derived: SizedCache | None = None
+    unlisted: frozenset[str] = frozenset()
+
+    def measurements_of(self, rows: Bools) -> Bools:
+        """Return a mask of the measurements that have one of the chosen rows."""
+        return marks(self.measurements[rows], len(self.names))
+
+    def names_of(self, measurements: Bools) -> list[str]:
+        """Return the names of the chosen measurements."""
+        return list(compress(self.names, measurements.tolist()))

@@ -73,6 +73,7 @@ class SeriesTimes:
         """Create the times from int64[2, n] arrays of minimums and maximums."""
         self._known = known
         self._possible = possible
+        self._newest_ns = int(known[1].max(initial=MIN_NS))
 
     @staticmethod
     def empty(count: int) -> SeriesTimes:
@@ -90,6 +91,7 @@ class SeriesTimes:
 
     def add(self, runs: RunBounds, deleted: tuple[Bools, Bools, Bools] | None = None) -> None:
         """Add runs. ``deleted`` is the result of ``Deletes.apply``."""
+        self._newest_ns = int(runs.last_ns.max(initial=self._newest_ns))
         if deleted is None:
             _widen(self._known, runs.rows, runs.first_ns, runs.last_ns)
             return
@@ -105,8 +107,11 @@ class SeriesTimes:
         """Return the series with points in an inclusive time range."""
         min_ns, max_ns = max(min_ns, MIN_NS + 1), min(max_ns, MAX_NS - 1)
         first_ns, last_ns = self._known
-        certain = _within(first_ns, min_ns, max_ns) | _within(last_ns, min_ns, max_ns)
-        possible = (first_ns <= max_ns) & (last_ns >= min_ns)
+        certain = last_ns >= min_ns
+        possible = certain.copy()
+        if self._newest_ns > max_ns:  # This must be read after the timestamps, because of concurrent additions.
+            certain = _within(first_ns, min_ns, max_ns) | _within(last_ns, min_ns, max_ns)
+            possible &= first_ns <= max_ns
         if self._possible is not None:
             possible |= (self._possible[0] <= max_ns) & (self._possible[1] >= min_ns)
         return Presence(certain, possible & ~certain)

@@ -16,7 +16,7 @@ from dsdbd.storage.live_catalog.cache import LiveCatalog, LiveCatalogs
 from dsdbd.storage.live_catalog.contents import MeasurementContents, find_contents
 from dsdbd.storage.live_catalog.segment_tags import read_matching
 from dsdbd.storage.live_catalog.time_bounds import have_points
-from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
@@ -109,7 +109,6 @@ class CatalogReader:
         )
         if count < _MIN_INVENTORY_MEASUREMENTS:
             return None
-        check_may_wait()
         return self._catalogs.inventory(self._schemas)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:

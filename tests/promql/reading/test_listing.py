@@ -127,7 +127,8 @@ class MetricHistory(History):
         return ListRequest(kind, tuple(selections[: choice([1, 1, 1, 2])]), choice(LABELS))
 
     def check(self) -> None:
-        for request in (self.request(), self.request()):
+        repeated = values_of(NAME_LABEL, times_ms=(self.random.choice([0, 0, 350]), 1_000))
+        for request in (self.request(), self.random.choice([self.request(), repeated])):
             found = listed(catalog_readers(self.store), request)
             assert found == listed(ShardSet.group(spans(self.store), self.store.measurement_cache), request), request
 

@@ -127,11 +127,12 @@ class QueryApi:
         )
 
     def accept(self, path: str, params: Mapping[str, str], sender: HasCredentials) -> ApiRequest | None:
-        """Authorize a request to ``query`` or ``query_range`` for the fast path. The path must have no escapes.
+        """Authorize a query or a request for a list for the fast path. The path must have no escapes.
 
         Returns None, without side effects, if the request is invalid or needs further checks.
         """
-        _, _, database, *name, _, _, endpoint = path.split("/")
+        prefix, _, endpoint = path.rpartition("/api/v1/")
+        _, _, database, *name = prefix.split("/")
         user = self._auth.known_user(sender.credentials) if self._auth.enabled else None
         if not self._catch_up.caught_up or not self._auth.may_read(user, database):
             return None
@@ -139,7 +140,11 @@ class QueryApi:
             policy = lookups.policy(self._node.metadata.state, database, "".join(name))
         except NotFound:
             return None
-        return ApiRequest(_PREFIXES[len(name)] + endpoint, endpoint, params, (database, policy.name), user)
+        label, selectors = "", [params["match[]"]] if "match[]" in params else []
+        if endpoint.startswith("label/"):
+            endpoint, label = "label/{name}/values", endpoint.split("/")[1]
+        route = _PREFIXES[len(name)] + endpoint
+        return ApiRequest(route, endpoint, params, (database, policy.name), user, selectors, label)
 
     async def answer(self, client: Client[_Response], request: ApiRequest) -> _Response:
         """Execute a request and send its result. Raises DSDBError or ConnectionError."""
@@ -192,10 +197,13 @@ class QueryApi:
         if request.endpoint in _FIXED_DATA:
             return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
         arguments = _LISTS[request.endpoint], request.params, request.selectors, request.label
-        wanted = await cancelled.guard(self._reader.work(query_parameters.list_request, *arguments))
+        parse = partial(query_parameters.list_request, *arguments)
+        is_short = sum(map(len, request.selectors)) + len(request.label) <= _MAX_INLINE_CHARS
+        wanted = parse() if is_short else await cancelled.guard(self._reader.work(parse))
         entries = await self._reader.promql.labels(wanted, request.source, cancelled)
         notes = {_TRUNCATED} if 0 < wanted.limit < len(entries) else set()
-        return _Data(response.listing(entries[: wanted.limit or None]), len(entries) * SERIES_COST, notes)
+        size = len(entries) * (SERIES_COST if wanted.kind == "series" else 1)
+        return _Data(response.listing(entries[: wanted.limit or None]), size, notes)
 
 
 def _description(request: ApiRequest) -> str:
