@@ -7,6 +7,7 @@ from setuptools import Extension, setup
 HEADERS = {
     "dsdbd/inputs/prometheus/compiled": ["request_reader.hpp", "../../model/line_protocol/text.hpp"],
     "dsdbd/model/compiled_digest": [],
+    "dsdbd/model/compiled_fields": [],
     "dsdbd/model/compiled_samples": [],
     "dsdbd/model/line_protocol/compiled": [
         "body_reader.hpp",

@@ -18,6 +18,7 @@ import zlib
 import numpy as np
 import pyarrow as pa
 
+from dsdbd.model.compiled_fields import all_accepted
 from dsdbd.model.field_type import FieldType, has_changed_types
 from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.words import NO_TEXTS, words_of
@@ -299,6 +300,10 @@ def match_schema(fields, tuple buckets not None):
 
     ``buckets`` belongs to the ``PersistentMap`` that holds the field types of each measurement.
     """
+    return all_accepted(fields, buckets, _match_schema)
+
+
+def _match_schema(fields, tuple buckets):
     cdef dict schemas = {}
     cdef tuple field
     cdef list keys = []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import lru_cache
 from typing import Annotated, Any
 
@@ -18,8 +19,13 @@ from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.words import NO_TEXTS
 
 try:
+    from dsdbd.model.compiled_fields import encode_fields
     from dsdbd.model.compiled_samples import uses_all_indices
 except ImportError:
+
+    def encode_fields(fields: Sequence[SampledField]) -> bytes:
+        """Return the MessagePack array of each field's measurement, key and index in ``TYPES``."""
+        return _encoder.encode([(name, key, _TYPE_INDICES[kind]) for name, key, kind in fields])
 
     def uses_all_indices(indices: Int32s, count: int) -> bool:
         """Return True if the distinct indices are exactly those from 0 to ``count - 1``."""
@@ -67,7 +73,7 @@ def encode_samples(samples: Samples) -> bytes:
     text_ends, texts = _encode_strings(samples.texts) if len(samples.texts) else (b"", b"")
     return _encoder.encode(
         _WireSamples(
-            msgspec.Raw(_encoder.encode([(name, key, _TYPE_INDICES[kind]) for name, key, kind in samples.fields])),
+            msgspec.Raw(encode_fields(samples.fields)),
             samples.key_of.astype("<i4", copy=False).tobytes(),
             samples.field_of.astype("<i4", copy=False).tobytes(),
             samples.time_ns.astype("<i8", copy=False).tobytes(),

@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import numpy as np
 
 from dsdbd.model.columns import Int64s, Points
-from dsdbd.model.samples import Samples
+from dsdbd.model.samples import SampledField, Samples
 from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
 try:
+    from dsdbd.model.compiled_fields import remembered_numbers
     from dsdbd.model.compiled_samples import pack_columns
 except ImportError:
+
+    def remembered_numbers(
+        fields: Sequence[SampledField], registry: int, numbers_of: Callable[[Sequence[SampledField]], Int64s]
+    ) -> Int64s:
+        """Return ``numbers_of(fields)``."""
+        del registry
+        return numbers_of(fields)
 
     def pack_columns(samples: Samples, fields: Int64s, series: Int64s) -> Int64s:
         """Return the column ID of each sample, given the IDs of ``samples.fields`` and ``samples.keys``."""
@@ -29,7 +37,7 @@ Assigning that many IDs takes milliseconds, which would hold up the single threa
 
 def field_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:
     """Return the catalog IDs of the fields in ``samples``, assigning new IDs as needed."""
-    return catalog.fields.numbers(samples.fields)
+    return remembered_numbers(samples.fields, catalog.id, catalog.fields.numbers)
 
 
 def values_of(samples: Samples, fields: Int64s, version: int, catalog: SeriesCatalog) -> ValueTable:

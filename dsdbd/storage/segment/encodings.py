@@ -20,6 +20,8 @@ DELTA = "DELTA_BINARY_PACKED"
 SPLIT = "BYTE_STREAM_SPLIT"
 """Used only for floats. Parquet also allows it for integers, but DuckDB 1.5 cannot read such columns."""
 
+NUMERIC_BATCH_ROWS = 16_384
+"""The rows that the writer encodes at a time if there are no long strings. Its default of 1,024 is slower."""
 _MAX_PAGE_ROWS = 131_072
 """Pages are compressed separately and row groups are read as a whole, so smaller pages would only waste space."""
 _MIN_VALUES_TO_SAMPLE = 64

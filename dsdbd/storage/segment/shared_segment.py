@@ -27,7 +27,12 @@ from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_o
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
 from dsdbd.storage.segment.columns import open_reader
-from dsdbd.storage.segment.encodings import choose_encoding, time_and_version_encodings, writer_options
+from dsdbd.storage.segment.encodings import (
+    NUMERIC_BATCH_ROWS,
+    choose_encoding,
+    time_and_version_encodings,
+    writer_options,
+)
 from dsdbd.storage.segment.format import NANOS, TIME, VERSION, RunTableLocation, encode_footer
 from dsdbd.storage.segment.shared_format import (
     SHARED_FORMAT,
@@ -104,7 +109,12 @@ def _options(values: ValueTable) -> dict[str, Any]:
     kinds = type_codes(fields_of(values.column[starts])).astype(np.int8).repeat(np.diff(starts, append=len(values)))
     for kind, dtype in ((FieldType.FLOAT, np.float64), (FieldType.INTEGER, np.int64)):
         encodings[kind.value] = choose_encoding(values.words[kinds == TYPES.index(kind)].view(dtype))
-    return writer_options(encodings, _STRING_COLUMNS)
+    # Statistics for series and fields are slow to compute, and those for measurements exclude the same row groups.
+    statistics = [name for name in _SCHEMA.names if name not in ("series", "field")]
+    return writer_options(encodings, _STRING_COLUMNS) | {
+        "write_statistics": statistics,
+        "write_batch_size": NUMERIC_BATCH_ROWS,
+    }
 
 
 def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: Int64s) -> ColumnBounds:
@@ -157,8 +167,13 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
 
 
 def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
-    used, codes = np.unique(places, return_inverse=True)
-    texts = pa.array([names[place] for place in used.tolist()], pa.binary() if isinstance(names[0], bytes) else None)
+    steps = np.diff(places)
+    if not (steps >> 1).any():  # the names are consecutive, which is usual
+        used, codes = names[int(places[0]) : int(places[-1]) + 1], places - places[0]
+    else:
+        distinct, codes = np.unique(places, return_inverse=True)
+        used = [names[place] for place in distinct.tolist()]
+    texts = pa.array(used, pa.binary())
     return pa.DictionaryArray.from_arrays(
         pa.array(codes.astype(np.int32).repeat(counts)), texts.cast(pa.string()), safe=False
     )

@@ -17,7 +17,12 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.rows import Rows, concat_rows, series_starts
-from dsdbd.storage.segment.encodings import choose_encoding, time_and_version_encodings, writer_options
+from dsdbd.storage.segment.encodings import (
+    NUMERIC_BATCH_ROWS,
+    choose_encoding,
+    time_and_version_encodings,
+    writer_options,
+)
 from dsdbd.storage.segment.format import (
     DEFAULT_LAYOUT,
     FIRST_FORMAT,
@@ -38,6 +43,7 @@ from dsdbd.system.disk import durable_files
 _TIME_TYPE = pa.timestamp("us", tz="UTC")
 _FIRST_TIME_TYPE = pa.timestamp("ns", tz="UTC")
 _TAG_TYPE = pa.dictionary(pa.int32(), pa.string())
+_MAX_LISTED_TAG_VALUES = 128
 
 
 def write_segment(path: Path, series: SeriesSet, rows: Rows, layout: SegmentLayout = DEFAULT_LAYOUT) -> Int64s:
@@ -243,11 +249,11 @@ class SegmentWriter:
         The oldest file format stores nanoseconds. Later formats store microseconds plus a remainder.
         """
         if self._format == FIRST_FORMAT:
-            return [pa.Array.from_buffers(_FIRST_TIME_TYPE, len(time_ns), [None, pa.py_buffer(_flat(time_ns))])]
+            return [_wrapped(_flat(time_ns), _FIRST_TIME_TYPE)]
         micros = time_ns // 1000
         rest = (time_ns - micros * 1000).astype(np.int32)
         self._nanos = self._nanos or bool(rest.any())
-        return [pa.Array.from_buffers(_TIME_TYPE, len(time_ns), [None, pa.py_buffer(micros)]), pa.array(rest)]
+        return [_wrapped(micros, _TIME_TYPE), pa.array(rest)]
 
     def _options(self, rows: Rows) -> dict[str, Any]:
         """Return the Parquet options for a file that starts with ``rows``. They apply to all row groups."""
@@ -260,9 +266,12 @@ class SegmentWriter:
                 column = rows.fields[key] if key in rows.fields else Column.missing(self._types[key], 0)
                 values = column.values if column.valid is None else column.values[column.valid]
                 encodings[name] = choose_encoding(values, thorough=self._thorough)
+        options = writer_options(encodings, strings)
+        if FieldType.STRING not in self._types.values():
+            options["write_batch_size"] = NUMERIC_BATCH_ROWS
         # Min/max statistics for tags and fields help only external readers. They slow down a flush, and take a large
         # share of a file with few rows.
-        return writer_options(encodings, strings) | {"write_statistics": self._thorough or [TIME, VERSION]}
+        return options | {"write_statistics": self._thorough or [TIME, VERSION]}
 
 
 class _TagDictionary:
@@ -275,6 +284,7 @@ class _TagDictionary:
         self._codes, kept = _used_values(tag.codes, len(tag.values))
         self.is_partial = bool((self._codes < 0).any())
         self._values = StringDictionary.of(tag.values).take(kept)
+        self._few = self._values.to_pylist() if len(kept) <= _MAX_LISTED_TAG_VALUES else None
 
     def array(self, series: Int64s, lengths: Int64s | None = None, *, large: bool = False) -> Any:
         """Return a dictionary array of the tag for the given series, each repeated ``lengths`` times.
@@ -284,9 +294,18 @@ class _TagDictionary:
         places, kept = _used_values(self._codes[series], len(self._values))
         if lengths is not None:
             places = np.repeat(places, lengths)
-        indices = pa.array(places, mask=places < 0 if self.is_partial else None)
-        texts = self._values.take(pa.array(kept))
-        return pa.DictionaryArray.from_arrays(indices, texts if large else texts.cast(pa.string()), safe=False)
+        indices = pa.array(places, mask=places < 0) if self.is_partial else _wrapped(places, pa.int32())
+        if self._few is not None:
+            # Building a short array is several times faster than calling Arrow's kernels.
+            texts = pa.array([self._few[at] for at in kept.tolist()], pa.large_string() if large else pa.string())
+        else:
+            texts = self._values.take(pa.array(kept))
+            texts = texts if large else texts.cast(pa.string())
+        return pa.DictionaryArray.from_arrays(indices, texts, safe=False)
+
+
+def _wrapped(values: npt.NDArray[Any], arrow_type: Any) -> Any:
+    return pa.Array.from_buffers(arrow_type, len(values), [None, pa.py_buffer(values)])
 
 
 def _used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:

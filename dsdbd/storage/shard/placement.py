@@ -163,13 +163,9 @@ class Placement:
         for name in map(state.catalog.fields.measurement_name, np.flatnonzero(is_marked).tolist()):
             if self._cells_per_value(name, files) > _MAX_CELLS_PER_VALUE:
                 continue
-            with state.lock:
-                series = state.measurement(name).series
-                is_known = bool(state.measurement(name).segments) and series.count == len(series.entry)
-                if not is_known:
-                    state.shared_rows_of(name)  # registers the series and their tag keys
-                is_narrow = len(series.tags) <= _MAX_DEDICATED_FILE_COLUMNS
-            if is_narrow:
+            fields = np.array(state.catalog.fields.of(name), np.int64)
+            series = series_of(np.concatenate([file.columns[_places(file, fields)] for file in files]))
+            if len(set(state.catalog.entry(name).tag_keys(np.unique(series)))) <= _MAX_DEDICATED_FILE_COLUMNS:
                 yield name
 
     def batch_values(self, name: str, files: Sequence[SharedSegment]) -> int:
@@ -185,12 +181,11 @@ class Placement:
         rows = values = 0
         held: set[int] = set()
         for file in files:
-            start, stop = file.span_of(np.array(fields, np.int64))
-            places = slice(*file.starts.searchsorted([start, stop]).tolist())
+            places = _places(file, np.array(fields, np.int64))
             # Fields that are written together have the same statistics.
             runs = np.stack([*(array[places] for array in file.bounds), series_of(file.columns[places])], axis=1)
             rows += int(np.unique(runs, axis=0)[:, 0].sum())
-            values += stop - start
+            values += int(runs[:, 0].sum())
             held.update(np.intersect1d(file.fields, fields).tolist())
         if len(held) > _MAX_DEDICATED_FILE_COLUMNS and rows < _MIN_ROWS_FOR_WIDE_FILE:
             return len(held)  # the metadata of such short columns outweighs their values
@@ -215,3 +210,8 @@ class Placement:
                     names.append(name)
                     total += values
         return names, total
+
+
+def _places(file: SharedSegment, fields: Int64s) -> slice:
+    """Return the range of a file's (field, series) pairs that belong to the measurement with the given fields."""
+    return slice(*file.starts.searchsorted(file.span_of(fields)).tolist())

@@ -50,7 +50,8 @@ class Separator:
         """
         state, began_s, count = self._state, time.time(), 0
         full = full or state.directory.separation_due_s() <= began_s
-        newest = max((file.high for file in state.shared), default=0)
+        with state.lock:
+            newest = max((file.high for file in state.shared), default=0)
         try:
             # Later flushes schedule another run, and must not keep this run from ending.
             while (plan := self._reserve(newest, full)) is not None:
@@ -88,47 +89,61 @@ class Separator:
     def _reserve(self, newest: int, full: bool) -> tuple[Sequence[SharedSegment], list[str]] | None:
         """Return the next inputs and the measurements to move out of them, and stop flushes from merging the inputs."""
         state = self._state
-        with state.files_lock:
-            files = [file for file in state.shared if file.low <= newest]
-            if state.dropped or not files:
-                return None
-            files, names = self._plan(files, full)
+        while not state.dropped:
+            # Planning can index the series of every measurement, so it must not hold the lock that flushes need.
+            with state.lock:
+                files = [file for file in state.shared if file.low <= newest]
+            files, names = self._plan(files, full) if files else ([], [])
             if not files:
-                return None
-            if len(files) == 1:
-                # The output is named after the range of its inputs, and needs a name that differs from theirs.
-                if files[0] is state.shared[-1]:
-                    empty = state.directory.write_shared((), files[0].high + 1, files[0].high + 1)
-                    with state.lock:
-                        state.add_shared(empty)
-                files += [file for file in state.shared if file.low > files[0].low][:1]
-            state.compacting = tuple(files)
-            return files, names
+                break
+            with state.files_lock:
+                if not state.dropped and set(files) <= set(state.shared):
+                    # The output is named after the range of its inputs, and needs a name that differs from theirs.
+                    state.compacting = tuple(files) if len(files) > 1 else (files[0], self._file_after(files[0]))
+                    return state.compacting, names
+        return None
+
+    def _file_after(self, file: SharedSegment) -> SharedSegment:
+        """Return the next shared segment, which is created empty if there is none. Requires ``files_lock``."""
+        state = self._state
+        found = next((one for one in state.shared if one.low > file.low), None)
+        if found is None:
+            found = state.directory.write_shared((), file.high + 1, file.high + 1)
+            with state.lock:
+                state.add_shared(found)
+        return found
 
     def _plan(self, files: list[SharedSegment], full: bool) -> tuple[list[SharedSegment], list[str]]:
         """Return the adjacent files to compact, if any, and the sorted names of the measurements to move."""
         placement = self._placement
         counts = placement.counts(files)
         is_large = placement.are_large(counts)
-        is_due = is_large if full else counts > self._state.directory.max_shared_values
-        due = self._numbers(list(placement.separable(is_due, files)))
-        if len(due):
-            chosen = files[next(at for at, file in enumerate(files) if placement.counts([file])[due].any()) :]
-            # Each value that is copied to another shared segment is paid for by a value that leaves them for good.
-            if full or 2 * int(counts[due].sum()) >= sum(file.values for file in chosen):
-                is_moved = is_due | (is_large & (counts >= _MIN_VALUES_TO_SEPARATE))
-                return self._limited(chosen, is_moved)
+        due = np.flatnonzero(is_large if full else counts > self._state.directory.max_shared_values)
+        # The first test is cheap, and avoids examining each measurement after every flush.
+        if self._inputs(files, due, full):
+            is_moved = is_large if full else is_large & (counts >= _MIN_VALUES_TO_SEPARATE)
+            is_moved[due] = True
+            names = sorted(placement.separable(is_moved, files))
+            if chosen := self._inputs(files, np.intersect1d(due, self._numbers(names)), full):
+                return self._within_memory(chosen), names
         if self._crowding() < 1:
             return [], []
-        chosen = files[balanced_suffix([file.values for file in files], _MIN_GROWTH) :]
+        chosen = self._within_memory(files[balanced_suffix([file.values for file in files], _MIN_GROWTH) :])
         counts = placement.counts(chosen)
-        return self._limited(chosen, (counts >= _MIN_VALUES_TO_SEPARATE) | placement.have_too_many_keys(counts > 0))
+        is_moved = (counts >= _MIN_VALUES_TO_SEPARATE) | placement.have_too_many_keys(counts > 0)
+        return chosen, sorted(placement.separable(is_moved, chosen))
 
-    def _limited(self, files: list[SharedSegment], is_moved: Bools) -> tuple[list[SharedSegment], list[str]]:
-        """Return the first files whose row groups fit in memory together, and the marked measurements' names."""
+    def _inputs(self, files: list[SharedSegment], due: Int64s, full: bool) -> list[SharedSegment]:
+        """Return the files to rewrite in order to move the measurements ``due``, or none if that does not pay yet."""
+        moved = [int(self._placement.counts([file])[due].sum()) for file in files] if len(due) else []
+        chosen = files[next((at for at, count in enumerate(moved) if count), len(files)) :]
+        # Each value that is copied to another shared segment is paid for by a value that leaves them for good.
+        return chosen if full or 2 * sum(moved) >= sum(file.values for file in chosen) else []
+
+    def _within_memory(self, files: list[SharedSegment]) -> list[SharedSegment]:
+        """Return the first files whose row groups fit in memory together."""
         sizes = np.cumsum([SharedSource.memory_bytes(file) for file in files])
-        count = max(_MIN_GROWTH, int(sizes.searchsorted(2 * self._state.settings.merge_memory_bytes)))
-        return files[:count], sorted(self._placement.separable(is_moved, files))
+        return files[: max(_MIN_GROWTH, int(sizes.searchsorted(2 * self._state.settings.merge_memory_bytes)))]
 
     def _numbers(self, names: Sequence[str]) -> Int64s:
         return np.array([self._state.catalog.fields.measurement(name) for name in names], np.int64)
