@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import bisect
 import functools
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
@@ -22,13 +22,20 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.scan import SeriesSet
+from dsdbd.storage.blocks.predicate_index import PredicateIndex
 from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan
 
 NOT_DELETED = -(1 << 63)
 """Sentinel version that is lower than every row version, so it deletes nothing."""
 _MAX_NS = (1 << 63) - 1
 _FORMAT = 1
+_SERIES_PER_PREDICATE = 200
+"""The number of series whose tag values can be looked up for the cost of evaluating one predicate."""
+_PREDICATE_COST = 2_000
+"""The fixed cost of evaluating a predicate, as an equivalent number of values read."""
 
 
 class DeletedRanges:
@@ -95,25 +102,92 @@ class Tombstone(msgspec.Struct, frozen=True):
         )
 
 
+class _Table(NamedTuple):
+    """Tombstones in columns.
+
+    Attributes:
+        predicates: Their predicates, and those of the tables that extend this one.
+        columns: The predicate IDs, start times, end times and versions.
+        ranges: The deleted time ranges by predicate ID, as far as they have been needed.
+    """
+
+    predicates: PredicateIndex
+    columns: Int64s
+    ranges: dict[int, DeletedRanges]
+
+    def extended(self, new: Sequence[Tombstone]) -> _Table:
+        """Return a table that also has the ``new`` tombstones."""
+        rows = [(self.predicates.add(one.predicate), one.min_ns, one.max_ns, one.version) for one in new]
+        ranges = self.ranges.copy()
+        for row in rows:
+            ranges.pop(row[0], None)
+        columns = np.concatenate([self.columns, np.array(rows, np.int64).reshape(-1, 4).T], axis=1)
+        return _Table(self.predicates, np.ascontiguousarray(columns), ranges)
+
+
 class MeasurementTombstones(tuple[Tombstone, ...]):
-    """The tombstones of one measurement, with their deleted time ranges combined per tag predicate."""
+    """The tombstones of one measurement, which are indexed by time range and tag predicate on first use."""
+
+    _indexed: _Table | None = None
+
+    @property
+    def _table(self) -> _Table:
+        if self._indexed is None:
+            check_may_read()
+            self._indexed = _Table(PredicateIndex(), np.empty((4, 0), np.int64), {}).extended(self)
+        return self._indexed
+
+    def extended(self, new: Sequence[Tombstone]) -> MeasurementTombstones:
+        """Return these tombstones followed by ``new``, without indexing the former again."""
+        after = MeasurementTombstones((*self, *new))
+        if self:
+            after._indexed = self._table.extended(new)
+        return after
+
+    def deleted_times(self, predicate: TagPredicate | None) -> DeletedRanges:
+        """Return the combined time ranges of the tombstones that have exactly this predicate."""
+        index, columns, ranges = self._table
+        number = index.ids.get(predicate, -1)
+        if number not in ranges:
+            check_may_read()
+            ranges[number] = DeletedRanges(*columns[1:, np.flatnonzero(columns[0] == number)])
+        return ranges[number]
+
+    def predicates(self, min_ns: int, max_ns: int, series: SeriesSet | None = None) -> list[TagPredicate | None]:
+        """Return the distinct predicates of the tombstones that overlap an inclusive time range.
+
+        If ``series`` is given, predicates that match none of them may be omitted. Raises WouldBlock.
+        """
+        index, (ids, starts, ends, _), _ = self._table
+        in_time = ids[(starts <= max_ns) & (ends >= min_ns)]
+        if not len(in_time):
+            return []
+        wanted: Bools = np.zeros(len(index.predicates), np.bool_)
+        wanted[in_time] = True
+        if series is None or len(series) > _SERIES_PER_PREDICATE * np.count_nonzero(wanted[1:]):
+            return [index.predicates[number] for number in np.flatnonzero(wanted).tolist()]
+        found = index.candidates(series)
+        return [index.predicates[number] for number in found if number < len(wanted) and wanted[number]]
+
+    def is_independent(self, other: Tombstone) -> bool:
+        """Return True if ``other`` neither covers one of these tombstones nor is covered by one."""
+        index, (ids, starts, ends, versions), _ = self._table
+        same = ids == index.ids.get(other.predicate, -1)
+        wider = (starts <= other.min_ns) & (ends >= other.max_ns) & (versions >= other.version)
+        narrower = (starts >= other.min_ns) & (ends <= other.max_ns) & (versions <= other.version)
+        return not ((wider & (same | (ids == 0))) | (narrower & (same | (other.predicate is None)))).any()
 
     @functools.cached_property
-    def hidden(self) -> Mapping[TagPredicate | None, DeletedRanges]:
-        """The deleted time ranges for each tag predicate."""
-        found: dict[TagPredicate | None, list[Tombstone]] = {}
-        for one in self:
-            found.setdefault(one.predicate, []).append(one)
-        return {
-            predicate: DeletedRanges(*zip(*((one.min_ns, one.max_ns, one.version) for one in some), strict=True))
-            for predicate, some in found.items()
-        }
+    def _newest_version(self) -> int:
+        return int(self._table.columns[3].max(initial=NOT_DELETED))
 
     def hides(self, other: Tombstone) -> bool:
         """Return True if the tombstones in this collection together delete every row that ``other`` deletes."""
+        if other.version > self._newest_version:
+            return False  # A new delete ends here, before any time ranges are combined.
         return any(
-            self.hidden[predicate].min_version(other.min_ns, other.max_ns) >= other.version
-            for predicate in {None, other.predicate} & self.hidden.keys()
+            self.deleted_times(predicate).min_version(other.min_ns, other.max_ns) >= other.version
+            for predicate in {None, other.predicate}
         )
 
     @functools.cached_property
@@ -152,24 +226,27 @@ def deletion_masks(
     select: Callable[[TagPredicate], Int64s],
     min_ns: int,
     max_ns: int,
+    series: SeriesSet | None = None,
 ) -> tuple[DeletionMask, ...]:
     """Return a ``DeletionMask`` (deleted time ranges and affected series) for the relevant tombstones.
 
     A tombstone is relevant if it may affect the given series in the inclusive time range. ``numbers`` holds distinct
     series IDs in any order, and each mask is aligned with it. ``select`` returns the IDs of the series that match a
-    predicate.
+    predicate. ``series`` supplies the tags of ``numbers``, by which the tombstones of other series are skipped.
     """
-    found = []
-    for predicate, times in tombstones.hidden.items():
-        if not times.overlaps(np.array([min_ns]), np.array([max_ns]))[0]:
-            continue
-        if predicate is None:
-            series: Bools = np.ones(len(numbers), dtype=np.bool_)
-        else:
-            series = np.isin(numbers, select(predicate))
-        if series.any():
-            found.append(DeletionMask(series, times))
-    return tuple(found)
+    found = affected_series(tombstones.predicates(min_ns, max_ns, series), numbers, select) if tombstones else ()
+    return tuple(DeletionMask(mask, tombstones.deleted_times(predicate)) for predicate, mask in found)
+
+
+def affected_series(
+    predicates: Iterable[TagPredicate | None], numbers: Int64s, select: Callable[[TagPredicate], Int64s]
+) -> Iterator[tuple[TagPredicate | None, Bools]]:
+    """Yield each predicate that matches any of the series ``numbers``, with a mask of these. Raises WouldBlock."""
+    for predicate in predicates:
+        check_may_scan(_PREDICATE_COST + len(numbers))
+        mask = np.ones(len(numbers), np.bool_) if predicate is None else np.isin(numbers, select(predicate))
+        if mask.any():
+            yield predicate, mask
 
 
 def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:

@@ -8,12 +8,13 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
+from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.predicate import EVERY_SERIES
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
-from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
+from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
@@ -153,7 +154,7 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
             measurement = state.find(name)
             if measurement is None:
                 return None
-            if state.shared_rows_of(name) is not shared or state.tombstones.of(name) != tombstones:
+            if state.shared_rows_of(name) is not shared or state.tombstones.of(name) is not tombstones:
                 continue
             numbered = not state.has_unnumbered_series(name)
             # Sorted blocks are reused by later readers, but with many shards it is faster to sort all rows together.
@@ -231,11 +232,12 @@ def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) 
     if not pinned:
         return []
     first = pinned[0]
+    chosen = SelectedSeries(first.measurement.index, request)
     sources, loose, values, types = [], [], [], dict(first.types)
     for one in pinned:
         if one.types != types and any(types.setdefault(key, kind) is not kind for key, kind in one.types.items()):
             return None
-        if one.tombstones:
+        if one.tombstones and chosen.is_affected(one.tombstones):
             return None
         sources += one.sources
         loose += one.loose
@@ -243,7 +245,7 @@ def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) 
     find = first.state.catalog.fields.find
     fields = [find(request.measurement, key, kind) for key, kind in types.items()] if values else []
     settings = first.state.settings
-    return SelectedSeries(first.measurement.index, request).scan_small(sources, types, settings, loose, values, fields)
+    return chosen.scan_small(sources, types, settings, loose, values, fields)
 
 
 def _general_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[ScanChunk]:
@@ -280,14 +282,25 @@ class SelectedSeries:
     def __init__(self, index: SeriesIndex, request: ScanRequest) -> None:
         self._index = index
         self._request = request
-        check_may_scan(len(index) // _SERIES_PER_VALUE)
-        self._numbers = index.select(request.predicate)
+        self._numbers = self._select(request.predicate)
         self._series = index.subset(request.measurement, self._numbers)
 
     def deletions(self, tombstones: MeasurementTombstones) -> tuple[DeletionMask, ...]:
         """Return the deletion masks that the tombstones produce for the selected series and time range."""
-        check_may_wait()
-        return deletion_masks(tombstones, self._numbers, self._index.select, self._request.min_ns, self._request.max_ns)
+        request = self._request
+        masks = deletion_masks(tombstones, self._numbers, self._select, request.min_ns, request.max_ns, self._series)
+        if masks:
+            check_may_wait()
+        return masks
+
+    def is_affected(self, tombstones: MeasurementTombstones) -> bool:
+        """Return True if any tombstone applies to the selected series and time range."""
+        predicates = tombstones.predicates(self._request.min_ns, self._request.max_ns, self._series)
+        return any(affected_series(predicates, self._numbers, self._select))
+
+    def _select(self, predicate: TagPredicate) -> Int64s:
+        check_may_scan(len(self._index) // _SERIES_PER_VALUE)
+        return self._index.select(predicate)
 
     def scan_small(
         self,

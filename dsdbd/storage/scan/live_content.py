@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Block, Runs
 from dsdbd.storage.blocks.row_ranges import coalesce
@@ -18,6 +18,7 @@ _DELETION_CHECK_BATCH_ROWS = 262_144
 """The number of rows checked against tombstones per batch. A batch takes a few milliseconds."""
 _FIELD_CHECK_BATCH_ROWS = 32_768
 """Field values read per batch. The limit is lower because values may be long strings."""
+_SAMPLED_SERIES = 8
 
 
 class LiveContent(NamedTuple):
@@ -38,6 +39,32 @@ def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
         return LiveContent(series, {})
     empty = _empty_fields(block, masks)
     return LiveContent(series, {key: kind for key, kind in block.fields.items() if key not in empty})
+
+
+def sampled_content(
+    block: Block, tag_key_sets: Int32s, masks_of: Callable[[Int64s], Sequence[DeletionMask]]
+) -> LiveContent:
+    """Return a subset of ``live_content`` from a few rows, at a cost that only the deletes of their series affect.
+
+    ``tag_key_sets`` identifies the tag keys of each series in the block, and ``masks_of`` returns the deletes of the
+    given series IDs. Raises CorruptData or OSError.
+    """
+    runs = block.runs()
+    if not len(runs.series):
+        return LiveContent(runs.series, {})
+    spread = np.linspace(0, len(runs.series) - 1, _SAMPLED_SERIES).astype(np.int64)
+    chosen = np.union1d(spread, np.unique(tag_key_sets, return_index=True)[1])
+    series, starts = runs.series[chosen], runs.starts[chosen]
+    rows = np.union1d(starts, starts + runs.lengths[chosen] - 1)
+    ranges, places = coalesce(rows, rows + 1), starts.searchsorted(rows, side="right") - 1
+    masks = masks_of(series)
+    hidden = deleted_rows(masks, Rows(places, block.times(*ranges), block.versions(*ranges), {})) if masks else None
+    visible: Bools = np.ones(len(rows), dtype=np.bool_) if hidden is None else ~hidden
+    if not visible.any():
+        return LiveContent(series[:0], {})
+    valid = {key: block.column(key, *ranges).valid for key in block.nullable_fields}
+    empty = {key for key, mask in valid.items() if mask is not None and not mask[visible].any()}
+    return LiveContent(series[places[visible]], {key: kind for key, kind in block.fields.items() if key not in empty})
 
 
 def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:

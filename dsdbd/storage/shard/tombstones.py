@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, KeysView, Mapping, Sequence
+from itertools import chain
 
 import numpy as np
 from msgspec.structs import replace
@@ -37,6 +38,8 @@ _MIN_TOMBSTONES_TO_APPEND = 1_000
 
 Below this number, the whole file is rewritten, because older DSDB versions cannot read a file with appended tombstones.
 """
+_MAX_CHECKED_SEPARATELY = 64
+"""The number of new tombstones of a measurement up to which comparing each with the others is faster than sorting."""
 
 
 class ShardTombstones:
@@ -105,7 +108,12 @@ class ShardTombstones:
             if self.merge_output is not None and self.merge_output[0] == tombstone.measurement:
                 files |= {self.merge_output[1]}
             new.append(replace(tombstone, files=files))
-        after = add_tombstones(self.all, new)
+        added = by_measurement(add_tombstones((), new))
+        is_extension = all(
+            len(some) <= _MAX_CHECKED_SEPARATELY and all(map(self.of(name).is_independent, some))
+            for name, some in added.items()
+        )
+        after = (*self.all, *chain(*added.values())) if is_extension else add_tombstones(self.all, new)
         if len(after) > len(self.all) and len(after) > MAX_SHARD_TOMBSTONES:
             raise Overloaded(
                 f"shard {self._shard_id} has reached the limit of {MAX_SHARD_TOMBSTONES} tombstones; retry after older "
@@ -123,9 +131,13 @@ class ShardTombstones:
             except OSError:
                 self._appended = len(after)  # force a full rewrite next time, which removes any partial line
                 raise
-            self._set(after)
         else:
-            self._store(after)
+            self._directory.store_tombstones(after)
+            self._appended = 0
+        if is_extension:
+            self._extend(after, added)
+        else:
+            self._set(after)
 
     def add_file(self, segment: Segment) -> None:
         """Before importing a segment, add it to the affected files of each overlapping tombstone.
@@ -190,7 +202,17 @@ class ShardTombstones:
         for name, some in self._by_measurement.items():
             if (known := before.get(name)) == some:
                 self._by_measurement[name] = known  # reuse the object to keep its cached deleted ranges
-        erased: dict[str, int] = {}
+        self._note_erased({}, tombstones)
+
+    def _extend(self, tombstones: tuple[Tombstone, ...], added: Mapping[str, MeasurementTombstones]) -> None:
+        """Like ``_set``, for tombstones that consist of the current ones and ``added``."""
+        extended = {name: self.of(name).extended(some) for name, some in added.items()}
+        self.all = tombstones
+        self._without_files = None
+        self._by_measurement = self._by_measurement | extended
+        self._note_erased(dict(self.erased), chain(*added.values()))
+
+    def _note_erased(self, erased: dict[str, int], tombstones: Iterable[Tombstone]) -> None:
         for tombstone in tombstones:
             if tombstone.predicate is None and (tombstone.min_ns, tombstone.max_ns) == (MIN_NS, MAX_NS):
                 name, version = tombstone.measurement, tombstone.version
@@ -235,7 +257,9 @@ class ShardTombstones:
         The caller must hold the shard's lock, which protects the series index.
         """
         tombstones = self.of(measurement)
-        return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns) if tombstones else ()
+        if not tombstones:
+            return ()
+        return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns, index.subset(measurement, numbers))
 
     def without_deleted(self, values: ValueTable, catalog: SeriesCatalog) -> ValueTable:
         """Return ``values``, which must be sorted, without the values deleted by tombstones."""
