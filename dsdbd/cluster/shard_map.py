@@ -1,4 +1,4 @@
-"""Maps shards to their owners, using an index that is rebuilt whenever the metadata changes."""
+"""Maps shards to their owners, using an index that is rebuilt only when the shard layout changes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.errors import NotOwner
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import closed_shards
+from dsdbd.meta.state.layout import same_layout
 from dsdbd.meta.state.lookups import stored_names
 from dsdbd.storage import ShardKey
 
@@ -53,6 +54,9 @@ class ShardMap:
         state, own, known = self._metadata.state, self._own_id(), self._index
         if known is not None and known[0] == own and known[1].state is state:
             return known[1]
+        if known is not None and known[0] == own and same_layout(known[1].state, state):
+            self._index = known = own, known[1]._replace(state=state)
+            return known[1]
         places = {place.shard.id: place for place in lookups.stored_shards(state)}
         elsewhere = frozenset(one for one, place in places.items() if own not in lookups.write_targets(place.shard))
         index = _Index(state, places, elsewhere, closed_shards(state))
@@ -60,12 +64,17 @@ class ShardMap:
         return index
 
     def all(self) -> dict[int, ShardPlace]:
-        """Return all retained shards by ID. Do not modify the dict; it is reused until the metadata changes."""
+        """Return all retained shards by ID. Do not modify the dict; it is reused until the layout changes.
+
+        Use ``get`` for anything that is not part of the layout (``meta.state.layout``), such as field types.
+        """
         return self._now().places
 
     def get(self, shard_id: int) -> ShardPlace | None:
         """Return the shard with the given ID, or None if there is none."""
-        return self._now().places.get(shard_id)
+        index = self._now()
+        place = index.places.get(shard_id)
+        return None if place is None else lookups.in_same_layout(index.state, place)
 
     def elsewhere(self) -> frozenset[int]:
         """Return the IDs of the shards that this node neither owns nor is receiving."""

@@ -78,8 +78,8 @@ def requested_shards(state: MetaState, by_id: Mapping[int, ShardPlace], request:
     wanted = set(request.shards)
     owner = state.databases.get(request.database)
     policy = None if owner is None else lookups.resolve_policy(owner, request.policy or None)
-    found = map(by_id.get, dict.fromkeys(request.shards))
-    places = sorted([place for place in found if place is not None and place.policy is policy], key=_start)
+    found = (lookups.in_same_layout(state, by_id[one]) for one in dict.fromkeys(request.shards) if one in by_id)
+    places = sorted([place for place in found if place.policy is policy], key=_start)
     if len(places) == len(wanted):
         return tuple(places)
     is_delete = not places and request.kind in ("schema", "rows")

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.layout import same_layout
 from dsdbd.storage.index.hash_table import HashTable
 
 if TYPE_CHECKING:
@@ -98,11 +99,12 @@ class KnownSeries:
         ``epochs`` has the series epoch of each node that may reject series, or None if the node has not reported one.
         """
         is_outdated, self._epochs = epochs != self._epochs, epochs
-        if state is not self._state:
+        if self._state is None or not same_layout(self._state, state):
             shards = {(place.shard.id, place.shard.owners) for place in lookups.all_shards(state)}
             # A full set also makes room for a new shard group.
             is_outdated |= shards != self._shards and not (shards > self._shards and self._series.free_entries)
-            self._state, self._shards = state, shards
+            self._shards = shards
+        self._state = state
         if is_outdated:
             self._series = SeriesSet(self._max_bytes)
         return None if None in epochs.values() or time.monotonic() < self._suspended_until_s else self._series

@@ -255,10 +255,13 @@ def _only_group(first_ns: int, last_ns: int, groups: Sequence[ShardGroup]) -> Sh
 
 def group_positions(times_ns: Int64s, groups: Sequence[ShardGroup]) -> Int64s:
     """Return the index in ``groups`` for each timestamp, or -1 if no shard group covers it."""
+    first_ns, last_ns = _bounds(times_ns) if len(times_ns) else (0, 0)
+    skipped = max(bisect_right(groups, first_ns, key=_start) - 1, 0)
+    groups = groups[skipped : bisect_right(groups, last_ns, key=_start)]
     if not groups:
         return np.full(len(times_ns), -1, dtype=np.int64)
     starts = np.array([group.start_ns for group in groups], dtype=np.int64)
     ends = np.array([group.end_ns for group in groups], dtype=np.int64)
     found = np.searchsorted(starts, times_ns, side="right") - 1
     inside = (found >= 0) & (times_ns < ends[np.maximum(found, 0)])
-    return np.where(inside, found, -1).astype(np.int64)
+    return np.where(inside, found + skipped, -1).astype(np.int64)

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from dsdbd.errors import NotFound, ShardUnavailable
 from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE, MAX_SHARDS_PER_WRITE
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
+from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 
 if TYPE_CHECKING:
@@ -203,6 +204,17 @@ def dropped_name(entry: DroppedObject) -> str:
     return f"{next(shards_of(entry.content)).shard.id} of {policy}" if entry.kind is DroppedKind.SHARD else policy
 
 
+def in_same_layout(state: MetaState, place: ShardPlace) -> ShardPlace:
+    """Return a shard from an earlier state with the same layout, with its current database and retention policy."""
+    owner = state.databases.get(place.database.name)
+    if owner is None or owner is place.database:
+        return place
+    chosen = owner.policies.get(place.policy.name)
+    if chosen is None or chosen.shard_groups is not place.policy.shard_groups:
+        return place  # a dropped shard
+    return ShardPlace(owner, chosen, place.group, place.shard)
+
+
 def find_shard(state: MetaState, shard_id: int) -> ShardPlace | None:
     """Return the live or dropped shard with the given ID, or None. This is a linear search."""
     return next((place for place in stored_shards(state) if place.shard.id == shard_id), None)
@@ -245,6 +257,11 @@ def write_targets(shard: Shard) -> tuple[int, ...]:
 
 def shards_arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
     """Return the live and dropped shards that are being transferred to a data node."""
+    return tuple(in_same_layout(state, place) for place in _arriving(state, node_id))
+
+
+@cached_per_layout
+def _arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
     return tuple(
         place
         for place in stored_shards(state)

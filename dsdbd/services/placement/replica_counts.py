@@ -10,6 +10,7 @@ from dsdbd.limits import RESTORES_PER_NODE, SMALL_RESTORE_BYTES
 from dsdbd.meta.commands import RaiseReplication
 from dsdbd.meta.placement import zones
 from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+from dsdbd.meta.state.layout import cached_per_layout
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -34,6 +35,7 @@ def replication_to_raise(state: MetaState, cap: int) -> RaiseReplication | None:
     return RaiseReplication(cap) if behind else None
 
 
+@cached_per_layout
 def dead_receivers(state: MetaState, gone: Collection[int]) -> list[int]:
     """Return the nodes in ``gone`` that are targets of shard transfers, which must be reassigned."""
     if not gone:
@@ -42,6 +44,7 @@ def dead_receivers(state: MetaState, gone: Collection[int]) -> list[int]:
     return sorted(receivers & {*gone})
 
 
+@cached_per_layout
 def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collection[int] = ()) -> bool:
     """Return True if a re-replication plan may have work to do, treating the nodes in ``gone`` as lost.
 
@@ -70,6 +73,7 @@ def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collec
     return False
 
 
+@cached_per_layout
 def has_surplus_replicas(state: MetaState, whole: Collection[int]) -> bool:
     """Return True if a shard has more up-to-date replicas than its replication factor requires.
 
@@ -83,6 +87,7 @@ def has_surplus_replicas(state: MetaState, whole: Collection[int]) -> bool:
     )
 
 
+@cached_per_layout
 def has_zone_imbalance(state: MetaState, down: Collection[int], closed: Collection[int] = ()) -> bool:
     """Return True if a shard's replicas can be spread more evenly across zones.
 

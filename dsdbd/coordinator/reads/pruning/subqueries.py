@@ -19,9 +19,12 @@ from dsdbd.coordinator.reads.queried_shards import schema_requests
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.model.predicate import required_values
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from dsdbd.meta.state import MetaState
 
 _SUFFIX = re.compile(r"_[0-9]+$")
@@ -32,14 +35,19 @@ def narrowed(select: ast.Select, state: MetaState) -> ast.Select:
     """Return an equivalent statement whose subqueries may read fewer shards. Raises NotFound."""
     if not query.has_subqueries(select):
         return select
-    policies = [lookups.policy(state, *source) for source in schema_requests(state, select)]
-    groups = [group for policy in policies for group in policy.shard_groups]
-    if are_downsampled(groups):
-        # The summaries of any series can make a function fail, and transformations read beyond the time range.
-        return select
-    for tag in sorted({group.partition.tag for group in groups if group.partition is not None}):
+    for tag in _partition_tags(state, schema_requests(state, select).keys()):
         select = _narrowed(select, tag)
     return select
+
+
+@cached_per_layout
+def _partition_tags(state: MetaState, policies: Collection[tuple[str, str]]) -> list[str]:
+    """Return the partition tags by which subqueries on these retention policies may be narrowed."""
+    groups = [group for names in policies for group in lookups.policy(state, *names).shard_groups]
+    if are_downsampled(groups):
+        # The summaries of any series can make a function fail, and transformations read beyond the time range.
+        return []
+    return sorted({group.partition.tag for group in groups if group.partition is not None})
 
 
 def _narrowed(select: ast.Select, tag: str, outer: ast.Expr | None = None) -> ast.Select:
