@@ -110,13 +110,14 @@ class Store:
         self._settings = settings = settings or StoreSettings()
         self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
-        self._on_stored = on_stored
+        self._on_stored, self._on_damaged = on_stored, on_damaged
         self._accepts_any_type = accepts_any_type
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
         self.shard_lookups: dict[Any, Any] = {}
         self._lock = threading.Lock()
         self._shards: dict[int, Shard] = {}
+        self._unflushed: dict[Shard, None] = {}
         self.measurement_cache = MeasurementCache(settings)
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self.manifest_cache = SizedCache(settings.manifest_cache_bytes)
@@ -130,7 +131,7 @@ class Store:
             settings,
             self._cache,
             self._report,
-            on_damaged,
+            self._note_damage,
             file_format,
             self.index.memory,
             is_listing,
@@ -154,7 +155,7 @@ class Store:
         settings, data_dir = self._settings, self._data_dir
         self._compactor = Compactor(self.shards, settings, self._is_disk_low)
         self._flusher = Flusher(
-            self.shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low
+            self.unflushed_shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low
         )
         self._commits = GroupCommit(
             self._log,
@@ -230,25 +231,9 @@ class Store:
         ):
             memory.track(Share.CACHES, cache.size_bytes)
             memory.on_pressure(cache.shrink)
-        memory.track(Share.CACHES, self._digest_bytes)
-        memory.on_pressure(self._forget_digests)
         memory.track(Share.SERIES, lambda: self.index.memory.used_bytes() + self.index.limit.size_bytes())
         memory.track(Share.CACHES, lambda: self.index.memory.key_caches.size_bytes)
         memory.on_pressure(self.index.memory.key_caches.clear)
-
-    def _digest_bytes(self) -> int:
-        return sum(digests.size_bytes() for shard in self.shards() if (digests := shard.state.small_digests))
-
-    def _forget_digests(self) -> None:
-        """Evict cached replica comparison digests while their total size exceeds the size of the read cache.
-
-        Anti-entropy repair must reread a shard to recompute its digests.
-        """
-        excess_bytes = self._digest_bytes() - self._settings.read_cache_bytes
-        for shard in self.shards():
-            if excess_bytes > 0 and (digests := shard.state.small_digests):
-                excess_bytes -= digests.size_bytes()
-                shard.state.small_digests = None
 
     def _find_shards(self) -> None:
         found = list(find_shards(self._data_dir, self._directory, self._report))
@@ -293,7 +278,7 @@ class Store:
 
     def _flush_until(self, deadline_s: float) -> None:
         """Flush as many shards as possible before the deadline. Every row remains in the WAL or in a segment."""
-        shards = sorted(self.shards(), key=lambda shard: -shard.head_bytes)
+        shards = sorted(self.unflushed_shards(), key=lambda shard: -shard.head_bytes)
         self._flusher.flush_all(shards, lambda: FlushDeadline(deadline_s), SHUTDOWN_FLUSH_THREADS)
         try:
             if self._is_all_flushed():
@@ -452,8 +437,10 @@ class Store:
             self._shard_for(key).forget_deleted_series(pending.deleted_from)
         else:
             with self._lock:
-                self._shards.pop(key.shard_id, None)
+                if (removed := self._shards.pop(key.shard_id, None)) is not None:
+                    self._unflushed.pop(removed, None)
                 self.shard_lookups = {}
+            self.changes.announce(key.shard_id)
             self.index.limit.note_removal(key.shard_id)
             self._flusher.remove(key.shard_id)
             self._compactor.remove(key.shard_id)
@@ -468,6 +455,7 @@ class Store:
             shard = self._shards.get(key.shard_id)
             if shard is None:
                 shard = self._add_shard(key, self._directory(key), self.index.residency.catalog_for(key))
+                shard.state.announce()
             elif shard.key != key:
                 raise ShardUnavailable(
                     f"shard {key.shard_id} belongs to {shard.key.database!r}.{shard.key.policy!r} on this node, "
@@ -476,7 +464,7 @@ class Store:
             return shard
 
     def _add_shard(self, key: ShardKey, directory: Path, catalog: SeriesCatalog | None) -> Shard:
-        shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog)
+        shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog, self._unflushed)
         self.shard_lookups = {}
         return shard
 
@@ -500,6 +488,10 @@ class Store:
         """Return a list of all shards on this node."""
         with self._lock:
             return list(self._shards.values())
+
+    def unflushed_shards(self) -> list[Shard]:
+        """Return the shards that have rows in memory."""
+        return list(self._unflushed)
 
     def retain(self, is_live: Callable[[ShardKey], bool]) -> int:
         """Remove every shard for which ``is_live`` returns False, and return the number removed.
@@ -569,7 +561,7 @@ class Store:
 
     def flush(self, shard_id: int | None = None) -> None:
         """Flush the in-memory rows of one shard, or of all shards if ``shard_id`` is None. Raises OSError."""
-        for shard in self.shards():
+        for shard in self.unflushed_shards():
             if shard_id is None or shard.shard_id == shard_id:
                 self._flusher.flush(shard)
         self._flusher.measure()
@@ -603,7 +595,7 @@ class Store:
 
     def _is_all_flushed(self) -> bool:
         """Return True if no shard has unflushed rows."""
-        return all(shard.oldest_wal() is None for shard in self.shards())
+        return all(shard.oldest_wal() is None for shard in self.unflushed_shards())
 
     def _trim_log(self) -> None:
         """Delete the WAL files whose records have all been flushed or belong to removed shards."""
@@ -612,7 +604,7 @@ class Store:
         # Read the WAL file number before the heads: a record that is logged but not yet in a head is in this file or a
         # later one.
         newest = self._log.sequence
-        needed = [oldest for shard in self.shards() if (oldest := shard.oldest_wal()) is not None]
+        needed = [oldest for shard in self.unflushed_shards() if (oldest := shard.oldest_wal()) is not None]
         remove_before(self._wal_dir, min([newest, *needed]))
 
     def _is_disk_low(self) -> bool:
@@ -623,6 +615,10 @@ class Store:
     def _report(self, problem: str) -> None:
         if self._problems.add(problem):
             self._on_problem(problem)
+
+    def _note_damage(self, shard_id: int) -> None:
+        self.changes.announce(shard_id)
+        self._on_damaged(shard_id)
 
     def _report_replay(self, problem: str) -> None:
         if isinstance(problem, Quarantined):
@@ -659,7 +655,7 @@ class Store:
             "queue_bytes": self._commits.queue_bytes,
             **self.index.stats(),
             "wal_files": len(log_files(self._wal_dir)),
-            "head_bytes": sum(shard.head_bytes for shard in self.shards()),
+            "head_bytes": sum(shard.head_bytes for shard in self.unflushed_shards()),
         }
 
 

@@ -21,10 +21,7 @@ from dsdbd.system.disk.free_space import space_of
 _FLUSH_INTERVAL_S = 1.0
 """Interval between checks for in-memory rows to flush. A check starts earlier if they exceed their size limit."""
 _HEAD_SIZE_MAX_AGE_S = 0.01
-"""How long the measured total size of unflushed rows is cached.
-
-Recomputing the size takes under a millisecond for thousands of shards.
-"""
+"""How long the measured total size of unflushed rows is cached."""
 _MIN_MEASUREMENTS_FOR_ESTIMATE = 50
 """Number of measurements that must be flushed before the remaining flush time is estimated."""
 _MIN_FREED_BYTES_TO_RETRY = 1 << 20
@@ -113,6 +110,7 @@ class Flusher:
     """Flushes heads (in-memory rows) to segments in a background thread. All methods are thread-safe.
 
     Args:
+        shards: Returns the shards that have unflushed rows.
         after_round: Called in the flusher thread after each round, with the number of shards that were due.
         is_short: Returns True if disk space is low.
 
@@ -205,6 +203,8 @@ class Flusher:
             due = shards_to_flush(shards, settings, time.monotonic(), is_short=self._is_short())
             # Retry failed flushes even if the shard is no longer due because disk space has recovered.
             due += [shard for shard in shards if shard.shard_id in self.failures and shard not in due]
+            for shard_id in set(self.failures).difference(shard.shard_id for shard in shards):
+                self.remove(shard_id)  # another thread has flushed the rows
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
             self.measure()
             delay_s = _FLUSH_INTERVAL_S if all(succeeded) else _RETRY_S

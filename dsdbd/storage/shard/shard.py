@@ -69,12 +69,15 @@ class Shard:
         resources: ShardResources,
         log_id: str = "",
         catalog: SeriesCatalog | None = None,
+        unflushed: dict[Shard, None] | None = None,
     ) -> None:
         """Create the shard object. Files are loaded lazily.
 
         ``log_id`` identifies the WAL that holds the shard's new rows. Shards that are read together must share a
-        ``catalog``. A shard without one is cold.
+        ``catalog``. A shard without one is cold. The shard keeps itself in the ordered set ``unflushed`` while it has
+        rows in memory.
         """
+        self._unflushed = {} if unflushed is None else unflushed
         self.key = key
         self.shard_id = key.shard_id
         self.directory = directory
@@ -199,6 +202,7 @@ class Shard:
         state = self.state
         with state.lock:
             if state.head is None:
+                self._unflushed[self] = None
                 state.head = Head(wal_sequence, now_s, state.add_head_bytes, state.catalog.fields)
             state.head.logged = wal_sequence, wal_end
             state.head.written_s = self.written_s = now_s
@@ -271,6 +275,7 @@ class Shard:
         Only the thread that inserts writes into the shard may call this.
         """
         self.state.forget_deleted_series(measurements)
+        self.state.announce()
 
     def tombstones(self) -> tuple[Tombstone, ...]:
         """Return the shard's tombstones without local file numbers. Raises OSError."""
@@ -308,7 +313,8 @@ class Shard:
                     durable_files.fsync_dir(measurement.directory)
                     if not _file_numbers(measurement.directory) <= files:
                         continue
-                state.tombstones.expire(name, min(horizon, oldest), files | shared)
+                if state.tombstones.expire(name, min(horizon, oldest), files | shared):
+                    state.announce()
             return len(state.tombstones.all)
 
     # --- files
@@ -355,6 +361,9 @@ class Shard:
             finally:
                 state.file_changes += 1
                 state.update_meter()
+                with state.lock:
+                    if not state.heads():
+                        self._unflushed.pop(self, None)
                 state.announce()
 
     def newest_segment_s(self) -> float:

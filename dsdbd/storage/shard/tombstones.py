@@ -180,15 +180,17 @@ class ShardTombstones:
             files = frozenset((segment.low, segment.high) for segment in merged)
             self._store(after_merge(self.all, applied, files, (result.low, result.high)))
 
-    def expire(self, measurement: str, horizon: int, files: Iterable[tuple[int, int]]) -> None:
-        """Remove a measurement's tombstones that can no longer match any row. Raises OSError.
+    def expire(self, measurement: str, horizon: int, files: Iterable[tuple[int, int]]) -> bool:
+        """Remove a measurement's tombstones that can no longer match any row, and return True if any changed.
 
         ``files`` holds the numbers of the measurement's segments. The caller guarantees that no write with a version
-        below ``horizon`` is in memory or can still arrive.
+        below ``horizon`` is in memory or can still arrive. Raises OSError.
         """
         after = without_expired(self.all, measurement, files, horizon)
-        if after != self.all:
-            self._store(after)
+        if after == self.all:
+            return False
+        self._store(after)
+        return True
 
     def _store(self, tombstones: tuple[Tombstone, ...]) -> None:
         self._directory.store_tombstones(tombstones)
