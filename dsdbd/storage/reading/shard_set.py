@@ -64,6 +64,8 @@ class ShardSet:
         """Partition shards into one ``ShardSet`` per series catalog."""
         by_catalog: dict[SeriesCatalog, list[ShardSpan]] = {}
         for span in spans:
+            if not span.state.is_resident:
+                span.state.load()  # this determines the shard's catalog
             by_catalog.setdefault(span.state.catalog, []).append(span)
         return [ShardSet(group, cache) for group in by_catalog.values()]
 

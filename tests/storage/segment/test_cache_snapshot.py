@@ -115,7 +115,7 @@ def test_interrupted_warmup_preserves_the_column_list(written: tuple[Path, Model
     listed = path.read_bytes()
     store = open_store(home)
     try:
-        interrupted = Warmup(store.shards, store._cache, path.parent)
+        interrupted = Warmup(store.shards, store._cache, path.parent, store.index.residency)
         interrupted.stop()
         interrupted.run()
         path.write_bytes(listed)
