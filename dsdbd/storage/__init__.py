@@ -24,6 +24,7 @@ A corrupt file does not prevent startup: it is quarantined in an adjacent ``corr
 
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.inventory.table import Inventory
+from dsdbd.storage.live_catalog.inventories import inventory_of
 from dsdbd.storage.live_catalog.reader import CatalogReader
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
@@ -49,4 +50,5 @@ __all__ = [
     "Store",
     "StoreSettings",
     "StoredReader",
+    "inventory_of",
 ]

@@ -26,7 +26,7 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
-from dsdbd.storage import CatalogReader, Inventory
+from dsdbd.storage import CatalogReader, Inventory, inventory_of
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
@@ -86,9 +86,11 @@ def list_labels(readers: Sequence[ShardReader], request: ListRequest, cancelled:
     for reader in readers:
         for selection in request.selections:
             lister = _Lister(listed, request, reader, selection, cancelled)
-            lister.check_cancelled()
+            if lister.is_full():
+                break
             names = candidate_measurements(selection.exact_names())
-            inventory = reader.inventory(names) if isinstance(reader, CatalogReader) else None
+            inventory = inventory_of(reader, names, cancelled)
+            lister.check_cancelled()
             if inventory is None:
                 lister.add_measurements(None)
             else:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -18,7 +19,6 @@ from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.storage import CatalogReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
@@ -61,16 +61,27 @@ def series_to_count(
     return take_series(every, np.flatnonzero(_mask(condition, every, reader)))
 
 
-def matching_tags(
-    reader: ShardReader, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]
-) -> Iterable[SeriesSet]:
-    """Return the series of a measurement that match a tag predicate, as sets that may overlap.
+def series_predicates(
+    condition: ast.Expr | None, *, is_counted: bool, absent_differs: bool
+) -> Callable[[Sequence[str]], dict[TagPredicate, Sequence[str]]] | None:
+    """Return a function that groups measurements by the predicate for their series, or None if no predicate suffices.
 
-    The sets may omit the series keys, and any tags that ``accepts`` does not select.
+    The predicate is that of ``series_to_count`` if ``is_counted``, and otherwise that of ``listing_predicate``.
     """
-    if isinstance(reader, CatalogReader):
-        return reader.tags(measurement, predicate, accepts)
-    return [reader.series(measurement, predicate)]
+    if is_counted and condition is not None and _compares_tags(condition):
+        return None
+    counting = _counting_comparison_of_present if absent_differs else _counting_comparison
+    predicate_of = cache(lambda name: _predicate(condition, name, counting if is_counted else _listing_comparison))
+
+    def group(names: Sequence[str]) -> dict[TagPredicate, Sequence[str]]:
+        if names and (condition is None or "_name" not in to_text(condition)):
+            return {predicate_of(""): names}
+        groups: dict[TagPredicate, list[str]] = {}
+        for name in names:
+            groups.setdefault(predicate_of(name), []).append(name)
+        return dict(groups)
+
+    return group
 
 
 def take_series(series: SeriesSet, rows: Any) -> SeriesSet:
@@ -217,11 +228,17 @@ def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str
         assert isinstance(comparison.lhs, ast.VarRef)
         key = comparison.lhs.name
         if key in keys:
-            matches = any(
-                map(len, matching_tags(reader, measurement, _value_predicate(key, comparison.rhs), key.__eq__))
-            )
+            matches = len(reader.series(measurement, _value_predicate(key, comparison.rhs)))
             facts[str(number)] = [KEY, MATCH] if matches else [KEY]
     return facts
+
+
+def fact_predicates(condition: ast.Expr) -> Iterator[tuple[tuple[str, str], TagPredicate]]:
+    """Yield each index and flag of ``measurement_facts``, with the predicate for the series that establish the flag."""
+    for number, comparison in enumerate(comparisons(condition)):
+        assert isinstance(comparison.lhs, ast.VarRef)
+        yield (str(number), KEY), TagEquals(comparison.lhs.name, "", negated=True)
+        yield (str(number), MATCH), _value_predicate(comparison.lhs.name, comparison.rhs)
 
 
 def _value_predicate(key: str, value: ast.Expr) -> TagPredicate:

@@ -6,8 +6,8 @@ on the statement and the shards. Cardinalities are always exact.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, partial
 from itertools import chain
 from typing import Any
 
@@ -22,20 +22,21 @@ from dsdbd.influxql.where import ALL_TIMES, TimeRange, split_condition
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
-from dsdbd.model.scan import MeasurementSummary, SeriesSet
+from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
-from dsdbd.query.plan.sources import select_measurements
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
     comparisons,
     listing_predicate,
-    matching_tags,
     measurement_facts,
     measurement_matches,
+    series_predicates,
     series_to_count,
 )
+from dsdbd.query.show.inventory_listing import Kind, Question
+from dsdbd.query.show.inventory_reader import InventoryReader
 from dsdbd.query.show.partial_listing import (
     Groups,
     NameListing,
@@ -50,6 +51,7 @@ from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.storage import CatalogReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
+from dsdbd.storage.sized_cache import SizedCache
 
 Listing = NameListing | SeriesListing
 _MEASUREMENT_COST = 30
@@ -66,9 +68,13 @@ _FIELD_KEYS = (show.ShowFieldKeys, show.ShowFieldKeyCardinality)
 
 
 def show_partial(
-    statement: show.SchemaStatement, readers: Sequence[ShardReader], now_ns: int, cancelled: Callable[[], bool]
+    statement: show.SchemaStatement,
+    readers: Sequence[ShardReader],
+    now_ns: int,
+    cancelled: Callable[[], bool],
+    extracts: SizedCache | None = None,
 ) -> Listing:
-    """Return the partial result of a SHOW statement for the given shards.
+    """Return the partial result of a SHOW statement for the given shards. ``extracts`` caches those of cold shards.
 
     Raises RequestError for an unsupported WHERE clause. May also raise QueryCancelled or WouldBlock.
     """
@@ -80,7 +86,8 @@ def show_partial(
         list(comparisons(condition))
     accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
     lists_all_values = condition is None and isinstance(statement, _TAG_VALUES)
-    for reader, names in _shards_and_names(statement, readers, times):
+    inventories = InventoryReader(statement, partial(_question, statement, condition, accepts), extracts, cancelled)
+    for reader, names in _shards_and_names(readers, times, inventories):
         if isinstance(listing, NameListing) and condition is None and isinstance(statement, _MEASUREMENTS):
             listing.add_names(names)
             continue
@@ -100,7 +107,29 @@ def show_partial(
             else:
                 for groups in _groups(statement, reader, name, condition, accepts):
                     listing.add(name, groups)
+    inventories.found.add_to(listing)
     return listing
+
+
+def _question(
+    statement: show.SchemaStatement, condition: ast.Expr | None, accepts: Callable[[str], bool]
+) -> Question | None:
+    """Return what a statement asks of a series inventory, or None if an inventory cannot answer it."""
+    kind: Kind
+    if isinstance(statement, show.ShowSeries) or (isinstance(statement, Cardinality) and _counts_series(statement)):
+        kind = "series"
+    elif isinstance(statement, _MEASUREMENTS):
+        kind = "facts" if condition is not None and isinstance(statement, show.ShowMeasurements) else "measurements"
+    elif isinstance(statement, _FIELD_KEYS):
+        kind = "fields"
+    else:
+        kind = "tag keys" if isinstance(statement, _TAG_KEYS) else "tag values"
+    predicates = series_predicates(
+        None if kind == "facts" else condition,
+        is_counted=isinstance(statement, Cardinality),
+        absent_differs=kind == "tag values",
+    )
+    return None if predicates is None else Question(kind, condition, predicates, accepts, _rows_needed(statement))
 
 
 def _new_listing(statement: show.SchemaStatement) -> Listing:
@@ -206,20 +235,16 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
 
 
 def _shards_and_names(
-    statement: show.SchemaStatement, readers: Sequence[ShardReader], times: TimeRange
+    readers: Sequence[ShardReader], times: TimeRange, inventories: InventoryReader
 ) -> Iterator[tuple[ShardReader, list[str]]]:
-    """Yield each shard reader that overlaps the time range, with the measurements that the statement selects."""
-    if isinstance(statement, show.ShowMeasurements):
-        sources: tuple[ast.Source, ...] = () if statement.source is None else (statement.source,)
-    else:
-        sources = statement.sources
+    """Yield each shard reader that overlaps the time range, with the measurements that must be read one by one."""
     for reader in readers:
         low = MIN_TIME_NS if times.min_ns is None else times.min_ns
         high = MAX_TIME_NS if times.max_ns is None else times.max_ns
         within = reader if times.is_unbounded else reader.between(low, high)
         if within is not None:
-            names = select_measurements(sources, within.measurements())
             is_whole = times.is_unbounded or (isinstance(within, CatalogReader) and within.is_within(low, high))
+            names = inventories.read(within, None if is_whole else (low, high))
             yield within if is_whole else SeriesInTime(within, low, high), names
 
 
@@ -248,7 +273,7 @@ def _groups(
     elif condition is None and isinstance(statement, _TAG_KEYS) and not isinstance(reader, SeriesInTime):
         yield {"": list(reader.summary(name).tags)}
     elif condition is None and isinstance(statement, _TAG_VALUES) and isinstance(reader, CatalogReader):
-        yield from reader.read_tag_values(name, accepts)
+        yield reader.read_tag_values(name, accepts)
     elif condition is None and isinstance(statement, show.ShowSeries) and isinstance(reader, CatalogReader):
         yield {"": reader.series_keys(name, _rows_needed(statement))}
     elif condition is not None and isinstance(statement, show.ShowMeasurements):
@@ -265,24 +290,22 @@ def _groups_of_series(
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
     """Select the matching series of a measurement, and yield the strings that a SHOW statement lists for them."""
-    parts: Iterable[SeriesSet]
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
-        parts = [series_to_count(reader, name, condition, absent_differs=of_values)]
-    elif isinstance(statement, show.ShowSeries):
-        parts = [reader.series(name, listing_predicate(condition, name))]
+        series = series_to_count(reader, name, condition, absent_differs=of_values)
     else:
-        parts = matching_tags(reader, name, listing_predicate(condition, name), accepts)
-    for series in filter(len, parts):
-        if isinstance(statement, show.ShowSeries):
-            limit = _rows_needed(statement)
-            yield {"": series.first_keys(limit) if limit else series.distinct_keys()}
-        elif isinstance(statement, _TAG_KEYS):
-            yield {"": [key for key in series.tags if len(series.present(key).codes)]}
-        elif isinstance(statement, _TAG_VALUES):
-            yield {key: series.present(key).distinct() for key in series.tags if accepts(key)}
-        else:
-            yield {}
+        series = reader.series(name, listing_predicate(condition, name))
+    if not len(series):
+        return
+    if isinstance(statement, show.ShowSeries):
+        limit = _rows_needed(statement)
+        yield {"": series.first_keys(limit) if limit else series.distinct_keys()}
+    elif isinstance(statement, _TAG_KEYS):
+        yield {"": [key for key in series.tags if len(series.present(key).codes)]}
+    elif isinstance(statement, _TAG_VALUES):
+        yield {key: series.present(key).distinct() for key in series.tags if accepts(key)}
+    else:
+        yield {}
 
 
 def _field_groups(summary: MeasurementSummary) -> dict[str, Strings]:

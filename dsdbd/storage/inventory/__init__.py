@@ -4,5 +4,6 @@ A series index covers one measurement, so a request without a measurement name w
 An inventory (``table``) answers it with a few array operations. It only knows the first and last timestamp of each
 series (``times``), so it tells which series certainly have points in a time range, and which ones require a scan.
 
-The inventory of loaded shards is updated by its readers, never by writes (``live``).
+The inventory of loaded shards is updated by its readers, never by writes (``live``). That of a cold shard is built
+from its files (``files``) and kept in its manifest (``stored``, ``note``).
 """

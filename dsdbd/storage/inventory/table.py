@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import compress
 from typing import NamedTuple
+
+import numpy as np
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
@@ -46,3 +48,8 @@ class Inventory(NamedTuple):
     def names_of(self, measurements: Bools) -> list[str]:
         """Return the names of the chosen measurements."""
         return list(compress(self.names, measurements.tolist()))
+
+    def rows_of(self, names: Iterable[str]) -> Bools:
+        """Return a mask of the rows of the given measurements."""
+        chosen: Bools = np.fromiter(map(set(names).__contains__, self.names), np.bool_, len(self.names))
+        return np.ones(len(self.measurements), np.bool_) if chosen.all() else chosen.take(self.measurements)

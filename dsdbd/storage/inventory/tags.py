@@ -93,9 +93,33 @@ class TagTable:
     def with_key(self, key: str) -> Bools:
         """Return a mask of the rows that have a tag."""
         found: Bools = np.zeros(self.count, np.bool_)
-        for piece in self._pieces.get(key, ()):
-            found[piece.rows] = True
+        for rows in self._rows(key):
+            found[rows] = True
         return found
+
+    def _rows(self, key: str) -> list[Int32s | slice]:
+        return [piece.rows for piece in self._pieces.get(key, ())]
+
+    def where(self, chosen: Bools) -> TagTable:
+        """Return a table of the chosen rows, without the values of the other rows."""
+        if chosen.all():
+            return self
+        pieces = {}
+        for key in self.names():
+            tag = self.tag(key)
+            if len(codes := tag.codes[chosen[tag.rows]]):
+                rows, used = np.flatnonzero(self.with_key(key)[chosen]), marks(codes, len(tag.values))
+                pieces[key] = [Tag.of(rows, (np.cumsum(used) - 1).take(codes), tag.values.filter(used))]
+        return TagTable(int(np.count_nonzero(chosen)), pieces)
+
+    def equals(self, other: TagTable) -> bool:
+        """Return True if both tables have the same rows in the same encoding."""
+        return (self.count, self.names()) == (other.count, other.names()) and all(
+            self.tag(key).values.equals(other.tag(key).values)
+            and np.array_equal(self.tag(key).codes, other.tag(key).codes)
+            and np.array_equal(self.with_key(key), other.with_key(key))
+            for key in self.names()
+        )
 
     def matches(self, predicate: TagPredicate) -> Bools:
         """Return a mask of the rows that satisfy a predicate."""
@@ -125,6 +149,11 @@ class TagTable:
             if len(rows := np.flatnonzero(column.codes >= 0))
         ]
         return self._plus(count, tags)
+
+    def plus_table(self, other: TagTable) -> TagTable:
+        """Return a table with the rows of both tables."""
+        tags = ((key, other.tag(key)) for key in other.names())
+        return self._plus(other.count, [(key, Tag.of(tag.row_numbers() + self.count, *tag[1:])) for key, tag in tags])
 
     def _plus(self, count: int, tags: Iterable[tuple[str, Tag]]) -> TagTable:
         pieces = dict(self._pieces)

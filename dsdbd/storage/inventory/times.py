@@ -46,6 +46,14 @@ class Deletes:
     def __bool__(self) -> bool:
         return bool(self._groups)
 
+    def affected(self, measurements: Int32s, tags: TagTable) -> Int64s:
+        """Return the measurements that have a series which one of their tombstones selects."""
+        found: Bools = np.zeros(self._measurement_count, np.bool_)
+        for predicate, ranges in self._groups.items():
+            has_series = marks(measurements if predicate is None else measurements[tags.matches(predicate)], len(found))
+            found |= has_series & marks(np.concatenate(list(ranges.values())), len(found))
+        return np.flatnonzero(found)
+
     def apply(self, runs: RunBounds, measurements: Int32s, tags: TagTable) -> tuple[Bools, Bools, Bools]:
         """Return masks of the runs that are deleted entirely, and of those whose first or last row may be deleted."""
         whole, first, last = np.zeros((3, len(runs.rows)), np.bool_)

@@ -5,6 +5,5 @@ adds that information for each measurement (``contents``), and keeps it until a 
 measurement, or loses rows. A write of known series and fields invalidates nothing. Writes do not maintain the live
 catalog: each reader first inspects the writes since the previous reader (``shard.schema_changes``).
 
-The run table of each segment lists the tags of its series, so the segments are the persistent form of the catalog.
-After a restart, tag keys and values are read from these tables (``segment_tags``) until the series index is rebuilt.
+Requests for many measurements, and those for cold shards, read series inventories instead (``inventories``).
 """

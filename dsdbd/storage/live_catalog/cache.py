@@ -5,10 +5,9 @@ There is one entry (``LiveCatalog``) for each recently queried set of shards.
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -55,20 +54,10 @@ class LiveCatalogs:
         self._catalogs: OrderedDict[tuple[int, ...], LiveCatalog] = OrderedDict()
         self._inventories: OrderedDict[tuple[int, ...], LiveInventory] = OrderedDict()
         self._size_bytes = 0
-        self._users: set[int] = set()
-
-    @contextlib.contextmanager
-    def in_use(self) -> Iterator[None]:
-        """Mark the current thread as executing a SHOW statement for the duration of the ``with`` block."""
-        self._users.add(threading.get_ident())
-        try:
-            yield
-        finally:
-            self._users.discard(threading.get_ident())
 
     def is_in_use(self) -> bool:
-        """Return True if any thread is executing a SHOW statement."""
-        return bool(self._users)
+        """Return False. Indexing no longer pauses for SHOW statements."""
+        return False
 
     def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
         """Return the up-to-date metadata for SHOW statements over shards that share a series catalog.
@@ -107,7 +96,10 @@ class LiveCatalogs:
         """Return the up-to-date inventory of shards that share a series catalog. Raises OSError or Overloaded."""
         key = tuple([shard.id for shard in shards])
         with self._lock:
-            live = self._inventories[key] = self._inventories.pop(key, None) or LiveInventory()
+            if key not in self._inventories:
+                self._inventories[key] = LiveInventory()
+            self._inventories.move_to_end(key)
+            live = self._inventories[key]
         try:
             return live.current([shard.state for shard in shards])
         finally:

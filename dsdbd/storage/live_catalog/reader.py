@@ -7,19 +7,16 @@ from typing import Any
 
 import numpy as np
 
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Bools
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import parse_key
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.cache import LiveCatalog, LiveCatalogs
 from dsdbd.storage.live_catalog.contents import MeasurementContents, find_contents
-from dsdbd.storage.live_catalog.segment_tags import read_matching
 from dsdbd.storage.live_catalog.time_bounds import have_points
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan
 from dsdbd.storage.reading.shard_set import ShardSet
-from dsdbd.storage.segment.reader import Segment
-from dsdbd.storage.shard.state import ShardState
 
 MAX_LISTED_STRINGS = 4_096
 """The maximum number of values per tag key, and of series keys per measurement, that are cached for SHOW."""
@@ -129,21 +126,6 @@ class CatalogReader:
         """Return True if the inclusive time range covers the entire time span of every shard."""
         return all(min_ns <= span.start_ns and span.end_ns - 1 <= max_ns for span in self._shards.spans)
 
-    def tags(self, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]) -> Iterator[SeriesSet]:
-        """Yield the matching series in possibly overlapping sets, without waiting for the index to be rebuilt.
-
-        Each set is only guaranteed to contain the tags that pass the tag key filter, and may not include series keys.
-        """
-        pinned: list[tuple[ShardState, Segment]] = []
-        try:
-            yield self._select(measurement, predicate, self._live(measurement, pinned))
-            for state, segment in pinned:
-                if (series := read_matching(state, segment, predicate, [*filter(accepts, segment.tags)])) is not None:
-                    yield series
-        finally:
-            for state, segment in pinned:
-                state.unpin([segment])
-
     def _select(self, measurement: str, predicate: TagPredicate, live: Bools) -> SeriesSet:
         entry = self._series_catalog.find(measurement)
         if entry is None:
@@ -159,14 +141,6 @@ class CatalogReader:
 
     def _all_live(self, measurement: str) -> Bools:
         """Return a mask of the series IDs that have points, after indexing the series of all segments."""
-        return self._live(measurement, None)
-
-    def _live(self, measurement: str, pinned: list[tuple[ShardState, Segment]] | None) -> Bools:
-        """Return a mask of the series IDs that have points.
-
-        Segments whose series are not in the series index yet are protected from deletion (pinned) and appended to
-        ``pinned`` for the caller to read. If ``pinned`` is None, their series are indexed now.
-        """
         contents = self._contents(measurement)
         if contents.live is not None:
             return contents.live
@@ -174,18 +148,12 @@ class CatalogReader:
         live: Bools = np.zeros(int(contents.numbers.max(initial=-1)) + 1, np.bool_)
         live[contents.numbers] = True
         for position in contents.tables:
-            schema = self._schemas[position]
-            if pinned is None:
-                mask = schema.live_series(measurement)
-            else:
-                mask, segments = schema.indexed_series(measurement)
-                pinned += [(schema.state, segment) for segment in segments]
+            mask = self._schemas[position].live_series(measurement)
             if len(mask) > len(live):
                 live, mask = mask.copy(), live
             live[: len(mask)] |= mask
-        if not pinned:
-            contents.live = live
-            self._catalogs.account(self._catalog, measurement, live.nbytes)
+        contents.live = live
+        self._catalogs.account(self._catalog, measurement, live.nbytes)
         return live
 
     # --- unfiltered listings
@@ -207,34 +175,29 @@ class CatalogReader:
                 listed[name] = values
         return listed
 
-    def read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
-        """Yield the values of the selected tag keys in possibly overlapping chunks, and cache small value sets.
+    def read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> dict[str, Any]:
+        """Return the distinct values of the selected tag keys, and cache small value sets.
 
-        Within a chunk, the values of a key are distinct. They are returned as a list, or as an Arrow array if there are
-        many.
+        The values of a key are a list, or an Arrow array if there are many.
         """
-        contents = self._contents(measurement)
-        known, tags = contents.tag_values, contents.summary.tags
-        found: dict[str, set[str]] = {key: set() for key in tags if accepts(key) and key not in known}
-        for part in self._tag_value_parts(measurement, accepts):
-            yield part
-            for key in part.keys() & found.keys():
-                if len(part[key]) <= MAX_LISTED_STRINGS:
-                    found[key].update(part[key] if isinstance(part[key], list) else part[key].to_pylist())
-                if max(len(part[key]), len(found[key])) > MAX_LISTED_STRINGS:
-                    del found[key]
-        for key, values in found.items():
-            known[key] = self._listed(measurement, values)
+        contents, found = self._contents(measurement), self._tag_values(measurement, accepts)
+        for key in filter(accepts, contents.summary.tags):
+            values = found.get(key, [])
+            if key not in contents.tag_values and len(values) <= MAX_LISTED_STRINGS:
+                texts = values if isinstance(values, list) else values.to_pylist()
+                contents.tag_values[key] = self._listed(measurement, texts)
+        return found
 
-    def _tag_value_parts(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
-        if (numbers := self._series_ids_if_small(measurement)) is not None:
-            check_may_read()
-            series = [parse_key(key) for key in self._series_catalog.entry(measurement).keys(numbers)]
-            keys = {key for one in series for key, _ in one.tags if accepts(key)}
-            yield {key: list({one.tag(key) for one in series} - {""}) for key in keys}
-            return
-        for part in self.tags(measurement, EVERY_SERIES, accepts):
-            yield {key: part.present(key).distinct() for key in part.tags if accepts(key)}
+    def _tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> dict[str, Any]:
+        contents, entry = self._contents(measurement), self._series_catalog.entry(measurement)
+        if len(entry) > _MAX_PARSED_SERIES:
+            series = self.series(measurement, EVERY_SERIES)
+            return {key: series.present(key).distinct() for key in series.tags if accepts(key)}
+        check_may_read()
+        numbers = np.flatnonzero(self._all_live(measurement)) if contents.tables else contents.numbers
+        parsed = [parse_key(key) for key in entry.keys(numbers)]
+        keys = {key for one in parsed for key, _ in one.tags if accepts(key)}
+        return {key: list({one.tag(key) for one in parsed} - {""}) for key in keys}
 
     def series_keys(self, measurement: str, limit: int) -> Any:
         """Return a measurement's series keys as a list or an Arrow array.
@@ -251,15 +214,6 @@ class CatalogReader:
                 return series.first_keys(limit) if limit else series.distinct_keys()
             contents.series_keys = self._listed(measurement, [key.decode() for key in entry.keys(numbers)])
         return contents.series_keys
-
-    def _series_ids_if_small(self, measurement: str) -> Int64s | None:
-        """Return the series IDs of a measurement that has very few series and no unindexed segment, or None."""
-        contents = self._contents(measurement)
-        if len(self._series_catalog.entry(measurement)) > _MAX_PARSED_SERIES or any(
-            self._schemas[position].state.has_unnumbered_series(measurement) for position in contents.tables
-        ):
-            return None
-        return np.flatnonzero(self._all_live(measurement)) if contents.tables else contents.numbers
 
     def _listed(self, measurement: str, strings: Collection[str]) -> list[str]:
         self._catalogs.account(self._catalog, measurement, sum(map(len, strings)) + _STRING_BYTES * len(strings))

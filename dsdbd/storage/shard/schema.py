@@ -125,20 +125,6 @@ class ShardSchema:
         """Return a mask of the series IDs that have a non-deleted row. IDs beyond the mask's length have none."""
         return self.live_contents(name)[0]
 
-    def indexed_series(self, name: str) -> tuple[Bools, list[Segment]]:
-        """Return a mask of the indexed series that have rows, and the segments whose series are not indexed yet.
-
-        The returned segments are pinned against deletion, and the caller must unpin them.
-        """
-        state = self.state
-        with state.lock:
-            measurement = state.made.get(name)
-            if measurement is not None and not measurement.deleted_from:
-                segments = [segment for segment in measurement.segments if segment.run_series is None]
-                state.pin(segments)
-                return measurement.series.mask(), segments
-        return self.live_series(name), []
-
     def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
         """Return a mask of the series IDs that have a non-deleted row, and the fields that have a non-deleted value."""
         state = self.state

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -19,11 +20,20 @@ from dsdbd.model.samples import Samples, Target
 from dsdbd.model.series import Series
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.reading.listing import ListRequest, list_labels, merge_lists
+from dsdbd.promql.reading.narrowed import narrowed
+from dsdbd.promql.reading.scan import SampleScan
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
+from dsdbd.query import show_finish, show_partial
+from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.storage import CatalogReader, Shard, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.cold.cold_shard import ColdShard
+from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.inventory.stored import prepare_inventory
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
+from tests.query.query_engine import parse_one
 from tests.storage.live_catalog.test_live_catalog import History, insert, key_of
 from tests.storage.storage_model import make_batch, make_shard, open_store
 
@@ -34,6 +44,7 @@ FIELDS = {
     **{f"r{number}": REMOTE for number in range(24)},
     stored_name("#odd, name"): REMOTE,
     "mixed": REMOTE,
+    "m!": ("f",),
     "single": ("gauge",),
     "m": ("f", "g", "value"),
     "histogram": ("count", "sum", "0.5", "2", "+Inf"),
@@ -52,6 +63,28 @@ MATCHERS = [
     Matcher("quantile", "=~", "0.*|"),
 ]
 LABELS = (NAME_LABEL, NAME_LABEL, "host", "host", "le", "quantile", "#a b", "unknown")
+STATEMENTS = [
+    "SHOW FIELD KEYS",
+    "SHOW SERIES CARDINALITY",
+    "SHOW TAG VALUES WITH KEY = host WHERE time > 250ms AND time < 360ms",
+    "SHOW SERIES EXACT CARDINALITY WHERE host != le",
+    *(
+        f"SHOW {text}".format(where)
+        for where in ("", "WHERE host != 'a'", "WHERE host =~ /b/ OR _name = 'm'")
+        for text in (
+            "MEASUREMENTS {}",
+            "MEASUREMENT EXACT CARDINALITY {}",
+            "FIELD KEY CARDINALITY {}",
+            "TAG KEYS {}",
+            "TAG KEY CARDINALITY {}",
+            "TAG VALUES FROM /^[mr]/ WITH KEY =~ /./ {} LIMIT 4",
+            "TAG VALUES CARDINALITY WITH KEY = le {}",
+            "SERIES {}",
+            "SERIES FROM /^[mr]/ {} LIMIT 5 OFFSET 2",
+            "SERIES EXACT CARDINALITY {} GROUP BY host",
+        )
+    ),
+]
 
 
 def samples(version: int, values: Sequence[tuple[str, dict[str, str], str, int]]) -> Batch:
@@ -67,6 +100,24 @@ def spans(store: Store) -> list[ShardSpan]:
 
 def catalog_readers(store: Store) -> list[CatalogReader]:
     return [CatalogReader(one, store.live_catalogs) for one in ShardSet.group(spans(store), store.measurement_cache)]
+
+
+def cold_readers(store: Store) -> list[ColdShard]:
+    pairs = zip(store.shards(), spans(store), strict=True)
+    return [ColdShard(one, span.start_ns, span.end_ns, store.manifest_cache, SharedParts()) for one, span in pairs]
+
+
+def shown(readers: Sequence[Any], text: str, cache: SizedCache | None = None) -> list[Any]:
+    statement = parse_one(text)
+    tables = iterate_series(show_finish(statement, [show_partial(statement, readers, 0, bool, cache).encode()]))
+    return [(one.name, one.tags, [column.to_arrow().to_pylist() for column in one.data]) for one in tables]
+
+
+def scanned(readers: Sequence[Any], selection: Selection) -> list[Any]:
+    scan = SampleScan(selection, 1 << 30, 0, bool)
+    for reader in readers:
+        scan.read(reader)
+    return sorted(labels for runs in scan.found.runs for labels in runs.labels)
 
 
 def listed(readers: Sequence[Any], request: ListRequest) -> list[Any]:
@@ -131,6 +182,12 @@ class MetricHistory(History):
         for request in (self.request(), self.random.choice([self.request(), repeated])):
             found = listed(catalog_readers(self.store), request)
             assert found == listed(ShardSet.group(spans(self.store), self.store.measurement_cache), request), request
+        self.check_samples(catalog_readers(self.store))
+
+    def check_samples(self, readers: Sequence[Any]) -> None:
+        selection = self.request().selections[0]
+        fewer = [narrowed(one, self.store.live_catalogs, selection, bool) for one in readers]
+        assert scanned(fewer, selection) == scanned(readers, selection), selection
 
     def run(self, steps: int, *, deletes: bool) -> None:
         weights = {self.write: 20, self.flush: 4, self.adopt: 1, self.compact: 1, self.delete: 4 * deletes}
@@ -144,9 +201,22 @@ class MetricHistory(History):
             self.store.close()
 
 
-@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(12)))
-def test_lists_equal_those_from_scans(tmp_path: Path, seed: int) -> None:
-    MetricHistory(tmp_path, seed).run(by_profile(quick=25, full=60), deletes=bool(seed % 2))
+class ColdHistory(MetricHistory):
+    def check(self) -> None:
+        if self.random.random() < 0.7:
+            self.store.flush()
+        cold, plain = cold_readers(self.store), [ShardSet([span]) for span in spans(self.store)]
+        request = self.request()
+        assert listed(cold, request) == listed(plain, request), request
+        for text in self.random.sample(STATEMENTS, 3):
+            assert shown(cold, text, self.store.manifest_cache) == shown(plain, text), text
+        self.check_samples(cold[:1])
+
+
+@pytest.mark.parametrize("history", [MetricHistory, ColdHistory])
+@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
+def test_lists_equal_those_from_scans(tmp_path: Path, seed: int, history: type[MetricHistory]) -> None:
+    history(tmp_path, seed).run(by_profile(quick=25, full=60), deletes=bool(seed % 2))
 
 
 @pytest.fixture
@@ -174,6 +244,34 @@ def test_lists_do_not_visit_every_measurement(store: Store, flushes: bool) -> No
         request = values_of(NAME_LABEL, Matcher("pod", "=", "a"), times_ms=times_ms)
         assert len(listed(catalog_readers(store), request)) == count
     assert len(state.made) <= 5
+
+
+def test_show_with_many_loaded_measurements(store: Store) -> None:
+    scrape(store, 110, "ab", metrics=70)
+    scrape(store, 120, "c", metrics=3)
+    texts = [
+        "SHOW MEASUREMENTS WHERE pod = 'c'",
+        "SHOW TAG KEYS WHERE time > 115ms",
+        "SHOW TAG VALUES WITH KEY = pod WHERE pod != 'a'",
+        "SHOW SERIES WHERE pod = 'c'",
+    ]
+    found = [shown(catalog_readers(store), text) for text in texts]
+    assert not store.shards()[0].state.catalog.entry("r1").has_index
+    assert found == [shown([ShardSet(spans(store))], text) for text in texts]
+
+
+def test_stored_inventory_survives_restarts_and_deletes(tmp_path: Path) -> None:
+    with closing(open_store(tmp_path)) as store:
+        scrape(store, 110, [f"p{number}" for number in range(90)])
+        store.flush()
+        prepare_inventory(store.shards()[0], bool)
+        note = store.shards()[0].manifest.note("inventory.1", b"")
+        store.delete_all([(key_of(1), [Tombstone("r1", TagMatches("pod", "p"), MIN_NS, MAX_NS, 200)])])
+    shard = make_shard(store.shards()[0].directory, pytest.fail)
+    assert note and shard.manifest.note("inventory.1", b"") == note
+    cold = [ColdShard(shard, 0, MAX_NS, SizedCache(), SharedParts())]
+    assert len(listed(cold, values_of(NAME_LABEL))) == 99
+    assert shard.state.catalog.series_count == 0
 
 
 def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:

@@ -24,15 +24,15 @@ from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.storage import CatalogReader, Shard, ShardKey, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
+from dsdbd.storage.cold.cold_shard import ColdShard
+from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.live_catalog.reader import MAX_LISTED_STRINGS
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.settings import StoreSettings
-from dsdbd.storage.shard.directory import ShardResources
+from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
 from tests.storage.storage_model import make_batch, make_shard, open_store, scan, series_of
@@ -60,13 +60,21 @@ def key_of(shard_id: int) -> ShardKey:
     return ShardKey("db", "autogen", shard_id)
 
 
-def show(text: str, shards: Sequence[Shard], catalogs: LiveCatalogs, nodes: int = 1) -> Result:
-    """Run a statement with the shards split among ``nodes`` nodes, encoding all listings but the first."""
+def show(text: str, shards: Sequence[Shard], catalogs: LiveCatalogs | SizedCache, nodes: int = 1) -> Result:
+    """Run a statement with the shards split among ``nodes`` nodes, encoding all listings but the first.
+
+    With a ``SizedCache``, the shards are read as cold shards.
+    """
     statement, listings = parse_one(text), []
     for node in range(nodes):
         spans = [ShardSpan(one, one.shard_id * WIDTH, (one.shard_id + 1) * WIDTH) for one in shards[node::nodes]]
-        sets = ShardSet.group(spans, MeasurementCache(StoreSettings()))
-        listing = show_partial(statement, [CatalogReader(one, catalogs) for one in sets], 0, lambda: False)
+        if isinstance(catalogs, SizedCache):
+            pairs = zip(shards[node::nodes], spans, strict=True)
+            cold = [ColdShard(one, span.start_ns, span.end_ns, catalogs, SharedParts()) for one, span in pairs]
+            listing = show_partial(statement, cold, 0, lambda: False, catalogs)
+        else:
+            sets = ShardSet.group(spans, MeasurementCache(StoreSettings()))
+            listing = show_partial(statement, [CatalogReader(one, catalogs) for one in sets], 0, lambda: False)
         listings.append(listing.encode() if node else listing)
     return {
         one.name: list(zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True))
@@ -215,7 +223,10 @@ class History:
         results = list(expected_results(self.cells, self.random.choice(HOSTS), low, low + self.random.randrange(200)))
         shards, nodes = self.store.shards(), self.random.choice([1, 1, 1, 2])
         for text, expected in self.random.sample(results, by_profile(quick=6, full=12)):
-            assert show(text, shards, self.store.live_catalogs, nodes) == expected, text
+            assert (
+                show(text, shards, self.random.choice([self.store.live_catalogs, self.store.manifest_cache]), nodes)
+                == expected
+            ), text
 
 
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
@@ -317,7 +328,7 @@ def reopened(directory: Path, hosts: Sequence[str], problems: list[str]) -> Shar
 @pytest.mark.parametrize("count", [6, MAX_LISTED_STRINGS + 1, 2 * MAX_LISTED_STRINGS])
 def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count: int) -> None:
     hosts = sorted([r"c:\temp\ 1", *(f"h{number}" for number in range(count - 1))])
-    shard, catalogs = reopened(tmp_path, hosts, []), LiveCatalogs(1 << 20)
+    shard, catalogs = reopened(tmp_path, hosts, []), SizedCache()
     expected = {
         "SHOW TAG VALUES WITH KEY = host": {"m": [("host", host) for host in hosts]},
         "SHOW TAG VALUES WITH KEY = host WHERE zone = 'z1'": {"m": [("host", one) for one in hosts if one[-1] == "1"]},
@@ -332,24 +343,6 @@ def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count
     assert {text: show(text, [shard], catalogs) for text in expected} == expected
 
 
-@pytest.mark.parametrize("in_background", [True, False])
-def test_only_background_indexing_yields_to_show(tmp_path: Path, in_background: bool) -> None:
-    shard = make_shard(tmp_path, pytest.fail)
-    insert(shard, make_batch(1, [(f"h{number}", WIDTH, {"f": 1.0}) for number in range(INDEX_BATCH_SIZE + 1)]))
-    shard.flush()
-    polls: list[None] = []
-
-    def is_listing() -> bool:
-        polls.append(None)
-        return True
-
-    resources = ShardResources(StoreSettings(), ColumnCache(1 << 20), pytest.fail, is_listing=is_listing)
-    state = Shard(key_of(1), tmp_path, resources).state
-    state.number_all_series((lambda: False) if in_background else None)
-    assert state.catalog.series_count == INDEX_BATCH_SIZE + 1, "a SHOW that never ends does not prevent indexing"
-    assert (len(polls) > 1) == in_background
-
-
 def test_tag_value_of_only_the_last_series_is_listed() -> None:
     codes = np.zeros(200_000, np.int32)
     codes[-1] = 2
@@ -362,9 +355,7 @@ def test_segment_with_a_corrupt_run_table_is_quarantined(tmp_path: Path) -> None
     shard = reopened(tmp_path, ["a", "b", "c"], problems)
     path = min(tmp_path.glob("m/*.parquet"))
     path.write_bytes(path.read_bytes().replace(b"t:host", b"t:hast"))
-    assert show("SHOW TAG VALUES WITH KEY = host", [shard], LiveCatalogs(1 << 20)) == {
-        "m": [("host", "b"), ("host", "c")]
-    }
+    assert show("SHOW TAG VALUES WITH KEY = host", [shard], SizedCache()) == {"m": [("host", "b"), ("host", "c")]}
     assert len(problems) == 1 and shard.damages
 
 

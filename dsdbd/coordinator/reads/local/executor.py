@@ -109,20 +109,19 @@ class LocalExecutor:
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
-            catalogs = self._storage.require().live_catalogs
-            with catalogs.in_use():
-                listed = [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
-                return query.show_partial(statement, listed, request.now_ns, cancelled)
+            cache = self._storage.require().manifest_cache
+            return query.show_partial(statement, self._with_catalogs(readers), request.now_ns, cancelled, cache)
         if request.kind == "samples":
             return self._samples(request, readers, cancelled)
         if request.kind == "labels":
-            catalogs = self._storage.require().live_catalogs
-            with catalogs.in_use():
-                listed = [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
-                return list_labels(listed, decode_request(request.argument, ListRequest), cancelled)
+            return list_labels(self._with_catalogs(readers), decode_request(request.argument, ListRequest), cancelled)
         if request.kind == "loads":
             return encode(survey(readers, request.now_ns, cancelled.check))
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
+
+    def _with_catalogs(self, readers: Sequence[StoredReader]) -> list[query.ShardReader]:
+        catalogs = self._storage.require().live_catalogs
+        return [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
 
     def _samples(self, request: ReadRequest, readers: Sequence[StoredReader], cancelled: Cancellation) -> OwnerResponse:
         settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)

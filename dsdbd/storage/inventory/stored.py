@@ -1,0 +1,120 @@
+"""The inventory of a cold shard, which is kept as a note in the shard's manifest.
+
+The note describes only the files. Tombstones are applied when it is read, so a delete does not invalidate it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+
+import msgspec
+import numpy as np
+
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import CorruptData
+from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.blocks.value_table import fields_of
+from dsdbd.storage.inventory.files import FileSeries
+from dsdbd.storage.inventory.note import InventoryNote, NoteTags
+from dsdbd.storage.inventory.table import Inventory
+from dsdbd.storage.inventory.times import Deletes, RunBounds, SeriesTimes
+from dsdbd.storage.manifest.contents import Manifest
+from dsdbd.storage.manifest.listing import fingerprint_of
+from dsdbd.storage.nonblocking import check_may_read
+from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.state import ShardState
+from dsdbd.system.memory import query_memory
+
+_NOTE = "inventory.1"
+_ROW_BYTES = 16
+_MIN_PREPARED_FILES, _MIN_PREPARED_SERIES = 32, 8_192
+"""The size of a shard from which its inventory is built in advance, because the first list would be slow otherwise."""
+_PREPARATION_BYTES_PER_SERIES = 100
+
+
+def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inventory | None:
+    """Return the inventory of a shard without loading the shard, or None if ``is_stopped`` interrupts the work.
+
+    Raises OSError, WouldBlock or a query memory error.
+    """
+    check_may_read()
+    while not is_stopped():
+        with contextlib.ExitStack() as cleanup:
+            with shard.state.files_lock:
+                state = shard.state
+                state.load_tombstones()
+                unflushed, manifest, tombstones = _unflushed(state), shard.manifest.current(), state.tombstones.all
+                files = _fingerprint(manifest)
+                if (note := _read(shard, files)) is None:
+                    paths = [shard.directory / file.path for file in manifest.files]
+                    cleanup.enter_context(state.generations.keeping(paths))
+            note = note or _build(shard, manifest, files, is_stopped)
+        if note is not None:
+            return _unpack(note, manifest.names, tombstones)._replace(unlisted=unflushed)
+    return None
+
+
+def prepare_inventory(shard: Shard, is_stopped: Callable[[], bool]) -> None:
+    """Update the stored inventory of a shard that has one or is large, if memory allows. Raises OSError."""
+    manifest = shard.manifest.current()
+    series = manifest.series_count()
+    is_large = len(manifest.file_sizes) >= _MIN_PREPARED_FILES or series >= _MIN_PREPARED_SERIES
+    fits = series * _PREPARATION_BYTES_PER_SERIES <= shard.state.settings.head_shard_hard_bytes
+    if fits and (is_large or shard.manifest.note(_NOTE, b"") is not None):
+        stored_inventory(shard, is_stopped)
+
+
+def _fingerprint(manifest: Manifest) -> bytes:
+    """Return a hash that changes with the files, but not with the tombstones."""
+    arrays = manifest.file_sizes, manifest.modified_ns, *manifest.parts
+    return fingerprint_of(b"".join(array.tobytes() for array in arrays) + "\n".join(manifest.names).encode())
+
+
+def _unflushed(state: ShardState) -> frozenset[str]:
+    """Return the measurements that have rows in memory."""
+    with state.lock:
+        names = {name for head in state.heads() for name in head.dense}
+        columns = [head.values.columns() for head in state.heads()]
+    numbers = state.catalog.fields
+    for some in columns:
+        names.update(map(numbers.measurement_name, np.unique(numbers.measurements_of(fields_of(some))).tolist()))
+    return frozenset(names)
+
+
+def _read(shard: Shard, files: bytes) -> InventoryNote | None:
+    encoded = shard.manifest.note(_NOTE, b"")
+    note = None if encoded is None else decode_msgpack(encoded, InventoryNote)
+    return note if note is not None and note.files == files else None
+
+
+def _build(shard: Shard, manifest: Manifest, files: bytes, is_stopped: Callable[[], bool]) -> InventoryNote | None:
+    """Build and store the note. Return None if the work was stopped, or if the shard has lost one of the files."""
+    series = FileSeries(manifest)
+    for at, file in enumerate(manifest.files):
+        if is_stopped():
+            return None
+        try:
+            series.add(shard.directory / file.path, at, is_shared=file.is_shared)
+        except (CorruptData, FileNotFoundError) as error:
+            if isinstance(error, CorruptData):
+                shard.disk_files.quarantine(shard.directory / file.path, error)
+            if file in shard.manifest.current().files:
+                raise
+            return None
+    note = InventoryNote.of(files, manifest, *series.finish())
+    shard.manifest.store_notes({_NOTE: (b"", msgspec.msgpack.encode(note))})
+    return note
+
+
+def _unpack(note: InventoryNote, names: Sequence[str], tombstones: Sequence[Tombstone]) -> Inventory:
+    query_memory.reserve(_ROW_BYTES * note.count)
+    measurements, tags, bounds = note.measurements.array(), NoteTags(note), note.times.array().reshape(2, note.count)
+    deletes, times = Deletes(tombstones, names), SeriesTimes(bounds)
+    deleted_from = deletes.affected(measurements, tags)
+    if len(deleted_from):
+        runs = RunBounds(np.arange(note.count), bounds[0], bounds[1], note.newest.array())
+        times = SeriesTimes.empty(note.count)
+        times.add(runs, deletes.apply(runs, measurements, tags))
+    fields = tuple(map(note.schemas.__getitem__, note.schema_of))
+    return Inventory(tuple(names), fields, deleted_from, measurements, tags, times)
