@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import numpy as np
+from msgspec.structs import replace
 
+from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone, without_deleted
 from dsdbd.storage.compaction.merge import (
@@ -18,10 +20,12 @@ from dsdbd.storage.compaction.merge import (
 )
 from dsdbd.storage.digest.digests import sums_of_parts
 from dsdbd.storage.measurement.measurement import Measurement
-from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS, SharedRows
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.file_digest import BlockSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.directory import removed_on_failure
 from dsdbd.storage.shard.separation import Separator
 from dsdbd.storage.shard.shared_flush import SharedFlusher
@@ -71,6 +75,7 @@ class SegmentMerger:
         state, purged = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
+            self._unlist_unaffected_files(horizon, throttle)
             if any(one.version < horizon and SHARED_NUMBERS in one.files for one in state.tombstones.all):
                 if not self._shared.is_small:
                     # Purging blocks flushes, so first reduce the shared segments to the small measurements.
@@ -87,6 +92,57 @@ class SegmentMerger:
                     if not state.dropped and self._rewrite(tombstone.measurement, [segment], throttle):
                         purged += 1
         return purged
+
+    def _unlist_unaffected_files(self, horizon: int, throttle: Throttle) -> None:
+        """Remove files from the tombstones' lists if none of their series is deleted, so that they are not rewritten.
+
+        A delete lists every file in its time range, which for DROP SERIES is the whole history.
+        """
+        state = self._state
+        with state.files_lock:
+            checked, shared = set(state.tombstones.all), state.shared
+        unaffected: dict[str, set[tuple[int, int]]] = {}
+        for name in {one.measurement for one in checked if one.files and one.predicate and one.version < horizon}:
+            if throttle.is_stopped():
+                return
+            unaffected[name] = self._unaffected_files(name, shared)
+        with state.files_lock:
+            if state.dropped or not any(unaffected.values()):
+                return
+            # A shared segment that has arrived from another replica in the meantime may have deleted rows.
+            added = [file for file in state.shared if file not in shared]
+            for name, files in unaffected.items():
+                if self._has_deleted_in_shared(name, added):
+                    files.discard(SHARED_NUMBERS)
+            after = tuple(
+                replace(one, files=one.files.difference(unaffected.get(one.measurement, ()))) if one in checked else one
+                for one in state.tombstones.all
+            )
+            if after != state.tombstones.all:
+                state.directory.store_tombstones(after)
+                state.tombstones.inherit(after)
+
+    def _unaffected_files(self, name: str, shared: Sequence[SharedSegment]) -> set[tuple[int, int]]:
+        """Return the numbers of a measurement's files in which no series matches a tombstone."""
+        state = self._state
+        state.number_series(name, is_required=True)
+        with state.lock:
+            segments = list(state.measurement(name).segments)
+        found = {
+            (one.low, one.high)
+            for one in segments
+            if one.run_series is not None and not self._has_deleted(name, one.run_series)
+        }
+        return found if self._has_deleted_in_shared(name, shared) else found | {SHARED_NUMBERS}
+
+    def _has_deleted_in_shared(self, name: str, files: Sequence[SharedSegment]) -> bool:
+        found = (SharedRows.find(file, name, self._state.catalog.fields) for file in files)
+        return any(self._has_deleted(name, rows.series()) for rows in found if rows is not None)
+
+    def _has_deleted(self, name: str, series: Int64s) -> bool:
+        index = self._state.catalog.entry(name).index
+        with self._state.lock:
+            return bool(self._state.tombstones.masks(index, name, series, MIN_NS, MAX_NS))
 
     def _until_dropped(self, throttle: Throttle) -> Throttle:
         return Throttle(throttle.rest, lambda: self._state.dropped or throttle.is_stopped())

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.rows import join_fields
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space

@@ -325,7 +325,7 @@ class ShardState:
 
     def _contents(self) -> ShardContents:
         if self._inherited is not None:
-            return self._inherited
+            return self._inherited._replace(tombstones=self.tombstones.all)
         return ShardContents(
             [FileRef(file.path, file.low, file.high) for file in self.segments()],
             [FileRef(file.path, file.low, file.high) for file in self.shared],

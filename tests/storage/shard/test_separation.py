@@ -9,12 +9,13 @@ import time
 from collections import Counter
 from pathlib import Path
 
+import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
 from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
-from dsdbd.model.samples import Samples
+from dsdbd.model.samples import SampledField, Samples
 from dsdbd.storage import Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle
@@ -153,3 +154,19 @@ def test_flushes_and_deletes_during_a_separation(tmp_path: Path, monkeypatch: py
         metrics.check()
         metrics.check(Metrics(tmp_path).shard)
     assert interruptions
+
+
+def test_a_sparse_measurement_stays_in_shared_files(tmp_path: Path) -> None:
+    metrics = Metrics(tmp_path)
+    index, fields = np.arange(600, dtype=np.int32), [SampledField("m", f"f{n}") for n in range(600)]
+    times = index.astype(np.int64)
+    metrics.shard.insert(Batch(1, Samples([b"m"], fields, index * 0, index, times, times)), 1, 0.0)
+    metrics.shard.flush()
+    assert metrics.shard.merge(full=True) == 0 and metrics.rows_on_disk() == {"%": 600}
+    assert metrics.shard.state.directory.separation_due_s() == math.inf
+
+
+def test_a_shared_row_group_has_a_bounded_number_of_series(tmp_path: Path) -> None:
+    metrics = Metrics(tmp_path, shared_values=100_000)
+    metrics.write({name: [(f"h{n}", 1, {"f": 1.0}) for n in range(2_500)] for name in "ab"})
+    assert metrics.shard.state.shared[0].group_starts().tolist() == [0, 4_096, 5_000]
