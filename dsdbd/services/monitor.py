@@ -9,6 +9,7 @@ import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.services.monitor_database import MonitorDatabase
+from dsdbd.services.monitored_shards import MonitoredShards
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -40,6 +41,7 @@ class Monitor:
         self._metrics = figures
         self._database = MonitorDatabase(node, writer)
         self._interval_ns = int(node.config.monitor.store_interval_s * 1e9)
+        self._shards = MonitoredShards(node.config.meta.dir, figures.storage)
         self._fails = False
 
     async def run(self) -> None:
@@ -67,8 +69,11 @@ class Monitor:
     async def _store(self, time_ns: int) -> str:
         """Store one sample of the metrics, and return an error message, or an empty string on success."""
         try:
-            found = await self._metrics.gather()
-            await self._database.store([one for one in found if one.name not in _NO_HISTORY], time_ns)
+            found = await self._metrics.gather(every_shard=False)
+            has_history = self._node.config.monitor.store_database in self._node.metadata.state.databases
+            closing = await self._shards.closing_rows(found, has_history)
+            await self._database.store([one for one in found if one.name not in _NO_HISTORY] + closing, time_ns)
+            await self._shards.note_stored(found)
         except DSDBError as error:
             return error.message
         except OSError as error:

@@ -116,12 +116,15 @@ class _ReplayStarts:
         self._shard_for = shard_for
         self._checkpoints: dict[int, Position] = {}
 
-    def needs_replay(self, position: Position, key: ShardKey) -> bool:
+    def needs_replay(self, position: Position, record: Record) -> bool:
         """Return True if the record at ``position`` must be replayed. Raises OSError if the shard is unreadable."""
+        key = record.key
         if position <= self._last_drops.get(key.shard_id, _BEFORE_ALL_RECORDS):
             return False
         checkpoint = self._checkpoints.get(key.shard_id)
         if checkpoint is None:
+            if record.kind is RecordKind.DELETE:
+                return True  # A delete can be repeated, and must not load every shard of a long history.
             checkpoint = self._checkpoints[key.shard_id] = self._checkpoint_of(key)
         self.skipped += position < checkpoint
         return position >= checkpoint
@@ -140,7 +143,7 @@ def _decoded_records(
     wal_dir: Path, starts: _ReplayStarts, known_keys: KnownKeys, report: Callable[[str], None]
 ) -> Iterator[_DecodedRecord]:
     for position, record in replay(wal_dir, report, lambda: renew_log_id(wal_dir)):
-        if starts.needs_replay(position, record.key):
+        if starts.needs_replay(position, record):
             yield _DecodedRecord(position, record.key, _decode(record, known_keys))
 
 
@@ -172,8 +175,8 @@ def _apply(
         if isinstance(content, CorruptData):
             raise content
         shard = shard_for(record.key)
-        shard.load()
         if isinstance(content, tuple):
+            shard.state.load_tombstones()
             # Most tombstones are already in the shard's file. Avoid rewriting it at startup, because the disk may be
             # full.
             new = [one for one in content if not shard.state.tombstones.of(one.measurement).hides(one)]
@@ -181,6 +184,7 @@ def _apply(
                 shard.delete(*new)
             shard.forget_deleted_series({tombstone.measurement for tombstone in content})
             return 0
+        shard.load()
         shard.check_types(content)
         sequence, at = record.position
         shard.insert(content, sequence, time.monotonic(), at + 1)

@@ -18,7 +18,7 @@ from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.manifests import ManifestUpdater
-from dsdbd.storage.background.tombstone_gc import TombstoneCollector
+from dsdbd.storage.background.tombstone_gc import ShardsWithTombstones, TombstoneCollector
 from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import preassign_ids
@@ -148,12 +148,15 @@ class Store:
         self._trim_wanted = False
         self._trim_failure = ""
         self._memory_returned_s = 0.0
+        self._with_tombstones = ShardsWithTombstones(self.shard, self.changes.subscribe())
         self._create_workers(on_fatal)
-        self._tombstone_collector = TombstoneCollector(self.shards, wal_dir, late_ns, settled)
+        self._tombstone_collector = TombstoneCollector(self._with_tombstones, wal_dir, late_ns, settled)
 
     def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
         settings, data_dir = self._settings, self._data_dir
-        self._compactor = Compactor(self.shards, settings, self._is_disk_low)
+        self._compactor = Compactor(
+            self.shard, self.changes.subscribe(), self._with_tombstones, settings, self._is_disk_low
+        )
         self._flusher = Flusher(
             self.unflushed_shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low
         )
@@ -241,6 +244,8 @@ class Store:
         self._log_id = open_checkpoints(self._wal_dir, newest, [directory for _, directory in found])
         for key, directory in found:
             self._add_shard(key, directory, None)
+        self._with_tombstones.add_existing(self._shards)
+        self._compactor.add_existing(self._shards)
 
     def _start_thread(self, name: str, target: Callable[[], None]) -> None:
         thread = threading.Thread(target=target, name=name, daemon=True)
@@ -366,7 +371,7 @@ class Store:
         logged: list[PendingRecord] = []
         try:
             for key, tombstones in deletes:
-                removals = [] if is_copy else inspect_delete(self._shard_for(key).state, tombstones, deadline_cpu_s)
+                removals = [] if is_copy else inspect_delete(self._shard_for(key), tombstones, deadline_cpu_s)
                 self._delete_in_shard(key, tombstones)
                 self.delete_log.add(key.shard_id, removals)
                 self.index.release_if_over_limit()
@@ -464,7 +469,9 @@ class Store:
             return shard
 
     def _add_shard(self, key: ShardKey, directory: Path, catalog: SeriesCatalog | None) -> Shard:
-        shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog, self._unflushed)
+        shard = self._shards[key.shard_id] = Shard(
+            key, directory, self._resources, self._log_id, catalog, self._unflushed
+        )
         self.shard_lookups = {}
         return shard
 

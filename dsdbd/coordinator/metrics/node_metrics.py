@@ -7,13 +7,11 @@ import gc
 import os
 import threading
 import time
-from collections import defaultdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.statistics import StatisticsRow
-from dsdbd.meta.state import lookups
-from dsdbd.storage.reading.series_counts import SeriesCounter
+from dsdbd.coordinator.metrics.storage_metrics import StorageMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,71 +21,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.coordinator.writes.replica_writer import WriteStats
     from dsdbd.query_tracking.running_queries import RunningQueries
-    from dsdbd.storage.reading.series_counts import SeriesCounts
-    from dsdbd.storage.shard.shard import Shard
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-
-
-class StorageMetrics:
-    """Collects metrics for local replicas. Reports nothing while storage is opening or if the node has no storage."""
-
-    def __init__(self, node: LocalNode, storage: LocalStore) -> None:
-        self._node = node
-        self._storage = storage
-        self._series = SeriesCounter()
-
-    def engine(self) -> list[StatisticsRow]:
-        """Return the storage engine's counters."""
-        store = self._storage.opened
-        return [] if store is None else [StatisticsRow("storage", {}, dict(sorted(store.stats().items())))]
-
-    def databases(self) -> list[StatisticsRow]:
-        """Return per-database and per-shard metrics. Raises OSError.
-
-        This method can be slow after the data has changed, so call it from a worker thread.
-        """
-        databases = sorted(self._shards().items())
-        counts = self._series.count({name: [shard for _, shard in shards] for name, shards in databases})
-        return [figures for name, shards in databases for figures in _database_metrics(name, counts[name], shards)]
-
-    def _shards(self) -> dict[str, list[tuple[str, Shard]]]:
-        """Return the local shards by database, each with its retention policy name. Dropped shards are omitted."""
-        store = self._storage.opened
-        found: dict[str, list[tuple[str, Shard]]] = defaultdict(list)
-        if store is not None:
-            places = {place.shard.id: place for place in lookups.all_shards(self._node.metadata.state)}
-            for shard in store.shards():
-                place = places.get(shard.shard_id)
-                if place is not None:
-                    found[place.database.name].append((place.policy.name, shard))
-        return found
-
-
-def _database_metrics(database: str, counts: SeriesCounts, shards: list[tuple[str, Shard]]) -> Iterator[StatisticsRow]:
-    values = {"numMeasurements": counts.measurements, "numSeries": counts.series}
-    yield StatisticsRow("database", {"database": database}, values)
-    for policy, shard in shards:
-        yield from _shard_metrics(database, policy, shard)
-
-
-def _shard_metrics(database: str, policy: str, shard: Shard) -> Iterator[StatisticsRow]:
-    sizes = shard.sizes()
-    tags = {
-        "database": database,
-        "id": str(shard.shard_id),
-        "path": str(shard.directory),
-        "retentionPolicy": policy,
-    }
-    values = {
-        "diskBytes": sizes.file_bytes,
-        "seriesCreate": sizes.series,
-        "writePointsOk": shard.points,
-        "writeReqOk": shard.writes,
-    }
-    yield StatisticsRow("shard", tags, values)
-    yield StatisticsRow("tsm1_cache", tags, {"memBytes": shard.head_bytes})
-    yield StatisticsRow("tsm1_filestore", tags, {"diskBytes": sizes.file_bytes, "numFiles": sizes.files})
 
 
 class NodeMetrics:
@@ -105,15 +40,17 @@ class NodeMetrics:
         self._detector = detector
         self._writes = writes
         self._queries = queries
-        self._storage = StorageMetrics(node, storage)
+        self.storage = StorageMetrics(node, storage)
 
-    async def gather(self) -> list[StatisticsRow]:
-        """Return all metrics. Raises OSError."""
-        return self.services() + await asyncio.to_thread(lambda: self._storage.engine() + self._storage.databases())
+    async def gather(self, *, every_shard: bool = True) -> list[StatisticsRow]:
+        """Return all metrics. Without ``every_shard``, the older shards of a policy are summed. Raises OSError."""
+        return self.services() + await asyncio.to_thread(
+            lambda: self.storage.engine() + self.storage.databases(every_shard)
+        )
 
     def counters(self) -> list[StatisticsRow]:
         """Return all metrics except per-database and per-shard metrics, sorted by name. Call on the event loop."""
-        return sorted(self.services() + self._storage.engine(), key=lambda figures: figures.name)
+        return sorted(self.services() + self.storage.engine(), key=lambda figures: figures.name)
 
     def services(self) -> list[StatisticsRow]:
         """Return the service, process, disk and peer metrics. Call on the event loop."""

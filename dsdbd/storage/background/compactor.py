@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 from dsdbd.limits import PURGE_AFTER_NS
-from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, throttle_wait_s
+from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space, throttle_wait_s
 from dsdbd.storage.settings import StoreSettings
+from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.upkeep import full_compaction_due_s, note_full_compaction
 
 _ROW_GROUP_COPIES_PER_INPUT = 4
 """The approximate number of copies of a row group that a compaction holds in memory for each input segment."""
@@ -17,12 +21,18 @@ _RETRY_S = 3.0
 """Delay before a failed compaction is retried."""
 _IDLE_ROUND_S = 60.0
 """Interval at which idle shards are fully compacted and deleted rows are purged from segments."""
+_EXISTING_SHARDS_PER_ROUND = 50
+"""The number of shards from before startup that each round examines, so that its cost does not grow with history."""
+_POSTPONED_ROUNDS = 10
+"""The number of rounds after which a compaction that lacked disk space or memory is attempted again."""
 
 
 class Compactor:
     """Compacts segments in a background thread. All methods are thread-safe.
 
     Args:
+        find: Looks up a shard by ID.
+        with_tombstones: Returns the shards that have tombstones.
         is_short: Returns True if disk space is low, in which case deleted rows are purged without delay.
 
     Attributes:
@@ -31,11 +41,22 @@ class Compactor:
     """
 
     def __init__(
-        self, shards: Callable[[], Sequence[Shard]], settings: StoreSettings, is_short: Callable[[], bool]
+        self,
+        find: Callable[[int], Shard | None],
+        changes: Changes,
+        with_tombstones: Callable[[], Sequence[Shard]],
+        settings: StoreSettings,
+        is_short: Callable[[], bool],
     ) -> None:
         self.counts = {"merges": 0, "merged_bytes": 0}
         self.failures: dict[int, str] = {}
-        self._shards = shards
+        self._find = find
+        self._changes = changes
+        self._with_tombstones = with_tombstones
+        self._existing: list[int] = []
+        self._deadlines_s: dict[int, float] = {}
+        """The Unix time at which to examine a shard again, for the shards that have a compaction ahead of them."""
+        self._postponed: set[int] = set()
         self._settings = settings
         self._is_short = is_short
         self._due: dict[int, Shard] = {}
@@ -50,6 +71,10 @@ class Compactor:
         self._closing.set()
         with self._work:
             self._work.notify_all()
+
+    def add_existing(self, shard_ids: Iterable[int]) -> None:
+        """Schedule one examination of each shard that was found at startup, newest first."""
+        self._existing = sorted(shard_ids)
 
     def wake(self, shard: Shard) -> None:
         """Schedule compaction of a shard that has a new segment."""
@@ -82,25 +107,61 @@ class Compactor:
     def _merge_next(self, timeout_s: float) -> None:
         shard = self._next(timeout_s)
         if shard is not None:
-            self._merge(shard, full=False)
+            self._run(shard, shard.merge)
 
     def _idle_round(self) -> None:
-        for idle in self._idle_shards():
-            self._merge(idle, full=True)
-        for shard in self._shards():
-            if shard.tombstone_count:
-                self._purge(shard)
+        existing, now_s = self._existing[-_EXISTING_SHARDS_PER_ROUND:], time.time()
+        del self._existing[-_EXISTING_SHARDS_PER_ROUND:]
+        due = [shard_id for shard_id, at_s in self._deadlines_s.items() if at_s <= now_s]
+        for shard_id in sorted((self._changes.take() - self._postponed).union(existing, due), reverse=True):
+            self._deadlines_s.pop(shard_id, None)
+            self._postponed.discard(shard_id)
+            if (shard := self._find(shard_id)) is not None:
+                self._run_idle(shard, partial(self._compact_if_due, shard))
+                if shard_id in existing:
+                    shard.state.announce()  # Its manifest, from which statistics are read, may have been rebuilt.
+        for shard in self._with_tombstones():
+            self._run_idle(shard, partial(self._purge, shard))
 
-    def _idle_shards(self) -> list[Shard]:
-        before_s = time.time() - self._settings.full_merge_age_s
-        return [shard for shard in self._shards() if shard.newest_segment_s() < before_s]
+    def _run_idle(self, shard: Shard, work: Callable[[Throttle], int]) -> None:
+        if not self._closing.is_set():
+            self._merge_next(0.0)  # Work on a long history must not hold up the shards that are being written.
+            self._run(shard, work)
 
-    def _merge(self, shard: Shard, *, full: bool) -> None:
-        self._run(shard, lambda throttle: shard.merge(throttle, full=full))
+    def _compact_if_due(self, shard: Shard, throttle: Throttle) -> int:
+        """Compact a shard whose full compaction or separation is due, or else schedule its next examination."""
+        is_flushed = shard.oldest_wal() is None
+        full_s = full_compaction_due_s(shard.manifest, self._settings) if is_flushed else math.inf
+        due_s, now_s = min(full_s, shard.state.directory.separation_due_s()), time.time()
+        if due_s > now_s:
+            if due_s < math.inf:
+                self._deadlines_s[shard.shard_id] = due_s
+            return 0
+        # A compaction announces the shard even if it achieves nothing, which must not cause another attempt.
+        self._postponed.add(shard.shard_id)
+        self._deadlines_s[shard.shard_id] = now_s + _POSTPONED_ROUNDS * _IDLE_ROUND_S
+        return self._compact_fully(shard, throttle) if full_s <= now_s else shard.merge(throttle)
 
-    def _purge(self, shard: Shard) -> None:
-        age_ns = 0 if self._is_short() else PURGE_AFTER_NS
-        self._run(shard, lambda throttle: shard.purge(time.time_ns() - age_ns, throttle))
+    def _compact_fully(self, shard: Shard, throttle: Throttle) -> int:
+        with shard.state.merge_lock:
+            state, writes = shard.state, shard.writes
+            merges = shard.merge(throttle, full=True)
+            if not state.loaded or state.dropped or throttle.is_stopped() or shard.writes != writes:
+                return merges
+            manifest = shard.manifest.current()
+        # Until all nodes are upgraded, small measurements cannot be moved to shared segments.
+        is_final = state.directory.max_shared_values == self._settings.shared_values
+        if is_final and has_disk_space(shard.directory, int(manifest.file_sizes.sum()), self._settings.reserve_bytes):
+            note_full_compaction(shard.manifest, manifest)
+        return merges
+
+    def _purge(self, shard: Shard, throttle: Throttle) -> int:
+        horizon = time.time_ns() - (0 if self._is_short() else PURGE_AFTER_NS)
+        if not shard.has_rows_to_purge(horizon):
+            return 0
+        purged = shard.purge(horizon, throttle)
+        shard.expire_tombstones(0)  # No tombstone is this old, but they forget the files that have been replaced.
+        return purged
 
     def _run(self, shard: Shard, work: Callable[[Throttle], int]) -> None:
         self._last_s = time.monotonic()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from dsdbd.limits import LATE_BATCH_NS
+from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.wal.log import log_files
 
@@ -37,8 +39,35 @@ class ArrivalHorizon:
         return min([now_ns, *self._begun_ns.values()]) - late_ns
 
 
+class ShardsWithTombstones:
+    """Tracks the shards that have tombstones. Each shard is examined once after startup and after each change."""
+
+    def __init__(self, find: Callable[[int], Shard | None], changes: Changes) -> None:
+        self._find = find
+        self._changes = changes
+        self._found: list[int] = []
+        self._lock = threading.Lock()
+
+    def add_existing(self, shard_ids: Collection[int]) -> None:
+        """Include the shards that were found at startup."""
+        self._changes.update(shard_ids)
+
+    def __call__(self) -> list[Shard]:
+        """Return the shards, without loading them. Thread-safe."""
+        with self._lock:
+            shards = list(filter(None, map(self._find, sorted(self._changes.take().union(self._found)))))
+            for shard in shards:
+                try:
+                    shard.state.load_tombstones()
+                except OSError:
+                    self._changes.add(shard.shard_id)
+            shards = [shard for shard in shards if shard.tombstone_count]
+            self._found = [shard.shard_id for shard in shards]
+            return shards
+
+
 class TombstoneCollector:
-    """Removes expired tombstones from all shards once a minute. Not thread-safe.
+    """Removes expired tombstones from the given shards once a minute. Not thread-safe.
 
     ``late_ns`` returns the maximum delay between the start of a write and its arrival at a shard. ``settled`` maps a
     shard ID to the version (write timestamp) up to which no replica is missing a write; it is None if there are no
@@ -60,7 +89,7 @@ class TombstoneCollector:
         self._last_round_s = float("-inf")
 
     def run_if_due(self) -> None:
-        """Remove expired tombstones from all shards if a minute has passed since the last attempt.
+        """Remove expired tombstones if a minute has passed since the last attempt.
 
         If any shard fails, the last OSError is raised after all shards have been processed.
         """
@@ -71,7 +100,7 @@ class TombstoneCollector:
         horizon = self._horizon.update(numbers, time.time_ns(), self._late_ns())
         failure: OSError | None = None
         for shard in self._shards():
-            if shard.tombstone_count:
+            if any(tombstone.version <= horizon for tombstone in shard.state.tombstones.all):
                 bound = horizon if self._settled is None else min(horizon, self._settled(shard.shard_id))
                 try:
                     shard.expire_tombstones(bound)

@@ -20,6 +20,7 @@ from dsdbd.errors import CorruptData, Overloaded
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
 from dsdbd.storage.shard.replica import open_snapshot
+from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 INSPECTION_CPU_S = 0.1
@@ -59,26 +60,27 @@ class DeleteLog:
             return [one for number, one in self._records if number == shard_id]
 
 
-def inspect_delete(state: ShardState, tombstones: Sequence[Tombstone], deadline_cpu_s: float) -> list[Removal]:
+def inspect_delete(shard: Shard, tombstones: Sequence[Tombstone], deadline_cpu_s: float) -> list[Removal]:
     """Return what tombstones are about to remove, omitting those for which that is unknown.
 
-    No rows are read after ``time.thread_time()`` has reached ``deadline_cpu_s``.
+    No rows are read in an unloaded shard, or after ``time.thread_time()`` has reached ``deadline_cpu_s``.
     """
-    found = []
+    found, state = [], shard.state
     # An unreadable file or a full series index must not prevent a delete.
     with contextlib.suppress(CorruptData, Overloaded, OSError):
-        state.load(is_required=True)
+        state.load_tombstones()
         for name, new in by_measurement(tombstones).items():
-            known, blocks = state.tombstones.of(name), _block_bounds(state, name)
+            known, blocks = state.tombstones.of(name), _block_bounds(shard, name)
             is_cheap = len(known) + len(new) <= _MAX_INSPECTED_TOMBSTONES and _is_indexed(state, name)
             for one in new:
                 if known.hides(one):
                     continue  # the rows may be gone already, for example because repair delivered the tombstone first
-                newest = max(
-                    (last for low, high, last in blocks if low <= one.max_ns and high >= one.min_ns), default=0
-                )
+                newest = [last for low, high, last in blocks if low <= one.max_ns and high >= one.min_ns]
+                if not newest:
+                    found.append(Removal(one, (), 0))
+                    continue
                 exact = read_removal(state, one, deadline_cpu_s) if is_cheap else None
-                found.append(exact or Removal(one, ((0, newest),), None))
+                found.append(exact or Removal(one, ((0, max(newest)),), None))
     return found
 
 
@@ -112,14 +114,19 @@ def _ranges(versions: Int64s) -> tuple[tuple[int, int], ...]:
 
 
 def _is_indexed(state: ShardState, name: str) -> bool:
+    if not state.loaded:
+        return False
     with state.lock:
         measurement = state.find(name)
         return measurement is None or all(one.run_series is not None for one in measurement.segments)
 
 
-def _block_bounds(state: ShardState, name: str) -> list[tuple[int, int, int]]:
+def _block_bounds(shard: Shard, name: str) -> list[tuple[int, int, int]]:
     """Return the time range and the newest version of each file and in-memory table of a measurement."""
-    with state.files_lock:
+    with shard.state.files_lock:
+        state = shard.state
+        if not state.loaded:
+            return [(part.min_ns, part.max_ns, part.newest) for part in shard.manifest.parts_of(name)]
         with state.lock:
             measurement = state.find(name)
             if measurement is None:

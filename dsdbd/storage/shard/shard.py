@@ -23,9 +23,11 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.compaction.merge import UNTHROTTLED, Throttle
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
@@ -37,6 +39,8 @@ from dsdbd.storage.shard.generations import Generations
 from dsdbd.storage.shard.merge import SegmentMerger
 from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.shard.tombstones import FileRows
+from dsdbd.storage.shard.upkeep import removes_file, stored_rows
 from dsdbd.storage.wal.checkpoint import load_checkpoint
 from dsdbd.storage.wal.log import Position
 from dsdbd.system.disk import durable_files
@@ -252,22 +256,49 @@ class Shard:
     # --- deletes
 
     def delete(self, *tombstones: Tombstone) -> None:
-        """Durably apply tombstones, determining the files that they affect. Raises OSError or Overloaded."""
+        """Durably apply tombstones, determining the files that they affect. Raises OSError or Overloaded.
+
+        The shard is loaded only if that frees whole files.
+        """
         with self.state.files_lock:
-            state = self.state
-            state.load(is_required=True)
+            state, names = self.state, {tombstone.measurement for tombstone in tombstones}
             if state.dropped:
                 return
-            names = {tombstone.measurement for tombstone in tombstones}
-            with state.lock:
-                shared = [rows for name in names for rows in state.shared_rows_of(name)]
+            if not state.loaded:
+                state.load_tombstones()
+                parts = {name: self.manifest.parts_of(name) for name in names}
+                if state.heads() or any(removes_file(one, parts[one.measurement]) for one in tombstones):
+                    state.load(is_required=True)
+            served = {
+                name: self._served_rows(name) if state.loaded else stored_rows(name, parts[name]) for name in names
+            }
             # A replaced file stays on disk while it is being read, and would be served again after a restart.
-            unserved = {name: _unserved_files(state, name) for name in names}
-            state.tombstones.add(tombstones, state.segments(), shared, unserved)
-            for name in names:
-                state.drop_deleted_rows(name)
+            unserved = {name: self._files_on_disk(name) - {one.numbers for one in served[name]} for name in names}
+            state.tombstones.add(tombstones, served, unserved)
+            if state.loaded:
+                for name in names:
+                    state.drop_deleted_rows(name)
+            else:
+                with state.lock:
+                    state.changes += 1
             self.deletes += 1
             state.announce()
+
+    def _served_rows(self, name: str) -> list[FileRows]:
+        """Return the rows of a measurement in each file that is in use. Requires ``files_lock``."""
+        state = self.state
+        if not state.loaded:
+            return stored_rows(name, self.manifest.parts_of(name))
+        with state.lock:
+            found = [FileRows(name, one.min_ns, one.max_ns, SHARED_NUMBERS) for one in state.shared_rows_of(name)]
+            segments = state.made[name].segments if name in state.made else ()
+            return found + [FileRows(name, one.min_ns, one.max_ns, (one.low, one.high)) for one in segments]
+
+    def _files_on_disk(self, name: str) -> set[tuple[int, int]]:
+        """Return the numbers of a measurement's own segment files, whether or not they are in use. Raises OSError."""
+        directory = self.directory / escape_name(name)
+        paths = directory.iterdir() if directory.is_dir() else ()
+        return {numbers for path in paths if (numbers := parse_segment_name(path.name)) is not None}
 
     def forget_deleted_series(self, measurements: Iterable[str]) -> None:
         """Clear the series and field types of fully deleted measurements.
@@ -285,7 +316,7 @@ class Shard:
 
     @property
     def tombstone_count(self) -> int:
-        """The number of tombstones, or 0 if the shard has never been loaded."""
+        """The number of tombstones, or 0 if they have not been read yet."""
         return len(self.state.tombstones.all)
 
     def expire_tombstones(self, horizon: int) -> int:
@@ -297,25 +328,31 @@ class Shard:
         """
         with self.state.files_lock:
             state = self.state
-            if not self._load_if(any(tombstone.version <= horizon for tombstone in state.tombstones.all)):
-                return len(state.tombstones.all)
             if state.dropped:
                 return 0
-            for name in {tombstone.measurement for tombstone in state.tombstones.all}:
+            state.load_tombstones()
+            limits = {}
+            for name in state.tombstones.measurements:
+                files = {one.numbers for one in self._served_rows(name)}
                 with state.lock:
                     oldest = min((table.oldest_version for table in state.head_tables(name)), default=horizon)
-                    measurement = state.made.get(name)
-                    files = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
-                    shared = {SHARED_NUMBERS} if state.is_in_shared_segment(name) else set()
-                if measurement is not None and measurement.directory.is_dir():
+                    files |= {SHARED_NUMBERS} if state.is_in_shared_segment(name) else set()
+                if (directory := self.directory / escape_name(name)).is_dir():
                     # Sync first, so that a deleted file cannot reappear after a power failure once its tombstones are
                     # gone.
-                    durable_files.fsync_dir(measurement.directory)
-                    if not _file_numbers(measurement.directory) <= files:
-                        continue
-                if state.tombstones.expire(name, min(horizon, oldest), files | shared):
-                    state.announce()
+                    durable_files.fsync_dir(directory)
+                if self._files_on_disk(name) <= files:
+                    limits[name] = min(horizon, oldest), files
+            if state.tombstones.expire(limits, is_loaded=state.loaded):
+                state.file_changes += 1
+                state.announce()
             return len(state.tombstones.all)
+
+    def has_rows_to_purge(self, horizon: int) -> bool:
+        """Return True if a file may hold rows that a tombstone older than ``horizon`` deletes. Raises OSError."""
+        state = self.state
+        state.load_tombstones()
+        return any(tombstone.files and tombstone.version < horizon for tombstone in state.tombstones.all)
 
     # --- files
 
@@ -329,24 +366,23 @@ class Shard:
     def merge(self, throttle: Throttle = UNTHROTTLED, *, full: bool = False) -> int:
         """Compact segments; see ``SegmentMerger.merge``. Raises OSError, CorruptData or CompactionStopped."""
         with self._changing_files(self.state.merge_lock) as state:
-            return SegmentMerger(state).merge(throttle, full=full) if self._load_if(False) else 0
+            is_due = full or not self.was_moved or state.directory.separation_due_s() <= time.time()
+            return SegmentMerger(state).merge(throttle, full=full) if self._load_if(is_due) else 0
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
         """Rewrite segments without deleted rows; see ``SegmentMerger.purge``."""
         with self._changing_files(self.state.merge_lock) as state:
-            is_due = any(tombstone.files and tombstone.version < horizon for tombstone in state.tombstones.all)
+            is_due = self.has_rows_to_purge(horizon)
             return SegmentMerger(state).purge(horizon, throttle) if self._load_if(is_due) else 0
 
     def _load_if(self, is_due: bool) -> bool:
         """Load the shard for background work if appropriate, and return True if it is loaded.
 
-        A shard that was unloaded is reloaded only if the work ``is_due`` and the series index has capacity. The caller
+        An unloaded shard is loaded only if the work ``is_due`` and the series index has capacity. The caller
         must hold a lock that prevents the state from being replaced.
         """
         state = self.state
-        if not state.knows_tombstones:
-            state.load(is_required=True)
-        elif is_due:
+        if is_due:
             with contextlib.suppress(Overloaded):
                 state.load()
         return state.loaded
@@ -365,14 +401,6 @@ class Shard:
                     if not state.heads():
                         self._unflushed.pop(self, None)
                 state.announce()
-
-    def newest_segment_s(self) -> float:
-        """Return the newest segment's Unix time, or infinity if the shard has unflushed rows or no segments."""
-        state = self.state
-        with state.lock:
-            if state.heads():
-                return math.inf
-            return max((one.modified_s for one in state.files()), default=math.inf)
 
     def remove_files(self, move_to: Path | None = None) -> None:
         """Delete the shard's directory, or move it to ``move_to``, and prevent further writes to it.
@@ -429,43 +457,36 @@ class Shard:
         """Return True if the shard has quarantined segments, whose rows replication cannot read. Raises OSError."""
         return any(self.directory.glob(f"*/{CORRUPT_DIR}/*"))
 
-    def sizes(self) -> ShardSizes:
+    def sizes(self, *, count_series: bool = True) -> ShardSizes:
         """Return the shard's size statistics, which are cached until the shard changes.
 
-        An unloaded shard is not loaded for this, so its series are not counted. Raises OSError.
+        An unloaded shard is not loaded, and reports the sizes in its manifest. Without ``count_series``, a loaded shard
+        repeats its previous number of series. Raises OSError.
         """
         schema, known = self.schema, self._sizes
         state = schema.state
         now = state.changes, state.file_changes, state.loaded
         if known is not None and known[0] == now:
             return known[1]
-        unopened = [] if state.loaded else state.directory.file_sizes()
+        if not state.loaded:
+            return self._stored_sizes(state)
         with state.lock:
-            now = state.changes, state.file_changes, state.loaded
-            files = unopened or [file.size_bytes for file in state.files()]
-            measurements, series = len(state.names()), schema.count_series()
+            files, measurements = [file.size_bytes for file in state.files()], len(state.names())
             has_deleted = any(measurement.deleted_from for measurement in state.made.values())
+        series = known[1].series if known is not None and not count_series else schema.count_series()
         sizes = ShardSizes(len(files), sum(files), measurements, series, has_deleted)
-        self._sizes = now, sizes
+        self._sizes = now if count_series else None, sizes
         return sizes
 
-
-def _file_numbers(directory: Path) -> set[tuple[int, int]]:
-    """Return the numbers of the segment files in a directory. Raises OSError."""
-    return {numbers for path in directory.iterdir() if (numbers := parse_segment_name(path.name)) is not None}
-
-
-def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
-    """Return the numbers of a measurement's segment files that are on disk but no longer, or not yet, in use.
-
-    Requires ``files_lock``.
-    """
-    with state.lock:
-        measurement = state.made.get(name)
-        served = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
-    if measurement is None or not measurement.directory.is_dir():
-        return set()
-    return _file_numbers(measurement.directory) - served
+    def _stored_sizes(self, state: ShardState) -> ShardSizes:
+        if not (self.directory / MANIFEST_FILE).exists():
+            files = state.directory.file_sizes()
+            return ShardSizes(len(files), sum(files), 0, 0, False)
+        # Background jobs compare the manifests of unchanged shards with their directories.
+        manifest = self.manifest.current() if state.changes or state.file_changes else self.manifest.estimate()
+        state.load_tombstones()
+        files, has_deleted = manifest.file_sizes.tolist(), any(one.files for one in state.tombstones.all)
+        return ShardSizes(len(files), sum(files), len(manifest.names), manifest.series_count(), has_deleted)
 
 
 def _may_have_older_rows(batch: Batch) -> bool:

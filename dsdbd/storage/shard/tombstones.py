@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, KeysView, Mapping, Sequence
 from itertools import chain
+from typing import NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
@@ -40,6 +41,15 @@ Below this number, the whole file is rewritten, because older DSDB versions cann
 """
 _MAX_CHECKED_SEPARATELY = 64
 """The number of new tombstones of a measurement up to which comparing each with the others is faster than sorting."""
+
+
+class FileRows(NamedTuple):
+    """The time range of a measurement's rows in one file, and the numbers by which tombstones refer to that file."""
+
+    measurement: str
+    min_ns: int
+    max_ns: int
+    numbers: tuple[int, int]
 
 
 class ShardTombstones:
@@ -91,8 +101,7 @@ class ShardTombstones:
     def add(
         self,
         tombstones: Iterable[Tombstone],
-        segments: Sequence[Segment],
-        shared: Sequence[SharedRows],
+        served: Mapping[str, Sequence[FileRows]],
         unserved: Mapping[str, Iterable[tuple[int, int]]],
     ) -> None:
         """Durably add tombstones, recording the files that each one affects. Raises OSError or Overloaded.
@@ -101,10 +110,8 @@ class ShardTombstones:
         """
         new = []
         for tombstone in tombstones:
-            files = frozenset((segment.low, segment.high) for segment in segments if _overlap(tombstone, segment))
+            files = frozenset(rows.numbers for rows in served[tombstone.measurement] if _overlap(tombstone, rows))
             files = files.union(unserved[tombstone.measurement])
-            if any(_overlap(tombstone, rows) for rows in shared):
-                files |= {SHARED_NUMBERS}
             if self.merge_output is not None and self.merge_output[0] == tombstone.measurement:
                 files |= {self.merge_output[1]}
             new.append(replace(tombstone, files=files))
@@ -180,16 +187,24 @@ class ShardTombstones:
             files = frozenset((segment.low, segment.high) for segment in merged)
             self._store(after_merge(self.all, applied, files, (result.low, result.high)))
 
-    def expire(self, measurement: str, horizon: int, files: Iterable[tuple[int, int]]) -> bool:
-        """Remove a measurement's tombstones that can no longer match any row, and return True if any changed.
+    def expire(self, limits: Mapping[str, tuple[int, set[tuple[int, int]]]], *, is_loaded: bool) -> bool:
+        """Remove the tombstones that can no longer match any row, and return True if any changed. Raises OSError.
 
-        ``files`` holds the numbers of the measurement's segments. The caller guarantees that no write with a version
-        below ``horizon`` is in memory or can still arrive. Raises OSError.
+        ``limits`` maps measurements to a horizon and the numbers of their segments. The caller guarantees that no write
+        with a version below the horizon is in memory or can still arrive.
         """
-        after = without_expired(self.all, measurement, files, horizon)
-        if after == self.all:
+        kept: list[Tombstone] = []
+        for name, known in self._by_measurement.items():
+            if name in limits:
+                horizon, files = limits[name]
+                kept += without_expired(
+                    known if is_loaded else after_restart(known, {name: files}), name, files, horizon
+                )
+            else:
+                kept += known
+        if kept == list(chain(*self._by_measurement.values())):
             return False
-        self._store(after)
+        self._store(tuple(kept))
         return True
 
     def _store(self, tombstones: tuple[Tombstone, ...]) -> None:
@@ -278,7 +293,7 @@ class ShardTombstones:
         return values.take(~hidden) if hidden.any() else values
 
 
-def _overlap(tombstone: Tombstone, segment: Segment | SharedRows) -> bool:
+def _overlap(tombstone: Tombstone, segment: Segment | SharedRows | FileRows) -> bool:
     return (
         segment.measurement == tombstone.measurement
         and segment.min_ns <= tombstone.max_ns

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.inprocess.cluster import InProcessCluster
-from tests.live.daemons import META_ONLY, Daemon, wait_until
+from tests.live.daemons import META_ONLY, Daemon, request, wait_until
 
 if TYPE_CHECKING:
     pass
@@ -100,3 +100,30 @@ def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: InProces
     first.start()
     wait_until(lambda: len(events()) > 1, "the node logs the recovery", pause_s=0.2)
     assert ["not stored" in line for line in events()] == [True, False]
+
+
+def test_sums_over_shards_stay_exact_when_older_shards_share_a_row(cluster: InProcessCluster) -> None:
+    node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
+    node.query("CREATE DATABASE d WITH SHARD DURATION 1d")
+
+    def by_shard(field: str, measurement: str) -> dict[str, int]:
+        return {
+            one: value for (name, one), value in last(node, field, measurement, "database", "id").items() if name == "d"
+        }
+
+    def add_shards(days: range) -> None:
+        assert node.write("\n".join(f"m v=1 {day * 24}" for day in days), db="d", precision="h").status == 204
+        node.call(lambda services: services.storage.require().flush())
+        size_bytes = node.metric("dsdb_database_bytes", database="d")
+        wait_until(lambda: sum(by_shard("diskBytes", "shard").values()) == size_bytes, "sizes add up", pause_s=0.2)
+        assert sum(by_shard("numFiles", "tsm1_filestore").values()) == days.stop
+
+    add_shards(range(3))
+    add_shards(range(3, 40))
+    assert sum(by_shard("writePointsOk", "shard").values()) == 40
+    node.kill()
+    node.start()
+    add_shards(range(40, 42))
+    assert by_shard("numFiles", "tsm1_filestore")["older"] == 10
+    rows = request("GET", node.url("/debug/vars")).json
+    assert sum(name.startswith("shard:") and row["tags"]["database"] == "d" for name, row in rows.items()) == 42

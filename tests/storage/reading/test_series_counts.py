@@ -1,15 +1,12 @@
-"""Measurement and series counts track the shards, and are recomputed only after a change."""
+"""Measurement and series counts track the shards."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import pytest
-
 from dsdbd.storage import ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.reading import series_counts
-from dsdbd.storage.reading.series_counts import SeriesCounter, SeriesCounts
+from dsdbd.storage.reading.series_counts import SeriesCounts, count_series
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, eventually, make_batch, open_store
 
 if TYPE_CHECKING:
@@ -24,10 +21,10 @@ def write(store: Store, key: ShardKey, version: int, *hosts: str, measurement: s
 
 
 def test_counts_track_writes_deletes_and_dropped_databases(tmp_path: Path) -> None:
-    store, counter = open_store(tmp_path), SeriesCounter()
+    store = open_store(tmp_path)
 
     def counts() -> SeriesCounts:
-        return counter.count({"d": store.shards()})["d"]
+        return count_series(store.shards())
 
     assert counts() == (0, 0)
     write(store, KEY, 1, "a", "b")
@@ -40,24 +37,9 @@ def test_counts_track_writes_deletes_and_dropped_databases(tmp_path: Path) -> No
     assert counts() == (1, 3)
     write(store, OTHER, 5, "a", measurement="n")
     assert counts() == (2, 4), "a write after a deletion brings the series back"
-    assert counter.count({}) == {}
     store.close(flush_s=20)
     store = open_store(tmp_path)
     eventually(lambda: counts() == (2, 4))
-    store.close()
-
-
-def test_unchanged_series_are_not_recounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store, counter = open_store(tmp_path), SeriesCounter()
-    write(store, KEY, 1, "a", "b")
-    assert counter.count({"d": store.shards()}) == {"d": (1, 2)}
-    monkeypatch.delattr(series_counts, "count_series")
-    write(store, KEY, 2, "a", "b")
-    store.flush()
-    assert counter.count({"d": store.shards()}) == {"d": (1, 2)}
-    write(store, KEY, 3, "c")
-    with pytest.raises(NameError):
-        counter.count({"d": store.shards()})
     store.close()
 
 

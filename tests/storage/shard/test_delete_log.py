@@ -28,8 +28,9 @@ def test_removals_cover_the_deleted_values(tmp_path, seed):
                 hosts, low, high = rng.choice(["a", "ab"]), rng.randrange(6), rng.randrange(6, 12)
                 tombstone = Tombstone("m", TagEquals("host", "a") if hosts == "a" else None, low, high, version + 1)
                 removed = [stored.pop(key) for key in list(stored) if key[0] in hosts and low <= key[1] <= high]
-                state = store.shard(KEY.shard_id).state
-                (exact,), (bounded,) = (inspect_delete(state, [tombstone], deadline) for deadline in (math.inf, 0))
+                (exact,), (bounded,) = (
+                    inspect_delete(store.shard(1), [tombstone], deadline) for deadline in (math.inf, 0)
+                )
                 assert (exact.values, bounded.values) == (len(removed), None)
                 assert {edge for edges in exact.written for edge in edges} <= set(removed)
                 for removal in (exact, bounded):

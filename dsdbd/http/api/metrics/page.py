@@ -54,7 +54,9 @@ class MetricsPage:
     async def _gather_statistics(self) -> list[StatisticsRow]:
         """Return all statistics, omitting the storage statistics if the disk fails or hangs."""
         # Concurrent scrapes share one task, so that at most one thread blocks on the disk.
-        task = self._gathering = self._gathering or asyncio.create_task(self._services.figures.gather())
+        task = self._gathering = self._gathering or asyncio.create_task(
+            self._services.figures.gather(every_shard=False)
+        )
         await asyncio.wait([task], timeout=_DISK_WAIT_S)
         if task.done() and self._gathering is task:
             self._gathering = None

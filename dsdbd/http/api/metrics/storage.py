@@ -112,7 +112,7 @@ def database_families(statistics: Sequence[StatisticsRow]) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_database_series",
-        "Series in a database that have points on this node; a series is counted once per retention policy.",
+        "Series in a database's indexed shards on this node; a series is counted once per retention policy.",
         "database",
         each(databases, "numSeries"),
     )
