@@ -12,6 +12,7 @@ import pytest
 from dsdbd.errors import DiskFull, ShardUnavailable
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.series_limit import Scope
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from tests.durability.test_flush import OTHER, rows, wal_files
@@ -61,7 +62,7 @@ def test_a_batch_is_announced_when_it_is_visible_but_not_yet_confirmed(tmp_path)
 @simulated
 def test_a_series_counts_towards_the_limit_from_its_write_until_its_shard_is_removed(tmp_path):
     def is_rejected(limit):
-        return store.index.limit.admit("db", frozenset([1]), [series_of("new").key()], limit)[1].all()
+        return store.index.limit.admit(Scope("db", None, frozenset([1])), [series_of("new").key()], limit)[1].all()
 
     with store_with(tmp_path) as store:
         assert is_rejected(0)

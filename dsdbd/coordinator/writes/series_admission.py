@@ -27,6 +27,7 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints
 from dsdbd.coordinator.writes.known_series import KnownSeries, SeriesSet
 from dsdbd.coordinator.writes.offload import run_or_offload
+from dsdbd.coordinator.writes.series_scopes import scopes_of
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
@@ -43,7 +44,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state import MetaState, RetentionPolicy, Shard
     from dsdbd.model.columns import Bools, Points
-    from dsdbd.storage import ShardKey, Store
+    from dsdbd.storage import Store
 
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
@@ -140,7 +141,7 @@ class SeriesAdmission:
         self._node = node
         self._storage = storage
         self._detector = detector
-        self._shard_ids: tuple[MetaState | None, dict[str, frozenset[int]]] = None, {}
+        self._metadata_index = -1
         self._schema = SchemaSize()
         self.rejected_points = Counter({LIMIT: 0, MEMORY: 0})
         self.known = KnownSeries(node.memory.limit_bytes(Share.SERIES, _KNOWN_FRACTION))
@@ -302,19 +303,19 @@ class SeriesAdmission:
         store, place = self._storage.opened, self._node.shards.get(request.shard_id)
         if store is None or place is None or self._node.data_id not in place.shard.owners:
             return SeriesVerdict()
-        database, limit = place.database.name, self._node.config.data.series_limit
-        shard_ids = self._shards_of(database, store) if limit else frozenset()
+        state = self._node.metadata.state
+        if state.index != self._metadata_index:
+            self._metadata_index = state.index
+            store.index.limit.keep_only(state.databases)
         try:
-            return await asyncio.to_thread(self._verdict, store, key_of(place), request, database, shard_ids, limit)
+            return await asyncio.to_thread(self._verdict, store, place, request, self._node.clock.now_ns())
         except OSError:
             # A disk error on one owner must not fail a write that the other owners can store.
             return SeriesVerdict()
 
-    def _verdict(
-        self, store: Store, key: ShardKey, request: SeriesRequest, database: str, shard_ids: frozenset[int], limit: int
-    ) -> SeriesVerdict:
-        memory = store.index.memory
-        known = store.indexed_series(key, request.series)
+    def _verdict(self, store: Store, place: lookups.ShardPlace, request: SeriesRequest, now_ns: int) -> SeriesVerdict:
+        memory, limit = store.index.memory, self._node.config.data.series_limit
+        known = store.indexed_series(key_of(place), request.series)
         if memory.is_full:
             return SeriesVerdict(known.tobytes(), (~known).tobytes(), MEMORY, self._memory_reason(store))
         if not store.index.accepts_new_series and not known.all():
@@ -325,14 +326,17 @@ class SeriesAdmission:
         if not limit:
             return SeriesVerdict(known.tobytes())
         keys = [one for some in request.series.values() for one in some]
+        scope, established = scopes_of(place, now_ns)
         known, rejected = store.index.limit.admit(
-            database, shard_ids, keys, limit, _union([request.rejected], len(keys))
+            scope, keys, limit, _union([request.rejected], len(keys)), established
         )
         if not rejected.any():
             return SeriesVerdict(known.tobytes())
+        where = "its current shard groups" if scope.group_id is None else f"shard group {scope.group_id}"
         reason = (
-            f'database "{database}" has reached the limit of {limit} series on data node {self._node.data_id}; '
-            "raise [data] series-limit, or use DROP SERIES to remove unneeded series"
+            f'database "{scope.database}" has reached the limit of {limit} series on data node {self._node.data_id} '
+            f"in {where}; raise [data] series-limit, write fewer distinct tag values, or shorten the SHARD DURATION so "
+            "that ended series stop counting sooner"
         )
         return SeriesVerdict(known.tobytes(), rejected.tobytes(), LIMIT, reason)
 
@@ -340,18 +344,8 @@ class SeriesAdmission:
         return (
             f"the series index of data node {self._node.data_id} has used its {store.index.memory.limit_bytes >> 20} "
             "MiB share of the memory budget; give the node more memory ([data] max-memory), shorten the SHARD DURATION "
-            "of the retention policy, or use DROP SERIES to remove unneeded series"
+            "of the retention policy, or write fewer distinct tag values"
         )
-
-    def _shards_of(self, database: str, store: Store) -> frozenset[int]:
-        state = self._node.metadata.state
-        if self._shard_ids[0] is not state:
-            by_database: dict[str, set[int]] = {}
-            for place in lookups.all_shards(state):
-                by_database.setdefault(place.database.name, set()).add(place.shard.id)
-            self._shard_ids = state, {name: frozenset(ids) for name, ids in by_database.items()}
-            store.index.limit.keep_only(by_database)
-        return self._shard_ids[1].get(database, frozenset())
 
 
 def _union(masks: Sequence[bytes], count: int) -> Bools:

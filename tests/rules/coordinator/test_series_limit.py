@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 
 import pyarrow as pa
 import pytest
@@ -36,14 +37,14 @@ def test_limit_applies_to_new_series_of_one_database(cluster: InProcessCluster) 
     dropped = list(cluster.map(lambda host: write(node, lines(range(host, host + 2))), range(0, 16, 2)))
     assert sum(dropped) == 6 and series_count(node) == 10
     assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") == 6
-    # The limit also applies in another shard and after a restart.
+    # The limit also applies in the next shard and after a restart.
     node.kill()
     node.start()
-    assert write(node, lines(range(16), 1_000_000)) == 6
+    assert write(node, lines(range(16), 500_000)) == 6
     assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 20
     assert write(node, lines(range(1), name="new")) == 1
     assert node.rows("SHOW FIELD KEYS FROM new", db="d") == []
-    assert write(node, lines(range(10)), "other") == 0
+    assert write(node, lines(range(10), int(time.time())), "other") == 0
     # Small requests are stored together. A rejection must not store the points of the other requests twice.
     bodies = [f"cpu,host=h{0 if number % 2 else 99} once=1" for number in range(40)]
     assert sum(cluster.map(lambda body: node.write(body, db="other").status == 204, bodies)) == 20
@@ -56,6 +57,24 @@ def test_limit_applies_to_new_series_of_one_database(cluster: InProcessCluster) 
     assert write(node, lines(range(200, 211))) == 1
 
 
+def test_ended_series_do_not_count_and_continuing_series_keep_their_place(cluster: InProcessCluster) -> None:
+    node = cluster.add(settings={"data": ["series-limit = 10"]}).start()
+    node.rows("CREATE DATABASE d; CREATE RETENTION POLICY other ON d DURATION INF REPLICATION 1")
+    week_s, now_s = 7 * 86_400, int(time.time())
+    for week in range(8):
+        assert write(node, lines(range(100 * week, 100 * week + 12), week * week_s)) == 2
+    node.call(lambda services: (store := services.storage.require()).index.unload(store.shards()))
+    assert write(node, lines(range(12), 0)) == 2
+    assert write(node, lines(range(695, 710), 8 * week_s)) == 5, "continuing series come first"
+    assert node.rows(f"SELECT value FROM cpu WHERE host =~ /h69/ AND time >= {8 * week_s}s", db="d") == []
+    assert write(node, lines(range(900, 911), 9 * week_s)) == 1
+    assert write(node, lines(range(700, 710), 9 * week_s)) == 0, "even after new series have filled the group"
+    assert write(node, lines(range(2_000, 2_011), now_s)) == 1
+    assert write(node, lines(range(1_999, 2_001), now_s), rp="other") == 1, "current groups share the limit"
+    assert write(node, lines(range(2_000, 2_010), 0)) == 0, "active series can have late points"
+    assert not node.call(lambda services: services.storage.require().shard(4).state.loaded)
+
+
 def test_every_input_reports_the_limit(cluster: InProcessCluster) -> None:
     port, opentsdb_port = free_port(), free_port()
     opentsdb = ["enabled = true", f'bind-address = "127.0.0.1:{opentsdb_port}"', 'database = "d"']
@@ -66,7 +85,7 @@ def test_every_input_reports_the_limit(cluster: InProcessCluster) -> None:
     metric = {"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": "1", "asDouble": 1}]}}
     bodies = {
         "/api/v1/prom/write": pa.compress(request_1(series({"__name__": "m"}, (1, 1.0))), "snappy", asbytes=True),
-        "/api/v2/write": b"m value=1",
+        "/api/v2/write": b"m value=1 1",
         "/api/put": json.dumps({"metric": "m", "timestamp": 1, "value": 1, "tags": {"a": "b"}}).encode(),
         "/otlp/d/v1/metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).encode(),
     }
