@@ -32,13 +32,13 @@ class Limits(msgspec.Struct, frozen=True):
         piece_rows: The maximum number of rows per batch.
         text_rows: The maximum number of rows per batch if string fields, which may be long, are read.
         join_rows: Selections with fewer rows are combined with those from other blocks to reduce per-batch overhead.
-        trim_rows: The maximum number of timestamps that are read from a block at once to find the time range in it.
+        trim_pieces: The maximum number of batches whose timestamps are read at once to find the time range in a block.
     """
 
     piece_rows: int = DEFAULT_BATCH_ROWS
     text_rows: int = 32_768
     join_rows: int = 16_384
-    trim_rows: int = 1 << 21
+    trim_pieces: int = 6
 
 
 class ScanSource(msgspec.Struct, frozen=True):
@@ -83,10 +83,11 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
 
     def trimmed(self, parts: list[RunSelection]) -> Iterator[list[RunSelection]]:
         """Yield the row ranges within the scan's time range, in groups of series if that takes many timestamps."""
+        most = self.piece_rows * self.limits.trim_pieces
         for part in parts:
-            if len(part) > 1 and part.rows() > self.limits.trim_rows:
+            if len(part) > 1 and part.rows() > most:
                 cut = part.where((part.first_ns < self.min_ns) | (part.last_ns > self.max_ns))
-                if len(cut) > 1 and cut.rows() > self.limits.trim_rows:
+                if len(cut) > 1 and cut.rows() > most:
                     first = cut.position[: len(cut) // 2]
                     for invert in (False, True):
                         half = (one.where(np.isin(one.position, first, invert=invert)) for one in parts)

@@ -11,6 +11,7 @@ import msgspec
 
 from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
+from dsdbd.storage.segment.footer_cache import FooterCache
 
 _PROBATION_SIZE_DIVISOR = 4
 """Newly cached columns may occupy the column cache's size divided by this value.
@@ -59,6 +60,8 @@ class ColumnCache:
     def __init__(self, max_bytes: int, max_files: int = 128, piece_bytes: int = 64 << 20) -> None:
         self.piece_bytes = piece_bytes
         self.files = ReaderPool(max_files)
+        # Like the footers of the open readers, these are in addition to the columns, and are released first.
+        self.footers = FooterCache(2 * max_bytes)
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._columns: dict[tuple[int, str], dict[int, CachedColumn]] = {}
@@ -124,12 +127,13 @@ class ColumnCache:
                 self._new_bytes -= self._main_queue[-1].size_bytes
 
     def size_bytes(self) -> int:
-        """Return the memory used by the cached columns, in bytes."""
-        return self._bytes
+        """Return the memory used by the cached columns and footers, in bytes."""
+        return self._bytes + self.footers.size_bytes
 
     def shrink(self) -> None:
         """Evict half of the cache, and close the idle readers, whose parsed footers can be large."""
         self.files.close_idle()
+        self.footers.clear()
         with self._lock:
             goal_bytes = self._bytes // 2
             while self._bytes > goal_bytes:
@@ -159,6 +163,7 @@ class ColumnCache:
     def drop(self, file_id: int) -> None:
         """Evict the columns of a file and close its idle readers."""
         self.files.drop(file_id)
+        self.footers.drop(file_id)
         with self._lock:
             if all(key[0] != file_id for key in self._columns):
                 return

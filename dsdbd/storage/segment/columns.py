@@ -26,8 +26,13 @@ _MAX_RANGES_FOR_PYTHON_LOOP = 32
 
 def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:
     """Return a Parquet reader for exclusive use. The caller should return it to ``cache.files`` afterwards."""
-    # With pre-buffering, an idle reader would hold the compressed pages of its last read.
-    return cache.files.take(file_id) or pq.ParquetFile(path, page_checksum_verification=True, pre_buffer=False)
+    if (reader := cache.files.take(file_id)) is None:
+        footer = cache.footers.get(file_id)
+        # With pre-buffering, an idle reader would hold the compressed pages of its last read.
+        reader = pq.ParquetFile(path, metadata=footer, page_checksum_verification=True, pre_buffer=False)
+        if footer is None:
+            cache.footers.offer(file_id, reader.metadata)
+    return reader
 
 
 class ColumnReader:

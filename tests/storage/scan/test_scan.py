@@ -35,7 +35,7 @@ times = st.one_of(st.integers(0, 12), st.sampled_from([MIN_NS, MAX_NS]))
 rows_written = st.lists(st.tuples(st.sampled_from(HOSTS), times, CELLS), min_size=1, max_size=14)
 bounds = st.one_of(st.integers(-1, 13), st.sampled_from([MIN_NS, MAX_NS]))
 edges = st.one_of(st.none(), st.builds(Edge, st.integers(1, 4), st.booleans()))
-limits = st.builds(Limits, st.integers(1, 9), st.integers(1, 9), st.integers(1, 9), st.integers(1, 9))
+limits = st.builds(Limits, st.integers(1, 9), st.integers(1, 9), st.integers(1, 9), st.integers(1, 3))
 chosen_hosts = st.sets(st.sampled_from(HOSTS), min_size=1)
 field_choices = st.one_of(st.just(()), st.sets(st.sampled_from("fisb"), min_size=1).map(tuple))
 deletions = st.lists(
@@ -164,7 +164,7 @@ def test_small_selections_from_many_blocks_form_one_chunk() -> None:
 
 
 def test_large_selection_is_trimmed_in_groups_of_series() -> None:
-    scan = scan_of(far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), limits=Limits(trim_rows=1_000))
+    scan = scan_of(far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), limits=Limits(1_900, trim_pieces=1))
     assert [len(piece.run_series) for piece in scan.pieces()] == [2, 2]
 
 
