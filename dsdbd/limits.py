@@ -366,7 +366,7 @@ MAX_PROMQL_STEPS = 11_000
 MAX_PROMQL_SAMPLES = 50_000_000
 """Maximum number of samples that a PromQL query holds at once, as in Prometheus. Each series counts as 32 samples.
 
-A range query can read more samples in total, because it is evaluated in slices of steps.
+A query can read more in total, in slices of steps and batches of series. A small memory budget lowers the limit.
 """
 MAX_PROMQL_CELLS = 20_000_000
 """Maximum number of series × steps in the result or the intermediate results of a PromQL query."""

@@ -16,7 +16,7 @@ from dsdbd.promql.evaluation.evaluator import Evaluator, Value, scalar_vector
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.labels import Labels
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, FoundSamples, Runs
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
@@ -127,7 +127,7 @@ class SlicedResult:
         labels, offsets, time_ms, values = result.value
         self._size += len(values)
         labels = list(map(self._labels.setdefault, labels, labels))  # The slices share one copy of each label set.
-        if self._size + SERIES_COST * len(self._labels) > self._limits.cells:
+        if self._size + self._limits.label_cells(len(self._labels)) > self._limits.cells:
             raise EvaluationError(
                 f"the result has too many values: the limit is {self._limits.cells_text()}; select fewer series, "
                 "aggregate them, or use a larger step"

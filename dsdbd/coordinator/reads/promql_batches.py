@@ -53,11 +53,15 @@ class BatchedExecution:
         self._usual, self._most = usual, most
         self._shares: dict[int, float] = {}
         """The fraction of the series that fits in a batch, by the ID of a part's node, as of the previous slice."""
+        self._roots: dict[int, Batch] = {}
+        """The examples for all series of each part. Later slices use them until a batch is too large."""
 
     async def run(self, query: Query, steps: Steps, usage: Usage) -> Result:
         """Evaluate some steps. Raises TooLarge if a single series or an intermediate result does not fit."""
         evaluation = BatchedEvaluation(query, steps, self._most, self._cancelled, usage)
         planned = await self._step(lambda: list(parts(query, query.expression, steps)))
+        if len(planned) == query.steps().size == 1:  # All series of this part have already proved too many.
+            self._shares[id(planned[0].node)] = 1 / _SHRINK
         for part in planned:
             points = self._cancelled.points.used
             if not await self._evaluate(evaluation, part):
@@ -85,12 +89,16 @@ class BatchedExecution:
         merge: Callable[[_Value], None] | None,
     ) -> None:
         """Compute and merge a value for each batch. ``compute`` also returns the batch's size, or raises TooLarge."""
-        pending, share, total = [Batch({})], self._shares.get(id(part.node), 1.0), 0
+        key, total = id(part.node), 0
+        pending, share = [self._roots.get(key, Batch({}))], self._shares.get(key, 1.0)
+        is_reused = key in self._roots
         while pending:
             await self._threads.wait_for_turn(self._cancelled)
             batch, points = pending.pop(), self._cancelled.points.used
             if batch.share > share and batch.examples is None:
                 batch = await self._with_examples(part, batch, divides_histograms=False)
+                if not batch.conditions and batch.is_divisible():
+                    self._roots[key] = batch
             if (is_divisible := batch.is_divisible()) and batch.share > share:
                 pending += reversed(await self._step(partial(batch.split, share)))
                 continue
@@ -103,6 +111,9 @@ class BatchedExecution:
                 self._cancelled.points.used, share = points, batch.share / _SHRINK
                 if not is_divisible:
                     batch = await self._with_examples(part, batch, divides_histograms=True)
+                elif is_reused:
+                    batch, is_reused = batch._replace(examples=None), False
+                    del self._roots[key]
                 if not batch.is_divisible():
                     raise
                 pending.append(batch)
@@ -112,7 +123,7 @@ class BatchedExecution:
             del value
             total += size
             share = min(batch.share * self._fitting(size), max(share, batch.share * _MAX_GROWTH))
-        self._shares[id(part.node)] = 1.0 if total <= self._usual.samples else self._fitting(total)
+        self._shares[key] = 1.0 if total <= self._usual.samples else self._fitting(total)
 
     def _fitting(self, size: int) -> float:
         return _FILL * self._usual.samples / max(size, 1)

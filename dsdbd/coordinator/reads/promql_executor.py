@@ -14,6 +14,7 @@ from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.promql_batches import BatchedExecution
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, SMALL_QUERY_VALUES
 from dsdbd.promql.batching.slices import Slicer
 from dsdbd.promql.errors import SampleLimitExceeded, TooLarge
@@ -64,14 +65,20 @@ class PromqlExecutor:
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
         reader, steps = _Reader(self._cluster, self._threads, source, cancelled), query.steps()
-        if isinstance(query.expression, RangeSelector):
-            return await self._run_at_once(query, steps, reader, self._most, cancelled)
+        is_divisible = not isinstance(query.expression, RangeSelector)
         points, limits = cancelled.points.used, self._slice if steps.size > 1 else self._batch
         try:
-            return await self._run_at_once(query, steps, reader, limits, cancelled)
+            return await self._run_at_once(query, steps, reader, limits if is_divisible else self._most, cancelled)
         except TooLarge as error:
-            error.__traceback__, cancelled.points.used = None, points  # The frames hold the samples.
-        return await self._run_divided(query, reader, cancelled)
+            # The frames of a traceback would hold the samples until the next garbage collection.
+            error.__traceback__, cancelled.points.used = None, points
+            if not is_divisible:
+                raise
+        try:
+            return await self._run_divided(query, reader, cancelled)
+        except DSDBError as error:
+            error.__traceback__ = None
+            raise
 
     async def _run_divided(self, query: Query, reader: _Reader, cancelled: Cancellation) -> Result:
         steps, slicer, sliced, done = query.steps(), Slicer(query, self._slice.samples), SlicedResult(self._most), 0
@@ -193,5 +200,6 @@ class _Reader:
         read = ReadRequest("labels", *source, [], encode(request))
         wanted = partial(predicates.of_selections, request.selections)
         responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled, wanted=wanted)
-        merge = partial(merge_lists, [one for one in responses if isinstance(one, bytes)])
-        return await self._threads.step(merge, cancelled, may_be_small=False)
+        parts = [one for one in responses if isinstance(one, bytes)]
+        is_small = sum(map(len, parts)) <= SMALL_QUERY_VALUES
+        return await self._threads.step(partial(merge_lists, parts), cancelled, may_be_small=is_small)

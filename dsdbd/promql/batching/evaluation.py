@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import numpy as np
 
@@ -14,7 +15,7 @@ from dsdbd.promql.evaluation.evaluator import Evaluator
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.execution import Result, Usage, charge, downsampling_note, histogram_notes, shaped
-from dsdbd.promql.reading.runs import SERIES_COST, FoundSamples
+from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.reading.sparse_buckets import BoundSurvey, selected_samples
 from dsdbd.promql.syntax import tree
@@ -46,7 +47,7 @@ class BatchedEvaluation:
         """Record the bounds of a batch's histograms, and return the size of the batch like ``compute``."""
         charge(limits, 0, used := sum(one.cost() for one in found.values()))
         self._bounds = self._bounds or BoundSurvey(self._scopes)
-        self._bounds.add(found)
+        self._bounds.add(found, partial(charge, self._budget.limits, used))
         return None, used
 
     def begin(self, part: Part) -> Merger:
@@ -93,7 +94,7 @@ class BatchedEvaluation:
         """Store the value of a part."""
         with np.errstate(all="ignore"):
             vector = self._known[id(part.node), part.steps] = merger.finish().pruned()
-        self._budget.held_cells += vector.values.size + SERIES_COST * len(vector.labels)
+        self._budget.held_cells += vector.values.size + self._budget.limits.label_cells(len(vector.labels))
 
     def result(self) -> Result:
         """Evaluate the expression from the values of its parts."""

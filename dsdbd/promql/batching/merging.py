@@ -13,7 +13,6 @@ from dsdbd.promql.evaluation import aggregations, label_functions
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.reducers import SCALE
 from dsdbd.promql.evaluation.vector import Groups, Vector
-from dsdbd.promql.reading.runs import SERIES_COST
 from dsdbd.promql.syntax import tree
 
 _ONE_GROUP = tree.Grouping(frozenset(), excludes=False)
@@ -61,7 +60,9 @@ class Merger:
         for pile, values in zip(self._piles, columns, strict=True):
             pile.add(vector._replace(values=values), new_labels)
         first = self._piles[0]
-        budget.allocate(sum(pile.rows for pile in self._piles), first.steps, first.label_sets * SERIES_COST)
+        budget.allocate(
+            sum(pile.rows for pile in self._piles), first.steps, budget.limits.label_cells(first.label_sets)
+        )
 
     def finish(self) -> Vector:
         """Return the value of the part."""

@@ -34,6 +34,10 @@ class Limits(NamedTuple):
         """Return lower limits."""
         return Limits(min(samples, self.samples), min(cells, self.cells), self.memory)
 
+    def label_cells(self, series: int) -> int:
+        """Return the number of values for which labels count, which is the same part of the limit as for samples."""
+        return series * SERIES_COST * self.cells // self.samples
+
     def cells_text(self) -> str:
         """Return the limit on values and its origin, for an error message."""
         return self._text(self.cells, MAX_PROMQL_CELLS, "MAX_PROMQL_CELLS")
@@ -55,17 +59,18 @@ class Budget:
 
     def __init__(self, cancelled: Callable[[], bool], limits: Limits) -> None:
         self._cancelled = cancelled
-        self._limits = limits
+        self.limits = limits
         self.held_cells = self.peak_cells = 0
 
     def allocate(self, series: int, steps: int, label_cells: int = 0) -> None:
         """Account for a matrix before it is created. Raises TooLarge and the errors of ``work`` and ``reserve``."""
         cells = max(series, 1) * steps + label_cells + self.held_cells
         if cells > self.peak_cells:
-            if cells > self._limits.cells:
+            if cells > self.limits.cells:
+                labels = ", plus their labels" if label_cells else ""
                 raise TooLarge(
-                    f"the query needs {cells} values ({series} series × {steps} steps), but the limit is "
-                    f"{self._limits.cells_text()}; select fewer series, or use a larger step or a shorter range"
+                    f"the query needs {cells} values ({series} series × {steps} steps{labels}), but the limit is "
+                    f"{self.limits.cells_text()}; select fewer series, or use a larger step or a shorter range"
                 )
             self.peak_cells = cells
         self.work(series * (steps + SERIES_COST))

@@ -110,7 +110,7 @@ class _Histogram(NamedTuple):
         with np.errstate(all="ignore"):
             lows = np.unique([own, np.nextafter(own, math.inf)])
             highs = np.append(np.nextafter(lows[1:], -math.inf), math.inf)
-        is_unknown = ~self.counts_at(lows, set())[1]
+        is_unknown = ~np.concatenate([self.counts_at(half, set())[1] for half in np.array_split(lows, 2)])
         return zip(lows[is_unknown].tolist(), highs[is_unknown].tolist(), strict=True)
 
 
@@ -136,8 +136,8 @@ class BoundSurvey:
         self._surveyed: dict[object, _Surveyed] = {}
         self._groups: dict[object, list[_Surveyed]] = {}
 
-    def add(self, found: Mapping[Selection, FoundSamples]) -> None:
-        """Record the bounds in a batch."""
+    def add(self, found: Mapping[Selection, FoundSamples], charge: Callable[[int], None]) -> None:
+        """Record the bounds in a batch, which may be added again. ``charge`` is as for ``selected_samples``."""
         for selection, read in found.items():
             runs, markers = SeriesRuns(read.runs), SeriesRuns(read.histograms, allows_conflicts=True)
             histograms = _separated(selection, runs.joined(), markers.joined())[1] if read.histograms else []
@@ -146,6 +146,7 @@ class BoundSurvey:
             for one in histograms:
                 self.selections.add(selection)
                 if len(one.sparse_ms):
+                    charge(len(one.buckets) * len(one.sparse_ms))
                     key = selection, self._scopes[selection].key(one.labels), label_value(one.labels, NAME_LABEL)
                     entry = self._surveyed.setdefault(key, _Surveyed(selection, one.labels, set(), set()))
                     entry.texts.update(bucket.text for bucket in one.buckets)
