@@ -36,7 +36,7 @@ class Limits(NamedTuple):
 
     def label_cells(self, series: int) -> int:
         """Return the number of values for which labels count, which is the same part of the limit as for samples."""
-        return series * SERIES_COST * self.cells // self.samples
+        return series * SERIES_COST * min(self.cells, self.samples) // self.samples
 
     def cells_text(self) -> str:
         """Return the limit on values and its origin, for an error message."""

@@ -13,6 +13,8 @@ from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 _Result = TypeVar("_Result")
 _COPIES = 4
 """The memory needed to concatenate, sort and encode intermediate results, as a multiple of their size."""
+_SCAN_BYTES = 36 << 20
+"""The memory that a scan of large files uses for footers and decoding, which is not reserved."""
 _UNCOUNTED_BYTES = 256 << 10
 """Results smaller than this need no reservation, so small queries and DELETE work when memory is exhausted."""
 
@@ -29,7 +31,8 @@ class QueryMemory:
         # A query may borrow from the budget shares whose memory can be released on demand.
         self._limit_bytes = sum(map(budget.limit_bytes, (Share.QUERIES, Share.CACHES, Share.SQL)))
         self.slice_bytes = min(MAX_SLICE_BYTES, budget.limit_bytes(Share.QUERIES, 1 / (2 * _COPIES)))
-        self.max_result_bytes = self._limit_bytes // _COPIES * 3 // 4
+        spare_bytes = min(max(self._limit_bytes // 4, _SCAN_BYTES), self._limit_bytes // 2)
+        self.max_result_bytes = (self._limit_bytes - spare_bytes) // _COPIES
         """The size up to which ``reserve`` can be expected to succeed on a node that runs no other query."""
         budget.track(Share.QUERIES, self._total_bytes)
 
