@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np
@@ -11,6 +12,8 @@ from dsdbd.model.digest import CELLS, Grid, TimeRanges, UInt64s, add_to_cells, r
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks, without_deleted
+from dsdbd.storage.digest.deletions import Select, hiding
 from dsdbd.storage.digest.notes import DigestNotes
 from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, newest_version
 from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
@@ -56,6 +59,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None,
     newest, low, high = -(1 << 63), (1 << 63) - 1, -(1 << 63)
     is_partial = not snapshot.is_whole
     digester = Digester(hashes, ranges, below)
+    select = functools.cache(measurement.index.select)
     for number, source in enumerate(scan.reader.sources):
         lookup = source.lookup
         if lookup.max_ns < scan.reader.min_ns or lookup.min_ns > scan.reader.max_ns:
@@ -66,7 +70,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None,
         inside = lookup.min_ns >= scan.reader.min_ns and lookup.max_ns <= scan.reader.max_ns
         is_partial |= not inside
         if inside and (below is None or block_newest < below):
-            cells += _block_cells(snapshot, number, hashes, ranges, notes)
+            cells += _block_cells(snapshot, number, select, ranges, notes)
         else:
             portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
             cells += digester.sums(map(scan.reader.rows, portions))
@@ -98,7 +102,7 @@ def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, 
 
 
 def _block_cells(
-    snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ranges: TimeRanges, notes: DigestNotes
+    snapshot: MeasurementSnapshot, number: int, select: Select, ranges: TimeRanges, notes: DigestNotes
 ) -> UInt64s:
     """Return the row checksums (digest cells) of one segment or in-memory block.
 
@@ -106,19 +110,17 @@ def _block_cells(
     """
     scan, known_sums = snapshot.scan, snapshot.measurement.sums
     source = scan.reader.sources[number]
-    hiding = tuple(
-        (tombstone.predicate, tombstone.min_ns, tombstone.max_ns, tombstone.version)
-        for tombstone in snapshot.tombstones
-        if tombstone.min_ns <= source.lookup.max_ns and tombstone.max_ns >= source.lookup.min_ns
+    deletes = hiding(
+        snapshot.tombstones, select, source.block.runs().series, source.lookup.min_ns, source.lookup.max_ns
     )
-    made_of = ranges, hiding
+    made_of = ranges, deletes
     found, segment = known_sums.get(source.block), _with_types(source.block, scan.reader.types)
     if found is None or found.made_of != made_of:
         found = None if segment is None else notes.grid(segment.measurement, segment.path, segment.size_bytes, made_of)
     if found is None:
         # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
-        file_digest = b"" if hiding or segment is None else digest_of_file(segment.path)
-        cells = Digester(hashes, ranges, None).sums(scan.read_source(number))
+        file_digest = b"" if deletes or segment is None else digest_of_file(segment.path)
+        cells = Digester(snapshot.hashes(), ranges, None).sums(scan.read_source(number))
         found = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
     known_sums[source.block] = found
     return found.grid.cells
@@ -131,18 +133,28 @@ def _with_types(block: Block, types: Mapping[str, FieldType]) -> Segment | None:
     return None
 
 
-def segment_sum(measurement: Measurement, segment: Segment, ranges: TimeRanges, notes: DigestNotes) -> UInt64s:
-    """Return the sum of all values in an indexed segment, as uint64[1]. Raises CorruptData or OSError."""
-    if (stored := notes.file_sums(segment.path)) is not None:
+def segment_sum(
+    measurement: Measurement,
+    segment: Segment,
+    tombstones: MeasurementTombstones,
+    ranges: TimeRanges,
+    notes: DigestNotes,
+) -> UInt64s:
+    """Return the sum of the live values in an indexed segment, as uint64[1]. Raises CorruptData or OSError."""
+    index, series, times = measurement.index, segment.runs().series, (segment.min_ns, segment.max_ns)
+    deletes = hiding(tombstones, index.select, series, *times)
+    if (stored := notes.file_sums(segment.path, deletes)) is not None:
         return stored
     sums = measurement.sums.get(segment)
-    if sums is None or not sums.file_digest:
-        file_digest, series = digest_of_file(segment.path), segment.runs().series
-        digester = Digester(measurement.index.hashes(int(series.max()) + 1), ranges, None)
-        cells = digester.sums(segment.read_group(group, series) for group in range(segment.row_groups))
-        sums = measurement.sums[segment] = BlockSums((ranges, ()), Grid.of(segment.measurement, cells), file_digest)
+    if sums is None or sums.made_of != (ranges, deletes):
+        file_digest = b"" if deletes else digest_of_file(segment.path)
+        masks, runs = deletion_masks(tombstones, series, index.select, *times), np.arange(len(series))
+        groups = (without_deleted(masks, segment.read_group(group, runs)) for group in range(segment.row_groups))
+        cells = Digester(index.hashes(int(series.max()) + 1)[series], ranges, None).sums(groups)
+        sums = BlockSums((ranges, deletes), Grid.of(segment.measurement, cells), file_digest)
+        measurement.sums[segment] = sums
     total: UInt64s = np.add.reduce(sums.grid.sums, keepdims=True)
-    notes.add_file_sums(segment, total)
+    notes.add_file_sums(segment, deletes, total)
     return total
 
 

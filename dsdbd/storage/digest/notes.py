@@ -41,14 +41,14 @@ class DigestNotes:
         sums = np.frombuffer(note, "<u8").tolist()
         return {name: one for name, one in zip(manifest.names, sums, strict=True) if one}
 
-    def file_sums(self, path: Path) -> UInt64s | None:
-        """Return the sums of all values in a file, in the file's order of measurements, if known."""
-        note = self._file_note(_SUMS, path)
-        return None if note is None else np.frombuffer(note, "<u8")
+    def file_sums(self, path: Path, hiding: tuple[str, ...]) -> UInt64s | None:
+        """Return the sums of a file's live values in its order of measurements, if known for these tombstones."""
+        note, prefix = self._file_note(_SUMS, path), _prefix(hiding)
+        return np.frombuffer(note[len(prefix) :], "<u8") if note and note.startswith(prefix) else None
 
-    def add_file_sums(self, file: Segment | SharedSegment, sums: UInt64s) -> None:
+    def add_file_sums(self, file: Segment | SharedSegment, hiding: tuple[str, ...], sums: UInt64s) -> None:
         """Collect the result for ``file_sums``."""
-        self.new.setdefault(file, {})[_SUMS] = sums.astype("<u8").tobytes()
+        self.new.setdefault(file, {})[_SUMS] = _prefix(hiding) + sums.astype("<u8").tobytes()
 
     def grid(self, measurement: str, path: Path, size_bytes: int, made_of: _MadeOf) -> BlockSums | None:
         """Return the grid of a segment, if it is known for the given time ranges and tombstones."""
@@ -98,5 +98,6 @@ def _relative(path: Path) -> str:
     return "/".join(path.parts[-2:])
 
 
-def _prefix(made_of: _MadeOf) -> bytes:
+def _prefix(made_of: tuple[object, ...]) -> bytes:
+    """Return a hash of what a note depends on besides its file."""
     return fingerprint_of(repr(made_of).encode())

@@ -12,7 +12,9 @@ import numpy as np
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.digest import Grid, TimeRanges, UInt64s
+from dsdbd.storage.blocks.tombstone import NO_TOMBSTONES
 from dsdbd.storage.blocks.value_table import ValueTable, column_numbers, concat_values, fields_of
+from dsdbd.storage.digest.deletions import ValueDeletions
 from dsdbd.storage.digest.digests import segment_sum
 from dsdbd.storage.digest.notes import DigestNotes
 from dsdbd.storage.digest.overlaps import Overlaps, Spans
@@ -36,6 +38,7 @@ class _ActiveShard:
 
     def __init__(self, state: ShardState) -> None:
         self.hasher = ValueHasher(state.catalog)
+        self.tombstones: object = None
         self.sums: WeakKeyDictionary[Segment | SharedSegment, UInt64s] = WeakKeyDictionary()
         self.overlaps: tuple[object, Overlaps] = None, Overlaps()
 
@@ -47,7 +50,7 @@ class BulkDigests:
     """A snapshot of some measurements (None for all) of a shard, which pins its files until it is closed.
 
     Methods may raise FileQuarantined or OSError. Their results omit the measurements in ``apart``, which the caller
-    must then digest separately, for example because they have tombstones.
+    must then digest separately, for example because their own segments overlap.
     """
 
     def __init__(self, state: ShardState, names: Collection[str] | None, ranges: TimeRanges) -> None:
@@ -59,8 +62,12 @@ class BulkDigests:
             if heads:
                 _active[state] = self._kept
             wanted = set(state.names()) if names is None else set(names).intersection(state.names())
-            self.apart = {name for name in wanted if state.tombstones.of(name)} if state.tombstones.all else set()
-            self.apart.update(numbers.field(number).measurement for number in state.fields.refused())
+            # The sums of a shared segment cover all of its measurements, so all tombstones are needed.
+            tombstones = {one.measurement: state.tombstones.of(one.measurement) for one in state.tombstones.all}
+            if tombstones != self._kept.tombstones:
+                self._kept.tombstones, self._kept.sums = tombstones, WeakKeyDictionary()
+            self._deletions, self._sums = ValueDeletions(tombstones, state.catalog), self._kept.sums
+            self.apart = {numbers.field(number).measurement for number in state.fields.refused()}
             for head in heads:
                 self.apart.update(name for name, table in head.dense.items() if table.values > _MAX_DENSE_VALUES)
             self.apart &= wanted
@@ -89,7 +96,7 @@ class BulkDigests:
         unflushed = concat_values([rows.candidates(part) for part in self._unflushed])
         grids: dict[str, Grid] = {}
         for values in self._portions(self._mask(self._names - self.apart), files, unflushed):
-            grids |= self._kept.hasher.grids(rows.winners(rows.candidates(values)), self._ranges)
+            grids |= self._kept.hasher.grids(self._deletions.live(rows.winners(rows.candidates(values))), self._ranges)
         return grids
 
     def sums(self, rows: RowFilter, notes: DigestNotes) -> dict[str, int]:
@@ -97,6 +104,7 @@ class BulkDigests:
         hasher, numbers = self._kept.hasher, self._numbers
         sums = self.file_sums(rows, notes)
         unflushed = concat_values([rows.candidates(part) for part in self._unflushed]).in_order()
+        unflushed = self._deletions.live(unflushed)
         sums += hasher.sums(unflushed, self._count)
         overlaps = self._overlaps_of_files()
         if len(unflushed):
@@ -120,19 +128,18 @@ class BulkDigests:
                 sums += self._hash_shared(file, rows)
         for measurement, segments in self._own:
             measurement.ranges, name = self._ranges, measurement.name
+            tombstones = self._deletions.tombstones.get(name, NO_TOMBSTONES)
             for segment in segments:
                 if segment.run_series is None:
                     self._state.number_series(name)
                 # A segment that has left the shard since the snapshot may never be indexed.
-                is_plain = segment.run_series is not None and not self._state.tombstones.of(name)
-                if not (
-                    is_plain and measurement.is_fully_visible(segment, ()) and rows.takes_all(*self._bounds(segment))
-                ):
+                is_plain = segment.run_series is not None and measurement.is_fully_visible(segment, ())
+                if not (is_plain and rows.takes_all(*self._bounds(segment))):
                     self.apart.add(name)
                     continue
-                if (known := self._kept.sums.get(segment)) is None:
+                if (known := self._sums.get(segment)) is None:
                     with self._reading(segment):
-                        known = self._kept.sums[segment] = segment_sum(measurement, segment, self._ranges, notes)
+                        known = self._sums[segment] = segment_sum(measurement, segment, tombstones, self._ranges, notes)
                 number = self._numbers.measurement(name)
                 sums[number : number + 1] += known
         return sums
@@ -141,18 +148,21 @@ class BulkDigests:
         """Return the IDs of the measurements in a shared segment, in the file's order, and the sum of each."""
         of_field = self._numbers.measurements_of(file.fields[np.argsort(file.bounds_of(file.fields)[:, 0])])
         measurements = of_field[np.sort(np.unique(of_field, return_index=True)[1])]
-        sums = self._kept.sums.get(file)
-        if sums is None and (sums := notes.file_sums(file.path)) is None:
-            sums = self._hash_shared(file, ALL_ROWS)[measurements]
-            notes.add_file_sums(file, sums)
-        self._kept.sums[file] = sums
+        sums = self._sums.get(file)
+        if sums is None:
+            deletes = self._deletions.hiding(file.columns, *self._bounds(file)[:2])
+            if (sums := notes.file_sums(file.path, deletes)) is None:
+                sums = self._hash_shared(file, ALL_ROWS)[measurements]
+                notes.add_file_sums(file, deletes, sums)
+            self._sums[file] = sums
         return measurements, sums
 
     def _hash_shared(self, file: SharedSegment, rows: RowFilter) -> UInt64s:
         sums: UInt64s = np.zeros(self._count, np.uint64)
         with self._reading(file):
             for start, stop in itertools.pairwise(file.group_starts().tolist()):
-                sums += self._kept.hasher.sums(rows.candidates(file.read(start, stop, keep=False)), self._count)
+                values = self._deletions.live(rows.candidates(file.read(start, stop, keep=False)))
+                sums += self._kept.hasher.sums(values, self._count)
         return sums
 
     # --- points that are stored more than once
@@ -195,6 +205,7 @@ class BulkDigests:
         sums: UInt64s = np.zeros(self._count, np.uint64)
         for portion in self._portions(chosen, files, unflushed):
             values = rows.candidates(portion.take(in_window(portion.column, portion.time_ns, portion.time_ns)))
+            values = self._deletions.live(values)
             if len(winners := values.in_order()) < len(values):
                 sums += hasher.sums(values, self._count) - hasher.sums(winners, self._count)
         return sums

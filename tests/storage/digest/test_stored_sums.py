@@ -47,7 +47,7 @@ def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int
         replica = store.make_replica(KEY, 0, END_NS)
         if 0.85 < action < 0.9:
             replica.shard.merge(full=True)
-        elif 0.9 < action < 0.94:
+        elif rng.random() < 0.12:
             store.delete(
                 KEY, [Tombstone(rng.choice(NAMES), rng.choice([None, TagEquals("host", "a")]), 0, 90, version)]
             )
@@ -80,7 +80,7 @@ def pair(tmp_path: Path) -> tuple[Replica, Replica]:
     for name, count in zip(NAMES, (20_000, 2_000, 2_000, 10), strict=True):
         write(replica.shard, 5, [("a", at, {"f": rng.random()}) for at in range(count)], name)
     replica.shard.flush()
-    replica.shard.delete(Tombstone("m", None, 0, 3, 6))
+    replica.shard.delete(*(Tombstone(name, None, 0, 3, 6) for name in NAMES))
     replica.store_digests()
     shutil.copytree(tmp_path / "shard", tmp_path / "copy", ignore=shutil.ignore_patterns(MANIFEST_FILE))
     paths = list(tmp_path.glob("shard/*/*.parquet"))
@@ -108,6 +108,7 @@ def test_a_changed_shard_hashes_only_its_new_rows(pair: tuple[Replica, Replica])
     for replica in pair:
         for name in NAMES:
             write(replica.shard, 7, [("a", 30_000, {"f": 1.0}), ("b", 9, {"f": 1.0})], name)
+            replica.shard.delete(Tombstone(name, TagEquals("host", "c"), 0, END_NS, 8))
     assert pair[0].sums().totals() == one_by_one(pair[1], RowFilter())
 
 
