@@ -12,6 +12,7 @@ from dsdbd.cluster.secrets.health import rejected_secret
 from dsdbd.config import readable_secret_warnings
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import authentication, backups, lookups
+from dsdbd.meta.state.layout import cached_per_layout
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -81,6 +82,7 @@ def _have(shards: Sequence[int]) -> str:
     return "1 shard has" if len(shards) == 1 else f"{len(shards)} shards have"
 
 
+@cached_per_layout
 def count_shards(state: MetaState, down: Collection[int], paused: Collection[int] = ()) -> ShardCounts:
     """Count shards by availability. A replica on a ``paused`` node does not count as missing.
 

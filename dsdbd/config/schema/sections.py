@@ -446,7 +446,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "series-limit",
             0,
-            "Maximum series per database on this node; points for additional series are rejected. 0: no limit.",
+            "Maximum active series per database on this node; points for additional series are rejected. 0: no limit.",
             least=0,
             most=(1 << 31) - 1,
         ),

@@ -115,6 +115,8 @@ class DigestServer:
         self._background = ThreadPoolExecutor(1, thread_name_prefix="dsdb-repair")
         self._foreground = ThreadPoolExecutor(2, thread_name_prefix="dsdb-repair")
         self._is_closed = False
+        self.on_difference: Callable[[int], None] = lambda _: None
+        """Called with the ID of a shard in which a peer's replica has turned out to differ."""
         self._cached: dict[int, _CachedTotals] = {}
         self._totals_locks: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         """Per-shard locks, so that concurrent comparisons with several nodes compute a shard's digests only once."""
@@ -247,6 +249,8 @@ class DigestServer:
             only_there = [name for name in request.totals if name not in content.totals]
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones
+        if grids or not same:
+            self.on_difference(request.shard_id)
         tombstones = b"" if same else encode_tombstones(content.tombstones)
         scopes = _scopes(self._gaps(request.shard_id))
         return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids), gaps=scopes))

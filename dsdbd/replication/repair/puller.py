@@ -124,6 +124,8 @@ class Puller:
         Raises ShardUnavailable, PeerUnreachable or the remote node's error, or RequestError if a row is rejected
         locally.
         """
+        if (unchanged := await self._compare_all_times(place, from_node, part)) is not None:
+            return unchanged
         took_s = 0.0
         # Writes with a lower version can no longer arrive.
         horizon = self._node.clock.now_ns() - self._grace.grace_ns()
@@ -146,6 +148,23 @@ class Puller:
             took_s += await self._pull_grids(place, from_node, part, own, response, progress)
             return Pulled(equal=False, shared_tombstones=_shared_tombstones(own.tombstones, theirs, 0), took_s=took_s)
         raise ShardUnavailable(f"the tombstones of shard {place.shard.id} are changing faster than they can be pulled")
+
+    async def _compare_all_times(self, place: ShardPlace, from_node: int, part: Range) -> Pulled | None:
+        """Return a result if a time range need not be compared because the replicas are equal at all times.
+
+        This avoids loading a shard, whose manifest has no digests for parts of its time range.
+        """
+        store = self._storage.opened
+        shard = None if store is None else store.shard(place.shard.id)
+        is_cut = part.min_ns > place.group.start_ns or part.max_ns < place.group.end_ns - 1
+        if not is_cut or shard is None or shard.state.loaded:
+            return None
+        wider = Range(measurements=part.measurements)
+        own = await self._digest_server.content(place, wider)
+        response = await self._fetch_digests(place, from_node, wider, own, "")
+        if response.grids or response.tombstones or response.gaps:
+            return None
+        return Pulled(equal=True, shared_tombstones=frozenset(map(tombstone_id, own.tombstones)), took_s=own.took_s)
 
     async def fetch_gaps(self, place: ShardPlace, from_node: int) -> tuple[str, ...]:
         """Return the scopes of the unrepaired gaps in another node's replica. Raises the same errors as ``pull``."""

@@ -19,6 +19,7 @@ from dsdbd.errors import DSDBError
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
+from dsdbd.replication.repair.digest_keeper import DigestKeeper
 from dsdbd.replication.repair.digest_server import DigestServer
 from dsdbd.replication.repair.gaps import Gaps
 from dsdbd.replication.repair.lost_hints import LostHints
@@ -43,8 +44,9 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.progress import Row
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
     from dsdbd.replication.takeovers import PendingTakeovers
-    from dsdbd.storage import Shard
+    from dsdbd.storage import Shard, Store
     from dsdbd.storage.quarantine import Gap
+    from dsdbd.storage.shard.change_feed import Changes
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
@@ -101,6 +103,9 @@ class AntiEntropy:
         self._rated_puller = self.puller.at_rate(RateLimiter(self._config.max_throughput_bytes))
         self._settled = SettledVersions(_SETTLE_S)
         self._schedule = RepairSchedule(self._config.check_interval_s)
+        self.digest_server.on_difference = self._schedule.note_change
+        self._keeper = DigestKeeper(node, storage, self.digest_server)
+        self._feed: Changes | None = None
         self._recent = RecentRepairs()
         self._changed = asyncio.Event()
         self._rounds: dict[int, asyncio.Task[None]] = {}
@@ -229,6 +234,7 @@ class AntiEntropy:
             return
         try:
             async with asyncio.TaskGroup() as group:
+                group.create_task(self._keeper.run())
                 group.create_task(self._lost_hints.run())
                 group.create_task(self.crashed_coordinators.run())
                 await self._gaps.assign_wal_files()
@@ -271,12 +277,20 @@ class AntiEntropy:
             self.digest_server.forget_except(owned)
             self._seen_changes = {one: seen for one, seen in self._seen_changes.items() if one in owned}
             self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
+        self._note_changes(self._storage.opened)
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
         self.counters["unverified"] = len(self._schedule.unverified() or ())
         for node_id, shards in self._schedule.due(now_s, self._unavailable_peers()).items():
             ends = {shard_id: places[shard_id].group.end_ns for shard_id in shards}
             self._rounds[node_id] = group.create_task(self._compare_all(node_id, ends))
+
+    def _note_changes(self, store: Store) -> None:
+        if self._feed is None:
+            self._feed = store.changes.subscribe()
+        for shard_id in self._feed.take():
+            self._schedule.note_change(shard_id)
+            self._keeper.note_change(shard_id)
 
     def _other_owners(self) -> dict[int, list[int]]:
         """Return the other owners of each shard that this node owns."""
@@ -396,7 +410,7 @@ class AntiEntropy:
             return
         self.counters["different"] += 1
         try:
-            pulled = await self._pull(self._rated_puller, place, node_id, comparison.part)
+            pulled = await self._pull_difference(place, node_id, comparison.part)
             if comparison.gaps:
                 # The pull itself may have made the peer find a corrupt file.
                 scopes = other.gaps + await self.puller.fetch_gaps(place, node_id)
@@ -408,6 +422,16 @@ class AntiEntropy:
             return
         result = comparison.result(pulled.shared_tombstones, own.took_s + pulled.took_s, equal=pulled.equal)
         self._schedule.record_result(pair, result, self._now_s())
+
+    async def _pull_difference(self, place: ShardPlace, node_id: int, part: Range) -> Pulled:
+        """Pull a shard, and separately its writes in flight, so that no file is read for them (see ``shard_sync``)."""
+        pull, store = partial(self._pull, self._rated_puller, place, node_id), self._storage.opened
+        shard = None if store is None else store.shard(place.shard.id)
+        if part.below or shard is None or self._now_s() - shard.written_s > _SETTLE_S or not shard.state.files():
+            return await pull(part)
+        bound = max(self._node.clock.now_ns(), self._clock.last) - int(_SETTLE_S * 1e9)
+        older, newer = await pull(Range(below=bound)), await pull(Range(since=bound))
+        return Pulled(older.equal and newer.equal, older.shared_tombstones, older.took_s + newer.took_s)
 
     def _suspect_corrupt(self, shards: Iterable[int]) -> None:
         """Schedule a repair of the replicas in which corrupt files were found since the last call."""

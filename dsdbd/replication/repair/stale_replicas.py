@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.membership.peer_state import UNKNOWN
+from dsdbd.replication.unassigned_shards import UnassignedShards
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -26,6 +27,7 @@ class StaleReplicas:
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
         self._storage = storage
+        self._unassigned = UnassignedShards(node.shards)
         self._clear_index = UNKNOWN
         self._next_check_s = float("-inf")
 
@@ -44,7 +46,7 @@ class StaleReplicas:
         store = self._storage.opened
         if store is None or node.data_id is None:
             return UNKNOWN
-        if node.shards.elsewhere().isdisjoint(shard.shard_id for shard in store.shards()):
+        if node.shards.elsewhere().isdisjoint(self._unassigned.current(store)):
             self._clear_index = state.index
         return self._clear_index
 

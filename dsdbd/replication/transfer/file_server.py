@@ -20,7 +20,6 @@ from dsdbd import limits
 from dsdbd.cluster.load.background_threads import low_priority_executor
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import NotFound, Overloaded, RequestError, ShardUnavailable
-from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.messages import FileEntry, Listing, new_digest, wire_sums
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import encode_tombstones
@@ -83,8 +82,7 @@ class FileServer:
         The listing is empty if this node owns the shard but has no data for it. Raises ShardUnavailable if this node
         has no replica, Overloaded if too many listings are open, or OSError.
         """
-        store, state = self._storage.require(), self._node.metadata.state
-        place = lookups.find_shard(state, shard_id)
+        store, place = self._storage.require(), self._node.shards.get(shard_id)
         if place is None:
             raise ShardUnavailable(
                 f"shard {shard_id} is not in this node's metadata: it was either dropped or created very recently"

@@ -33,6 +33,7 @@ from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.storage.compaction.merge import has_disk_space
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
     from pathlib import Path
 
     from dsdbd.cluster.clocks.version_clock import VersionClock
@@ -88,6 +89,8 @@ class ShardReceiver:
         """An event that is set and replaced whenever a peer becomes reachable again, to retry failed transfers."""
         self._slots = asyncio.Semaphore(self._config.max_shards)
         self._receiving = low_priority_executor(self._config.max_shards, "dsdb-copy")
+        self._arriving: tuple[object, tuple[ShardPlace, ...]] = None, ()
+        self._has_searched = False
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._running: dict[int, MoveProgress] = {}
         self._recent: deque[MoveProgress] = deque(maxlen=_MAX_FINISHED_TRANSFERS)
@@ -140,7 +143,7 @@ class ShardReceiver:
                     for shard_id in gone:
                         await self._end_copy(shard_id)
                     if gone:
-                        await self._remove_leftovers()
+                        await self._remove_leftovers(gone)
                     await self._changed.wait()
         finally:
             self._receiving.shutdown(wait=False, cancel_futures=True)
@@ -151,9 +154,10 @@ class ShardReceiver:
         node = self._node
         if node.data_id is None or self._storage.opened is None:
             return {}
-        arriving = lookups.shards_arriving(node.metadata.state, node.data_id)
+        if (layout := node.shards.all()) is not self._arriving[0]:
+            self._arriving = layout, lookups.shards_arriving(node.metadata.state, node.data_id)
         # A new replica must not inherit rows from an outdated local shard.
-        places = [place for place in arriving if place.shard.id not in self._storage.losses.older]
+        places = [place for place in self._arriving[1] if place.shard.id not in self._storage.losses.older]
         return {place.shard.id: place for place in sorted(places, key=lambda place: -place.group.end_ns)}
 
     async def _end_copy(self, shard_id: int) -> None:
@@ -165,7 +169,7 @@ class ShardReceiver:
         if progress is None:
             return
         progress.ended_ns = self._node.clock.now_ns()
-        place = lookups.find_shard(self._state(), shard_id)
+        place = self._node.shards.get(shard_id)
         if place is not None and progress.to_node in place.shard.owners:
             progress.state, progress.error = DONE, ""
             self.counters["shards"] += 1
@@ -176,15 +180,20 @@ class ShardReceiver:
             progress.state, progress.error = CANCELLED, "the transfer is no longer needed"
         self._recent.append(progress)
 
-    async def _remove_leftovers(self) -> None:
-        """Remove the partial files of transfers that are no longer assigned to this node."""
+    async def _remove_leftovers(self, ended: Collection[int] = ()) -> None:
+        """Remove the partial files of transfers that are no longer assigned to this node.
+
+        All shards are searched at first and after a failure, and otherwise only those whose transfers have ``ended``.
+        """
+        searched, self._has_searched = ended if self._has_searched else None, False
         if self._node.data_id is None or self._storage.opened is None:
             return
         try:
             # Refresh the metadata first, because it may be stale after a restart.
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             wanted = frozenset(self._wanted())
-            await asyncio.to_thread(remove_leftovers, self._node.config.data.dir, wanted.__contains__)
+            await asyncio.to_thread(remove_leftovers, self._node.config.data.dir, wanted.__contains__, searched)
+            self._has_searched = True
         except (DSDBError, OSError) as error:
             log.info("partial files of former copies not removed yet", reason=str(error))
 
@@ -389,7 +398,7 @@ class ShardReceiver:
     # --- lookups
 
     def _place(self, shard_id: int) -> ShardPlace:
-        place = lookups.find_shard(self._node.metadata.state, shard_id)
+        place = self._node.shards.get(shard_id)
         if place is None:
             raise ShardUnavailable(f"shard {shard_id} was dropped")
         return place

@@ -14,6 +14,7 @@ from dsdbd.errors import DSDBError, NoLeader
 from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.final_sync import is_held_by_an_owner
+from dsdbd.replication.unassigned_shards import UnassignedShards
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,6 +45,7 @@ class ShardCleanup:
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
         self._node = node
         self._storage = storage
+        self._unassigned = UnassignedShards(node.shards)
         self._detector = detector
         self._changed = asyncio.Event()
         self._waiting = 0
@@ -93,7 +95,7 @@ class ShardCleanup:
         store = self._storage.opened
         if store is None:
             return
-        if all(self._is_stored(shard.key) for shard in store.shards()):
+        if all(self._is_stored(shard.key) for shard in map(store.shard, self._unassigned.current(store)) if shard):
             return
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
 
@@ -160,7 +162,7 @@ class ShardCleanup:
     def _moved_away(self, store: Store) -> dict[int, int]:
         """Return the shards that have local files but that this node neither owns nor is receiving."""
         node, index = self._node, self._node.metadata.state.index
-        held = {shard.shard_id for shard in store.shards()} if node.data_id is not None else set()
+        held = self._unassigned.current(store) if node.data_id is not None else set()
         self._moved = {shard_id: self._moved.get(shard_id, index) for shard_id in held & node.shards.elsewhere()}
         return self._moved
 

@@ -114,8 +114,7 @@ class TakeoverRunner:
 
     def _is_complete(self, shard_id: int, takeover: PendingTakeover) -> bool:
         """Return True if this node has every write that the previous owners acknowledged, or is no longer an owner."""
-        state = self._node.metadata.state
-        place = lookups.find_shard(state, shard_id)
+        state, place = self._node.metadata.state, self._node.shards.get(shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
             return True
         removed = {one for one in takeover.shard.owners if lookups.data_node(state, one) is None}

@@ -17,7 +17,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Iterable
     from pathlib import Path
 
     from dsdbd.replication.transfer.messages import FileEntry
@@ -68,10 +68,13 @@ class Workspace:
                 path.unlink(missing_ok=True)
 
 
-def remove_leftovers(data_dir: Path, is_wanted: Callable[[int], bool]) -> int:
-    """Remove the working directories of abandoned transfers, and return how many were removed. Raises OSError."""
-    removed = 0
-    for directory in data_dir.glob(f"*/*/*/{WORK_DIR}"):
+def remove_leftovers(data_dir: Path, is_wanted: Callable[[int], bool], shard_ids: Collection[int] | None = None) -> int:
+    """Remove the working directories of abandoned transfers, and return how many were removed. Raises OSError.
+
+    Only the given shards are searched, or all if ``shard_ids`` is None.
+    """
+    removed, names = 0, ["*"] if shard_ids is None else list(map(str, shard_ids))
+    for directory in (path for name in names for path in data_dir.glob(f"*/*/{name}/{WORK_DIR}")):
         shard = directory.parent
         if shard.name.isdecimal() and not is_wanted(int(shard.name)):
             shutil.rmtree(directory, ignore_errors=True)

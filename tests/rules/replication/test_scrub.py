@@ -40,6 +40,20 @@ def test_a_decayed_file_is_quarantined_and_restored_from_a_replica(cluster, coun
         assert replicas.stored(node) == times and select(node) == (times, "")
 
 
+def test_a_crashed_replica_does_not_read_the_files_that_it_had_flushed(cluster):
+    replicas = Replicas(cluster, 2)
+    node = replicas.owners[1]
+    replicas.plant(replicas.owners, *(at**3 for at in range(3000)))
+    flush(node)
+    cluster.advance(5)
+    node.kill()
+    (path,) = (node.root / "data" / "d").rglob("*.parquet")
+    decay(path)
+    node.start()
+    wait_until(lambda: statistics(node)["compared"], "the comparison", 60, 0.5)
+    assert path.exists() and statistics(node)["different"] == 0
+
+
 def test_a_restart_continues_the_pass(cluster):
     replicas = Replicas(cluster, 1, {"data": ['scrub-interval = "5s"']})
     (node,) = replicas.owners
