@@ -10,12 +10,14 @@ import numpy as np
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType, add_type
 from dsdbd.model.scan import Extent, MeasurementSummary
-from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.row_ranges import expand
+from dsdbd.storage.blocks.rows import Rows, concat_rows, join_fields, series_starts
 from dsdbd.storage.blocks.value_table import series_of
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.head_table import in_portions
 from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.segment.shared_segment import SharedSegment
 
 SHARED_NUMBERS = (0, 0)
@@ -96,6 +98,24 @@ class SharedRows:
         found = [MemoryBlock.from_unsorted(rows) for rows in in_portions(self.rows_of())]
         self._blocks = [weakref.ref(block) for block in found]
         return found
+
+
+def sorted_blocks(parts: Sequence[Rows]) -> list[MemoryBlock]:
+    """Combine the results of ``SharedRows.rows_of``, oldest first, into a few blocks. Raises WouldBlock."""
+    check_may_scan(sum(map(len, parts)) // 2)
+    by_field: dict[tuple[str, FieldType], list[Rows]] = {}
+    for part in parts:
+        ((key, column),) = part.fields.items()
+        by_field.setdefault((key, column.type), []).append(part)
+    merged = []
+    for (key, kind), some in by_field.items():
+        rows = concat_rows(some, {key: kind})
+        # Newer files usually have newer rows, so ordering the runs of each series is enough to sort the rows.
+        starts = series_starts(rows.series)
+        order = np.argsort(rows.series[starts], kind="stable")
+        merged.append(rows.take(expand(starts[order], np.append(starts[1:], len(rows))[order])))
+    may_join = 1 < len(merged) == len({key for key, _ in by_field})
+    return [MemoryBlock.from_unsorted(rows) for rows in (join_fields(merged) if may_join else merged)]
 
 
 def summary_of_shared(

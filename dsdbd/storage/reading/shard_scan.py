@@ -20,7 +20,7 @@ from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.memory_block import MemoryBlock
-from dsdbd.storage.measurement.shared_rows import SharedRows
+from dsdbd.storage.measurement.shared_rows import SharedRows, sorted_blocks
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
@@ -54,6 +54,7 @@ class _PinnedRows(NamedTuple):
         types: The types of the fields to read.
         loose: Unsorted rows, which are combined with the unsorted rows of other shards.
         values: In-memory values that are not yet in a per-measurement table. Only the compiled scan reads them.
+        shared_blocks: The blocks among ``sources`` that were copied from shared segments for this scan.
     """
 
     state: ShardState
@@ -64,6 +65,7 @@ class _PinnedRows(NamedTuple):
     loose: list[Rows]
     tombstones: MeasurementTombstones
     values: list[ValueTable]
+    shared_blocks: Sequence[MemoryBlock]
 
 
 def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[ScanChunk]:
@@ -125,8 +127,8 @@ def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bo
             )
             if found is not None:
                 pinned.append(found)
-                if found.loose:
-                    loose_rows += sum(map(len, found.loose))
+                if found.loose or found.shared_blocks:
+                    loose_rows += sum(map(len, found.loose)) + sum(block.rows for block in found.shared_blocks)
                     query_memory.reserve(loose_rows * _UNSORTED_ROW_BYTES)
     except BaseException:
         _unpin(pinned)
@@ -150,6 +152,8 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
     while not state.dropped:
         tombstones = state.tombstones.of(name)
         shared, loose = _shared_rows(state, request) if state.shared else ((), [])
+        blocks = sorted_blocks(loose) if loose and _is_worth_sorting(state, request, len(shared), loose) else []
+        loose = [] if blocks else loose
         with locked(state.lock):
             measurement = state.find(name)
             if measurement is None:
@@ -166,11 +170,13 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
                 known = measurement.types
                 types = {key: known[key] for key in request.fields if key in known}
                 sources = measurement.sources([block for table in tables for block in table.snapshot()])
+                if blocks:
+                    sources[:0] = [ScanSource(block, RunLookup(block.runs())) for block in blocks]
                 if not (sources or loose or values) or (not types and request.only_with_values):
                     return None
                 segments = list(measurement.segments)
                 state.pin(segments)
-                return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones, values)
+                return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones, values, blocks)
         if not numbered:
             check_may_read()
             state.number_series(name)
@@ -193,6 +199,17 @@ def _shared_rows(state: ShardState, request: ScanRequest) -> tuple[tuple[SharedR
 
     shared, parts = state.read_shared(request.measurement, read)
     return shared, [rows for part in parts for rows in part]
+
+
+def _is_worth_sorting(state: ShardState, request: ScanRequest, files: int, parts: Sequence[Rows]) -> bool:
+    """Return whether the rows from a shard's shared segments should be read as sorted blocks.
+
+    Otherwise, the scan sorts them value by value, together with the rows that their series have in dedicated segments.
+    """
+    measurement = state.made.get(request.measurement)
+    if measurement is not None and any(one.max_ns >= request.min_ns for one in tuple(measurement.segments)):
+        return True
+    return files > 1 and sum(map(len, parts)) >= _MIN_SHARED_ROWS_TO_SELECT * len(request.fields)
 
 
 def _in_memory(
