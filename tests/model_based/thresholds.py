@@ -135,6 +135,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "shard.placement": {
         "_MIN_SERIES_TO_MOVE": 4,
         "_MAX_DEDICATED_FILES_PER_FLUSH": 1,
+        "_MAX_METRIC_FILES_PER_FLUSH": 1,
         "_MIN_VALUES_TO_SAVE_KEYS": 8,
         "_MAX_SHARED_VALUES_PER_FLUSH": 32,
         "_MAX_DEDICATED_FILE_COLUMNS": 4,

@@ -65,7 +65,7 @@ class CatalogEntry:
     index.
     """
 
-    __slots__ = ("_changes", "_index", "_key_caches", "_meter", "_new", "number_of_measurement")
+    __slots__ = ("_changes", "_index", "_key_caches", "_meter", "_new", "_newest", "number_of_measurement")
 
     def __init__(
         self,
@@ -85,6 +85,8 @@ class CatalogEntry:
         self._new: dict[bytes, int] = {}
         """Series IDs by key, in ID order. Used only until the index is built."""
         self._index: SeriesIndex | None = None
+        self._newest = 0, b""
+        """The series count at the last call of ``newest_key``, which every flush makes, and its result."""
 
     def __len__(self) -> int:
         new = self._new  # read before ``_index``: building the index resets ``_new``
@@ -173,7 +175,11 @@ class CatalogEntry:
     def newest_key(self) -> bytes:
         """Return the key of the measurement's most recently added series. There must be at least one series."""
         with _index_build_lock:
-            return next(reversed(self._new)) if self._index is None else self._index.keys.key(len(self._index) - 1)
+            if self._index is None:
+                return next(reversed(self._new))
+            if self._newest[0] != (count := len(self._index)):
+                self._newest = count, self._index.keys.key(count - 1)
+            return self._newest[1]
 
     def keys(self, numbers: Int64s) -> list[bytes]:
         """Return the series keys for the given series IDs."""

@@ -18,6 +18,9 @@ _MAX_DEDICATED_FILES_PER_FLUSH = 32
 
 This keeps the files current for external readers. With more, the cost per file would dominate the flush.
 """
+_MAX_METRIC_FILES_PER_FLUSH = 4
+"""The separate limit for Prometheus metrics, whose files are expensive because they have one field and many tags."""
+_METRIC_TAG = b",__name__="
 _MAX_SHARED_VALUES_PER_FLUSH = 16_384
 """The maximum number of values of one measurement that a flush writes to a shared (multi-measurement) segment.
 
@@ -109,11 +112,15 @@ class Placement:
         in_head, text_bytes = self._sizes(head)
         counts, is_held = in_head + self.counts(state.shared)[: len(in_head)], in_head > 0
         is_own = in_head > min(max_values, _MAX_SHARED_VALUES_PER_FLUSH)
-        is_own |= text_bytes > _LONG_STRING_BYTES * np.maximum(in_head, _MAX_LONG_STRINGS)
         is_large = self.are_large(counts) & is_held
-        has_few = np.count_nonzero(is_large & ~is_own) <= _MAX_DEDICATED_FILES_PER_FLUSH
-        if has_few:
-            is_own |= is_large
+        is_metric = self._are_metrics(is_large)
+        if np.count_nonzero(is_metric) > _MAX_METRIC_FILES_PER_FLUSH:
+            is_own[is_metric] = in_head[is_metric] > max_values
+        else:
+            is_own |= is_metric
+        if np.count_nonzero(is_large & ~is_metric & ~is_own) <= _MAX_DEDICATED_FILES_PER_FLUSH:
+            is_own |= is_large & ~is_metric
+        is_own |= text_bytes > _LONG_STRING_BYTES * np.maximum(in_head, _MAX_LONG_STRINGS)
         is_crowded = self.have_too_many_keys((counts > 0) & ~is_own) & is_held
         if np.count_nonzero(is_crowded) > _MAX_DEDICATED_FILES_PER_FLUSH:
             is_crowded &= in_head >= _MIN_VALUES_TO_SAVE_KEYS
@@ -122,7 +129,15 @@ class Placement:
             is_own = is_held
         names = map(state.catalog.fields.measurement_name, np.flatnonzero(is_own).tolist())
         with state.lock:
-            return [name for name in names if not max_values or not self._is_sparse(head, name)], not has_few
+            own = [name for name in names if not max_values or not self._is_sparse(head, name)]
+        return own, bool((is_large & ~is_own).any())
+
+    def _are_metrics(self, is_marked: Bools) -> Bools:
+        """Mark the Prometheus metrics among the marked measurements."""
+        catalog, is_metric = self._state.catalog, is_marked.copy()
+        names = map(catalog.fields.measurement_name, np.flatnonzero(is_marked).tolist())
+        is_metric[is_marked] = [_METRIC_TAG in catalog.entry(name).newest_key() for name in names]
+        return is_metric
 
     def can_merge(self, files: Sequence[SharedSegment]) -> bool:
         """Return whether the series keys of ``files`` fit in memory together, or are mostly the same in each file."""

@@ -170,3 +170,18 @@ def test_a_shared_row_group_has_a_bounded_number_of_series(tmp_path: Path) -> No
     metrics = Metrics(tmp_path, shared_values=100_000)
     metrics.write({name: [(f"h{n}", 1, {"f": 1.0}) for n in range(2_500)] for name in "ab"})
     assert metrics.shard.state.shared[0].group_starts().tolist() == [0, 4_096, 5_000]
+
+
+@pytest.mark.parametrize(("count", "directories"), [(4, {"cpu", "m0", "m1", "m2", "m3"}), (5, {"cpu", "%"})])
+def test_prometheus_metrics_have_a_separate_limit(tmp_path: Path, count: int, directories: set[str]) -> None:
+    metrics = Metrics(tmp_path, shared_values=1)
+    keys = [b"cpu,host=a", *(b"m%d,__name__=m%d" % (n, n) for n in range(count))]
+    fields, index = (
+        [SampledField(key.decode().split(",")[0], "f") for key in keys],
+        np.arange(len(keys), dtype=np.int32),
+    )
+    for turn in range(2):
+        times = np.full(len(keys), turn)
+        metrics.shard.insert(Batch(1, Samples(keys, fields, index, index, times, times)), 1, 0.0)
+        metrics.shard.flush()
+    assert metrics.rows_on_disk().keys() == directories
