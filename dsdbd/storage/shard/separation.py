@@ -89,19 +89,20 @@ class Separator:
     def _reserve(self, newest: int, full: bool) -> tuple[Sequence[SharedSegment], list[str]] | None:
         """Return the next inputs and the measurements to move out of them, and stop flushes from merging the inputs."""
         state = self._state
-        while not state.dropped:
+        while True:
             # Planning can index the series of every measurement, so it must not hold the lock that flushes need.
             with state.lock:
                 files = [file for file in state.shared if file.low <= newest]
             files, names = self._plan(files, full) if files else ([], [])
             if not files:
-                break
+                return None
             with state.files_lock:
-                if not state.dropped and set(files) <= set(state.shared):
+                if state.dropped:
+                    return None
+                if set(files) <= set(state.shared):
                     # The output is named after the range of its inputs, and needs a name that differs from theirs.
                     state.compacting = tuple(files) if len(files) > 1 else (files[0], self._file_after(files[0]))
                     return state.compacting, names
-        return None
 
     def _file_after(self, file: SharedSegment) -> SharedSegment:
         """Return the next shared segment, which is created empty if there is none. Requires ``files_lock``."""

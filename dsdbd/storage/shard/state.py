@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import itertools
 import math
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -18,10 +17,9 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import DeletionMask
-from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
+from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.digest.small_digests import SmallDigests
 from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import HeadTable
@@ -109,7 +107,6 @@ class ShardState:
         is_large: Whether the shard is known to be too large to be indexed for a query.
         meter: The memory used by open files and their series.
         is_numbered: Whether the series of all files have been added to the catalog.
-        small_digests: The cached digests of the small measurements.
     """
 
     def __init__(
@@ -145,7 +142,6 @@ class ShardState:
         self.loaded_s = -math.inf
         self.is_numbered = False
         self.meter = Meter() if resources.series_memory is None else resources.series_memory.meter()
-        self.small_digests: SmallDigests | None = None
         self._inherited: ShardContents | None = None
         self._is_retired = False
         self._has_read_tombstones = False
@@ -538,32 +534,14 @@ class ShardState:
         self.shared = tuple(file for file in self.shared if file not in files)
         self._shared_rows = {}
 
-    def small_value_portions(self) -> Iterator[SmallValues]:
-        """Yield the values of the small measurements in batches that never split a measurement. Raises OSError."""
-        self.load()
-        numbers, max_values = self.catalog.fields, self.settings.portion_values
-        with self.lock:
-            shared = self.shared
-            names = sorted(self.names()) if sum(file.values for file in shared) > max_values else []
-        if not names:
-            yield self.small_values()
-            return
-        counts = np.zeros(numbers.measurement_count, np.int64)
-        for file in shared:
-            np.add.at(counts, numbers.measurements_of(fields_of(file.columns)), file.bounds.lengths)
-        portions = np.cumsum(counts[[numbers.measurement(name) for name in names]]) // max_values
-        for _, portion in itertools.groupby(zip(portions.tolist(), names, strict=True), key=lambda pair: pair[0]):
-            yield self.small_values([name for _, name in portion])
-
-    def small_values(self, names: Sequence[str] | None = None) -> SmallValues:
-        """Return the values of all small measurements, or of those among ``names``. Raises OSError."""
+    def small_values(self) -> SmallValues:
+        """Return the values of all small measurements. Raises OSError."""
         self.load()
         while not self.dropped:
             shared, held = self.shared, []
-            wanted = None if names is None else self._fields_of(names)
             for file in shared:
                 try:
-                    held.append(file.read() if wanted is None else file.read_fields(wanted))
+                    held.append(file.read())
                 except CorruptData as error:
                     self.quarantine_shared(file, error)
                 except FileNotFoundError:
@@ -578,13 +556,8 @@ class ShardState:
                     apart |= {
                         name for name, table in head.dense.items() if table.values > _MAX_SMALL_MEASUREMENT_DENSE_VALUES
                     }
-                if names is not None:
-                    apart.intersection_update(names)
-                    wanted = self._fields_of(names)  # a write may have added a field
                 for head in self.heads():
-                    dense, parts = head.dense.keys() - apart, head.values.parts()
-                    held += head.dense_values(dense if names is None else dense.intersection(names))
-                    held += parts if wanted is None else [part.take(np.isin(part.fields, wanted)) for part in parts]
+                    held += [*head.dense_values(head.dense.keys() - apart), *head.values.parts()]
                 excluded_fields = [
                     *(field for name in apart for field in self.catalog.fields.of(name)),
                     *self.fields.refused(),
@@ -594,9 +567,6 @@ class ShardState:
                 values = values.take(~np.isin(values.fields, excluded_fields))
             return SmallValues(values, frozenset(apart))
         return SmallValues(ValueTable.empty(), frozenset())
-
-    def _fields_of(self, names: Sequence[str]) -> Int64s:
-        return np.array([field for name in names for field in self.catalog.fields.of(name)], np.int64)
 
     # --- files in use
 
