@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 import numpy as np
 
@@ -12,13 +13,13 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.storage.blocks.block import Block, CorruptBlock
-from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks
+from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY, SharedRows, summary_of_shared
-from dsdbd.storage.nonblocking import check_may_read, check_may_wait, locked
-from dsdbd.storage.scan.live_content import LiveContent, live_content
+from dsdbd.storage.nonblocking import check_may_read, locked
+from dsdbd.storage.scan.live_content import LiveContent, live_content, sampled_content
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -43,6 +44,8 @@ class ShardSchema:
         self.id = next(_ids)
         self.changes = SchemaChanges(state)
         self._names: tuple[int, frozenset[str]] | None = None
+        self._with_values: dict[str, tuple[int, MeasurementSummary]] = {}
+        """The fields and tag keys that were found to have values after deletes, with the value of ``_removals``."""
 
     def measurements(self) -> frozenset[str]:
         """Return the names of the measurements that have at least one series in this shard."""
@@ -95,14 +98,31 @@ class ShardSchema:
                 if (backlog := head.backlog(name, measurement.series)) is not None:
                     parts.append(backlog)
                 parts += head.existing_tables(name)
-            if not measurement.deleted_from:
+            if not measurement.deleted_from or self._has_all_names(measurement):
                 # The caller reads the summary without the lock, while writes add fields and tags.
                 return MeasurementSummary(dict(measurement.types), frozenset(measurement.series.tags), _extents(parts))
-        check_may_wait()
-        series, fields = self.live_contents(name)
-        if not series.any():
-            return EMPTY_SUMMARY
-        return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
+            removals = self._removals()
+            is_cached = any(known is state.tombstones.of(name) for known, _ in measurement.live.values())
+        check_may_read()
+        # A few rows usually show that the deletes have removed no field or tag key.
+        for examine in (self._live_content,) if is_cached else (_sampled_content, self._live_content):
+            series, fields = self._contents(name, examine)
+            found = MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
+            with state.lock:
+                self._with_values[name] = removals, found
+                if self._has_all_names(measurement):
+                    break
+        return found if series.any() else EMPTY_SUMMARY
+
+    def _removals(self) -> int:
+        """Return a counter that increases whenever the shard may have lost rows. Requires the state's lock."""
+        return self.state.changes - self.state.write_changes
+
+    def _has_all_names(self, measurement: Measurement) -> bool:
+        """Return True if all fields and tag keys of a measurement are known to have values. Requires the lock."""
+        removals, known = self._with_values.get(measurement.name, (-1, EMPTY_SUMMARY))
+        is_current = removals == self._removals() and bool(known.fields)
+        return is_current and known.fields == measurement.types and known.tags == set(measurement.series.tags)
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
         """Return the shard's shared (multi-measurement) segments if only they can hold the measurement's data.
@@ -127,6 +147,11 @@ class ShardSchema:
 
     def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
         """Return a mask of the series IDs that have a non-deleted row, and the fields that have a non-deleted value."""
+        return self._contents(name, self._live_content)
+
+    def _contents(
+        self, name: str, examine: Callable[[Measurement, Block, MeasurementTombstones], LiveContent]
+    ) -> tuple[Bools, Mapping[str, FieldType]]:
         state = self.state
         while not state.dropped:
             state.number_series(name)
@@ -149,7 +174,7 @@ class ShardSchema:
                 tombstones = state.tombstones.of(name)
                 state.pin(segments)
             try:
-                contents = [self._live_content(measurement, block, tombstones) for block in blocks]
+                contents = [examine(measurement, block, tombstones) for block in blocks]
             except CorruptBlock as error:
                 state.quarantine(measurement, error)
                 continue
@@ -173,7 +198,7 @@ class ShardSchema:
             return False
         if not measurement.deleted_from:
             return bool(measurement.segments or measurement.series.count)
-        return bool(self.live_series(measurement.name).any())
+        return bool(self.summary(measurement.name).fields)
 
     def _live_content(self, measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
         """Return the series and fields of a block that still have values; cached until the tombstones change."""
@@ -182,13 +207,28 @@ class ShardSchema:
         if cached is not None and cached[0] == tombstones:
             return cached[1]
         try:
-            masks = deletion_masks(tombstones, block.runs().series, measurement.index.select, MIN_NS, MAX_NS)
-            content = live_content(block, masks)
+            content = live_content(block, _masks(measurement, block, tombstones, block.runs().series))
         except CorruptData as error:
             raise CorruptBlock(error.message, block) from error
         with self.state.lock:
             measurement.live[block] = tombstones, content
         return content
+
+
+def _sampled_content(measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
+    try:
+        tag_key_sets, _ = measurement.index.tag_key_sets(block.runs().series)
+        return sampled_content(block, tag_key_sets, partial(_masks, measurement, block, tombstones))
+    except CorruptData as error:
+        raise CorruptBlock(error.message, block) from error
+
+
+def _masks(
+    measurement: Measurement, block: Block, tombstones: MeasurementTombstones, numbers: Int64s
+) -> Sequence[DeletionMask]:
+    index, runs = measurement.index, block.runs()
+    times = int(runs.first_ns.min(initial=MAX_NS)), int(runs.last_ns.max(initial=MIN_NS))
+    return deletion_masks(tombstones, numbers, index.select, *times, index.subset(measurement.name, numbers))
 
 
 def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
