@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import numpy as np
@@ -20,7 +20,7 @@ from dsdbd.system.memory import query_memory
 
 _MEASUREMENT = ""
 """The key under which a table holds the measurement name of each row. No tag has this key."""
-_MIN_ROWS_TO_REDUCE = 1 << 18
+_MIN_ROWS_TO_REDUCE = 1 << 20
 _KEYS_PER_STEP = 1 << 16
 _ROW_BYTES = 8
 
@@ -161,3 +161,24 @@ def first_series(table: TagTable, count: int) -> TagTable:
         is_kept[start:][pc.bottom_k_unstable(keys, count).to_numpy()] = True
         start += len(keys)
     return table.where(is_kept)
+
+
+def first_values(table: TagTable, key: str, count: int) -> TagTable:
+    """Return the rows with each measurement's first ``count`` values, from a result of ``projected`` with one tag."""
+    names, tag = table.tag(_MEASUREMENT), table.tag(key)
+    if len(tag.values) <= count:
+        return table
+    ranks = pc.rank(tag.values).to_numpy().astype(np.int64)
+    order = np.argsort(names.codes.astype(np.int64) * (len(ranks) + 1) + ranks.take(tag.codes))
+    in_order, is_kept = names.codes[order], np.ones(table.count, np.bool_)
+    is_kept[order[count:]] = in_order[count:] != in_order[:-count]
+    return table.where(is_kept)
+
+
+def table_of(sets: Mapping[str, SeriesSet]) -> TagTable:
+    """Convert the series of each measurement to a table like those of ``projected``."""
+    table = TagTable()
+    for name, series in sets.items():
+        names = TagColumn(np.zeros(len(series), np.int32), (name,))
+        table = table.plus_columns(len(series), {_MEASUREMENT: names, **series.tags})
+    return table

@@ -13,7 +13,7 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.query.show.conditions import fact_predicates
-from dsdbd.query.show.distinct_rows import DistinctRows, first_series, projected
+from dsdbd.query.show.distinct_rows import DistinctRows, first_series, first_values, projected, table_of
 from dsdbd.query.show.partial_listing import NameListing, SeriesListing, Strings
 from dsdbd.storage import Inventory
 from dsdbd.storage.inventory.table import StoredFields
@@ -51,7 +51,7 @@ class Question(NamedTuple):
     Attributes:
         predicates: Groups the names of measurements by the predicate that selects their series.
         accepts: Selects the tag keys whose values are listed.
-        limit: The number of series that are needed, or 0 for all.
+        limit: The number of series, or of values per measurement, that are needed, or 0 for all.
     """
 
     kind: Kind
@@ -97,7 +97,8 @@ class Question(NamedTuple):
         if self.kind == "tag values":
             for key in filter(self.accepts, inventory.tags.names()):
                 if (chosen := rows & inventory.tags.with_key(key)).any():
-                    yield key, projected(inventory, chosen, [key])
+                    table = projected(inventory, chosen, [key])
+                    yield key, first_values(table, key, self.limit) if self.limit else table
         elif self.kind == "series" and rows.any():
             table = projected(inventory, rows, inventory.tags.names())
             yield "", first_series(table, self.limit) if self.limit else table
@@ -129,6 +130,7 @@ class Extracts:
         """Add the combined extracts to the listing of their statement."""
         if isinstance(listing, SeriesListing):
             for rows in self._tables.values():
+                rows.add(table_of(listing.take_sets()))  # The listing would index all series to merge them.
                 for series in rows.series():
                     listing.add(series.measurement, series)
             return

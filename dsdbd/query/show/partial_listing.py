@@ -152,6 +152,11 @@ class SeriesListing:
         """Return the number of series in each measurement, sorted by measurement name."""
         return {name: len(series) for name, series in sorted(self._sets.items())}
 
+    def take_sets(self) -> dict[str, SeriesSet]:
+        """Remove and return the series set of each measurement."""
+        sets, self._sets, self._merged_indexes = self._sets, {}, {}
+        return sets
+
     def sets(self) -> dict[str, SeriesSet]:
         """Return the series set of each measurement, sorted by measurement name."""
         return dict(sorted(self._sets.items()))

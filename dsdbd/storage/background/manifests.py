@@ -5,13 +5,16 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 
 from dsdbd.errors import DSDBError
+from dsdbd.storage.inventory.stored import prepare_inventory
 from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
 
 _INTERVAL_S = 2.0
+_INVENTORY_DELAY_S = 600.0
+"""How long a shard with recent points must stay unchanged before its series inventory is stored."""
 
 
 class ManifestUpdater:
@@ -21,6 +24,7 @@ class ManifestUpdater:
         self._find = find
         self._changes = changes
         self._waiting: set[int] = set()
+        self._inventory_due_s: dict[int, float] = {}
         self._closing = threading.Event()
 
     def stop(self) -> None:
@@ -33,6 +37,15 @@ class ManifestUpdater:
             changed = self._changes.take()
             self._waiting |= changed
             self._update(self._waiting - changed, self._closing.is_set)
+            self._prepare_inventories(changed)
+
+    def _prepare_inventories(self, changed: Container[int]) -> None:
+        for shard_id, due_s in list(self._inventory_due_s.items()):
+            if shard_id in changed or due_s <= time.monotonic():
+                del self._inventory_due_s[shard_id]
+                if shard_id not in changed and not self._closing.is_set() and (shard := self._find(shard_id)):
+                    with contextlib.suppress(OSError, DSDBError):
+                        prepare_inventory(shard, self._closing.is_set)
 
     def finish(self, deadline_s: float) -> None:
         """Update the remaining manifests until a monotonic time. The thread must have exited."""
@@ -47,4 +60,6 @@ class ManifestUpdater:
             if shard is not None and shard.oldest_wal() is None:
                 # The request that needs the manifest reports any error.
                 with contextlib.suppress(OSError, DSDBError):
-                    shard.manifest.current()
+                    age_s = time.time() - int(shard.manifest.current().parts.max_ns.max(initial=0)) / 1e9
+                    delay_s = _INVENTORY_DELAY_S if age_s < _INVENTORY_DELAY_S else 0.0
+                    self._inventory_due_s[shard_id] = time.monotonic() + delay_s

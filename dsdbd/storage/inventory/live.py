@@ -29,7 +29,7 @@ from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.sized_cache import SizedCache
 
-_RUNS_PER_STEP = 1 << 17
+_RUNS_PER_STEP = 1 << 15
 _MEASUREMENT_BYTES, _SHARD_BYTES = 50, 1_500
 _DERIVED_BYTES = 512 << 10
 _Runs = tuple[Int64s, ...]
@@ -50,7 +50,8 @@ class LiveInventory:
         self._names: tuple[str, ...] = ()
         self._fields: list[StoredFields] = []
         self._distinct_fields: dict[StoredFields, StoredFields] = {}
-        self._has_field: Bools = np.zeros(0, np.bool_)
+        self._owners: Int64s = np.empty(0, np.int64)
+        """The measurement ID for each field ID, or -1 if the field has not been added."""
         self._deleted_from: Int64s = np.empty(0, np.int64)
         self._measurements: Int32s = np.empty(0, np.int32)
         self._counts: Int64s = np.empty(0, np.int64)
@@ -86,7 +87,7 @@ class LiveInventory:
         if not cursors or not all(map(ShardCursor.is_valid, cursors, states)):
             cursors = list(map(ShardCursor, states))
             self._times, self._fields, self._distinct_fields = SeriesTimes.empty(self._tags.count), [], {}
-            self._has_field, self._derived = np.zeros(0, np.bool_), SizedCache(_DERIVED_BYTES)
+            self._owners, self._derived = np.empty(0, np.int64), SizedCache(_DERIVED_BYTES)
             entries = (catalog.find(name) for name in set[str]().union(*(one.deleted_from for one in cursors)))
             self._deleted_from = np.array([one.number_of_measurement for one in entries if one is not None], np.int64)
         for cursor, state in zip(cursors, states, strict=True):
@@ -104,7 +105,7 @@ class LiveInventory:
         self._names += tuple(map(numbers.measurement_name, range(len(self._names), numbers.measurement_count)))
         self._counts = np.append(self._counts, np.zeros(len(self._names) - len(self._counts), np.int64))
         self._fields += [frozenset()] * (len(self._names) - len(self._fields))
-        self._has_field = np.append(self._has_field, np.zeros(len(numbers) * len(TYPES) - len(self._has_field), bool))
+        self._owners = np.append(self._owners, np.full(len(numbers) * len(TYPES) - len(self._owners), -1))
         for name, types in added.types.items():
             self._add_fields(numbers.measurement(name), types.items())
         return added
@@ -150,15 +151,17 @@ class LiveInventory:
     def _split(self, catalog: SeriesCatalog, columns: Int64s) -> tuple[Int64s, Int64s]:
         """Return the measurement and series IDs of columns, and add their fields."""
         fields = fields_of(columns)
-        if not self._has_field[fields].all():
-            new = np.flatnonzero(marks(fields, len(self._has_field)) & ~self._has_field)
+        owners = self._owners[fields]
+        if owners.min(initial=0) < 0:
+            new = np.flatnonzero(marks(fields[owners < 0], len(self._owners)))
             by_name: dict[str, list[tuple[str, FieldType]]] = {}
             for name, key, kind in map(catalog.fields.field, new.tolist()):
                 by_name.setdefault(name, []).append((key, kind))
             for name, some in by_name.items():
                 self._add_fields(catalog.fields.measurement(name), some)
-            self._has_field[new] = True
-        return catalog.fields.measurements_of(fields), series_of(columns)
+            self._owners[new] = catalog.fields.measurements_of(new)
+            owners = self._owners[fields]
+        return owners, series_of(columns)
 
     def _rows_of(self, catalog: SeriesCatalog, measurements: Int64s, series: Int64s) -> Int64s:
         """Return the rows of series, adding those that are new."""

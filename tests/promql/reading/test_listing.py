@@ -29,13 +29,12 @@ from dsdbd.storage import CatalogReader, Shard, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
-from dsdbd.storage.inventory.stored import prepare_inventory
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
 from tests.storage.live_catalog.test_live_catalog import History, insert, key_of
-from tests.storage.storage_model import make_batch, make_shard, open_store
+from tests.storage.storage_model import eventually, make_batch, make_shard, open_store
 
 WIDTH_MS = 100
 WIDTH_NS = WIDTH_MS * NS_PER_MS
@@ -264,7 +263,7 @@ def test_stored_inventory_survives_restarts_and_deletes(tmp_path: Path) -> None:
     with closing(open_store(tmp_path)) as store:
         scrape(store, 110, [f"p{number}" for number in range(90)])
         store.flush()
-        prepare_inventory(store.shards()[0], bool)
+        eventually(lambda: store.shards()[0].manifest.note("inventory.1", b"") is not None)
         note = store.shards()[0].manifest.note("inventory.1", b"")
         store.delete_all([(key_of(1), [Tombstone("r1", TagMatches("pod", "p"), MIN_NS, MAX_NS, 200)])])
     shard = make_shard(store.shards()[0].directory, pytest.fail)
