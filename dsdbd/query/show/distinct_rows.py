@@ -92,6 +92,7 @@ class DistinctRows:
         positions, of_name = np.empty(table.count, np.int64), dict(spans)
         positions[order] = np.arange(table.count)
         tags: dict[str, dict[str, TagColumn]] = {name: {} for name in of_name}
+        size_bytes = 0
         for key in filter(None, table.names()):
             tag = table.tag(key)
             order, spans = _by_measurement(names.codes[tag.rows], names.values)
@@ -100,6 +101,8 @@ class DistinctRows:
                 column, whole = np.full(of_name[name].stop - of_name[name].start, -1, np.int32), of_name[name]
                 used, column[rows[span] - whole.start] = np.unique(codes[span], return_inverse=True)
                 tags[name][key] = TagColumn(column, StringDictionary(tag.values.take(used)))
+                size_bytes += column.nbytes
+            query_memory.reserve(size_bytes // 2)
         for name, span in of_name.items():
             yield SeriesSet(name, (), np.arange(span.stop - span.start), tags[name])
 
