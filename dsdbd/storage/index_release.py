@@ -169,7 +169,7 @@ class IndexRelease:
             if shard in active:
                 # Otherwise, a series that exists only on disk would be counted as new.
                 state.number_all_series(self._closing.is_set)
-            elif state.loaded and not state.is_resident:
+            elif (state.loaded or state.heads()) and not state.is_resident:
                 points = shard.points - watched.points
                 # Indexing a shard pays off once it costs no more than the writes that the shard has received.
                 if points and points >= shard.manifest.estimate().series_count():

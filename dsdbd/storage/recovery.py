@@ -134,8 +134,6 @@ class _ReplayStarts:
             shard = self._shard_for(key)
         except DSDBError:
             return _BEFORE_ALL_RECORDS
-        # Loading detects corrupt segments, which invalidate the checkpoint.
-        shard.load()
         return shard.checkpoint() or _BEFORE_ALL_RECORDS
 
 
@@ -184,7 +182,7 @@ def _apply(
                 shard.delete(*new)
             shard.forget_deleted_series({tombstone.measurement for tombstone in content})
             return 0
-        shard.load()
+        shard.open_for_writes(content)
         shard.check_types(content)
         sequence, at = record.position
         shard.insert(content, sequence, time.monotonic(), at + 1)

@@ -1,8 +1,8 @@
 """Decides which shards keep their series in the series index, and in which catalog.
 
 A shard is *resident* if it receives the current writes, or if it is so small that years of such shards fit in the
-index, where they are read in a single pass. Queries read any other shard as a cold shard. If a late write or a
-background job loads a cold shard, the shard uses a catalog of its own, which is freed when the shard is unloaded.
+index, where they are read in a single pass. Queries read any other shard as a cold shard. For late writes and
+background jobs, a cold shard uses a catalog of its own, which is freed when the shard is unloaded.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Residency:
         with shard.state.files_lock:
             state = shard.state
             if not state.is_resident:
-                state.make_resident(state.catalog if state.loaded else self.catalog_for(shard.key))
+                state.make_resident(state.catalog if state.has_final_catalog else self.catalog_for(shard.key))
 
     def catalog_if_small(self, shard_id: int) -> SeriesCatalog | None:
         """Return the catalog for a cold shard that is being loaded, or None if the shard stays cold. Raises OSError."""
@@ -69,7 +69,7 @@ class Residency:
             return
         check_may_read()
         state = shard.state
-        catalog = state.catalog if state.loaded or state.is_resident else self._catalog_for_small(shard.key)
+        catalog = state.catalog if state.has_final_catalog or state.is_resident else self._catalog_for_small(shard.key)
         before_bytes = _series_bytes(catalog)
         state.number_all_series()
         with self._lock:

@@ -284,8 +284,13 @@ class Store:
     def _flush_until(self, deadline_s: float) -> None:
         """Flush as many shards as possible before the deadline. Every row remains in the WAL or in a segment."""
         shards = sorted(self.unflushed_shards(), key=lambda shard: -shard.head_bytes)
-        self._flusher.flush_all(shards, lambda: FlushDeadline(deadline_s), SHUTDOWN_FLUSH_THREADS)
+        loaded = [shard for shard in shards if shard.state.loaded]
+        self._flusher.flush_all(loaded, lambda: FlushDeadline(deadline_s), SHUTDOWN_FLUSH_THREADS)
         try:
+            for shard in shards:
+                # A flush loads a cold shard, so unload each one before the next.
+                if not shard.state.loaded and time.monotonic() < deadline_s:
+                    self.index.unload([shard])
             if self._is_all_flushed():
                 self._log.roll()
             self._trim_log()
@@ -328,7 +333,7 @@ class Store:
         shard = self._shard_for(key)
         if not shard.was_moved:
             # Unloaded shards are loaded by the WAL thread, because the caller may be the event loop.
-            _load(shard)
+            _open(shard)
         pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
         if not self._commits.submit(pending, 0 if is_admitted else self._flusher.head_bytes):
             self._counts["overloaded"] += 1
@@ -343,7 +348,7 @@ class Store:
             try:
                 shard = self._shard_for(key)
                 if not shard.was_moved:
-                    _load(shard)
+                    _open(shard)
             except DSDBError as error:
                 failures[key] = error
         return failures
@@ -410,7 +415,7 @@ class Store:
                         self._counts["disk_full"] += 1
                         raise DiskFull(f"the points were not stored: {refusal}")
                     shard = self._shard_for(pending.record.key)
-                    _load(shard)
+                    _open(shard, pending.batch)
                     if (
                         self._accepts_any_type()
                         and (local := shard.with_local_keys(pending.batch)) is not pending.batch
@@ -666,8 +671,8 @@ class Store:
         }
 
 
-def _load(shard: Shard) -> None:
+def _open(shard: Shard, batch: Batch | None = None) -> None:
     try:
-        shard.load()
+        shard.open_for_writes(batch)
     except OSError as error:
         raise ShardUnavailable(f"shard {shard.shard_id} cannot be read: {error}; check the disk") from error

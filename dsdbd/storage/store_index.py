@@ -105,7 +105,7 @@ class StoreIndex:
         return (
             shard is not None
             and shard.was_moved
-            and not (shard.state.is_numbered if shard.state.is_resident else shard.state.loaded)
+            and not (shard.state.is_numbered if shard.state.is_resident else shard.state.has_final_catalog)
         )
 
     def prepare_write(self, shard: Shard, series: Mapping[str, Sequence[bytes]]) -> Bools:
@@ -113,7 +113,7 @@ class StoreIndex:
 
         ``series`` holds the series keys by measurement. This call blocks. Raises OSError or Overloaded.
         """
-        shard.load()
+        shard.open_for_writes()
         state, is_limited = shard.state, not self.accepts_new_series
         if not state.is_numbered and (is_limited or (shard.was_moved and state.is_resident)):
             if is_limited:

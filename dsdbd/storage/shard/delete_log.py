@@ -125,8 +125,9 @@ def _block_bounds(shard: Shard, name: str) -> list[tuple[int, int, int]]:
     """Return the time range and the newest version of each file and in-memory table of a measurement."""
     with shard.state.files_lock:
         state = shard.state
-        if not state.loaded:
+        if not state.loaded and not state.heads():
             return [(part.min_ns, part.max_ns, part.newest) for part in shard.manifest.parts_of(name)]
+        state.load(is_required=True)
         with state.lock:
             measurement = state.find(name)
             if measurement is None:

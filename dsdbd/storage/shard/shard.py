@@ -151,6 +151,30 @@ class Shard:
 
     # --- writes
 
+    def open_for_writes(self, batch: Batch | None = None) -> None:
+        """Prepare the shard for writes, and for checking the types of ``batch``. Raises OSError.
+
+        A cold shard is not loaded before its next flush, so that one request can write to years of large shards.
+        """
+        state = self.state
+        if state.loaded:
+            return
+        names = {name for name, _, _ in columns_of(batch.points)} if batch else set()
+        if state.has_final_catalog and names <= state.typed and names.isdisjoint(state.tombstones.erased):
+            return
+        with state.files_lock:
+            state = self.state
+            state.load_tombstones()
+            state.settle_catalog()
+            if state.is_resident or not names.isdisjoint(state.tombstones.erased):
+                state.load(is_required=True)
+            for name in () if state.loaded else names - state.typed:
+                fields = [field for part in self.manifest.parts_of(name) for field in part.schema.fields]
+                with state.lock:
+                    for key, kind in fields:
+                        state.fields.fix_type(name, key, kind)
+                state.typed.add(name)
+
     def with_local_keys(self, batch: Batch) -> Batch:
         """Return the batch with each column renamed to the name that this shard uses for its field and type.
 
@@ -250,7 +274,11 @@ class Shard:
             return (min(head.since_s for head in heads), max(head.written_s for head in heads)) if heads else None
 
     def checkpoint(self) -> Position | None:
-        """Return the WAL position before which all records are flushed, or None if unknown. Call ``load`` first."""
+        """Return the WAL position before which all records are flushed, or None if unknown. Raises OSError."""
+        # Both steps detect corrupt segments, which invalidate the checkpoint.
+        self.open_for_writes()
+        if not self.state.loaded:
+            self.manifest.current()
         return None if self.state.damages else load_checkpoint(self.directory, self.state.log_id)
 
     # --- deletes

@@ -102,7 +102,9 @@ class ShardState:
         file_changes: Increases after a flush or compaction, and after the series of files are indexed.
         damages: Increases when a corrupt file is found, before any reader continues without the file.
         log_id: The ID of the WAL that supplies the rows, or empty if no checkpoint is needed.
-        catalog: The series catalog. Unless the shard is resident, it can change until the shard is loaded.
+        catalog: The series catalog. Unless the shard is resident, it can change until ``has_final_catalog`` is set.
+        loaded: Whether the files are open. A cold shard can have rows in memory without being loaded.
+        typed: The measurements whose stored field types were taken from the manifest instead of the files.
         is_resident: Whether the shard keeps its series in the index (see ``residency``).
         is_large: Whether the shard is known to be too large to be indexed for a query.
         meter: The memory used by open files and their series.
@@ -138,7 +140,8 @@ class ShardState:
         self.files_lock = generations.files_lock
         self.merge_lock = generations.merge_lock
         self.numbering_lock = threading.Lock()
-        self.loaded = False
+        self.loaded = self.has_final_catalog = False
+        self.typed: set[str] = set()
         self.loaded_s = -math.inf
         self.is_numbered = False
         self.meter = Meter() if resources.series_memory is None else resources.series_memory.meter()
@@ -180,13 +183,19 @@ class ShardState:
                     self._has_read_tombstones = True
 
     def make_resident(self, catalog: SeriesCatalog) -> None:
-        """Keep the series in ``catalog``, which must not change once the shard is loaded. Requires ``files_lock``."""
+        """Keep the series in ``catalog``, which must not change after ``settle_catalog``. Requires ``files_lock``."""
         if catalog is not self.catalog:
-            assert not self.loaded, "a loaded shard uses the IDs of its catalog"
+            assert not self.has_final_catalog, "the shard may already use the IDs of its catalog"
             self.catalog, self.fields = catalog, ShardFields(catalog.fields)
-            self.made, self.shared, self._shared_rows, self._changed = {}, (), {}, IntegerMap()
             self.directory.use_catalog(catalog)
         self.is_resident = True
+
+    def settle_catalog(self) -> None:
+        """Make the final choice of the catalog, before any of its IDs is used. Requires ``files_lock``."""
+        may_change = not (self.is_resident or self.has_final_catalog or self._is_retired)
+        if may_change and (catalog := self._resources.catalog_if_small(self.shard_id)):
+            self.make_resident(catalog)
+        self.has_final_catalog = True
 
     def announce(self) -> None:
         """Tell the background jobs that the shard has changed."""
@@ -210,10 +219,7 @@ class ShardState:
         with self.files_lock:
             if self.loaded:
                 return
-            if not (self.is_resident or self._is_retired) and (
-                catalog := self._resources.catalog_if_small(self.shard_id)
-            ):
-                self.make_resident(catalog)
+            self.settle_catalog()
             segments, shared = self._open_files()
             with self.lock:
                 for name, number in self._inherited.next_numbers.items() if self._inherited else ():

@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from dsdbd.errors import RequestError
+from dsdbd.errors import FieldTypeConflict, RequestError
+from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import ScanRequest
 from dsdbd.storage import ColdShard, ShardKey, ShardReaders, ShardSet, Store, residency
@@ -21,7 +24,7 @@ from dsdbd.storage.segment import shared_segment
 from dsdbd.system.memory.memory_budget import MemoryBudget
 from dsdbd.system.memory.query_memory import QueryMemory
 from tests.helpers.examples import by_profile
-from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, files_held_open, open_store, put, scan, whole
+from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, files_held_open, make_points, open_store, put, scan, whole
 
 HOSTS = ["", "a", "ab", "b", "a b", "a,zone=za", "ü", "c\\d", *(f"h{number}" for number in range(20))]
 NAMES = ["m", "n", "o p", "q"]
@@ -127,7 +130,30 @@ def test_late_write_does_not_index_the_shard(store: Store) -> None:
     store.index.release.run_once()
     (reader,) = readers(store)
     assert [row[2] for row in scan(reader, predicate=TagEquals("host", "db"))] == [{"f": 2.0}]
-    assert store.shard(1).state.catalog.series_count == 1
+    assert store.shard(1).state.catalog.series_count == 1 and not store.shard(1).state.loaded
+
+
+def test_late_write_is_checked_against_the_stored_types(store: Store) -> None:
+    write_weeks(store, 1, 1_500)
+    points = make_points([("db", 1, {"i": 1})])
+    batch = Batch(3, (replace(points, fields={"f": points.fields["i"]}),))
+    with pytest.raises(FieldTypeConflict):
+        store.submit(KEY, batch).result()
+    store.delete(KEY, [Tombstone("m", None, MIN_NS, MAX_NS, 2)])
+    store.submit(KEY, batch).result()
+    assert [row[2] for row in scan(cold(store))] == [{"f": 1}]
+
+
+@pytest.mark.parametrize("flush_s", [0, 60])
+def test_late_writes_survive_a_restart_without_loading_old_shards(tmp_path: Path, flush_s: int) -> None:
+    with closing(open_store(tmp_path)) as store:
+        write_weeks(store, 3, 1_500)
+        for shard in store.shards():
+            put(store, 2, [("late", shard.shard_id, {"f": 2.0})], shard.key)
+        store.close(flush_s)
+    with closing(open_store(tmp_path)) as store:
+        assert [len(scan(one)) for one in readers(store)] == [1_502] * 3
+        assert not store.shard(1).state.loaded and bool(store.shard(1).head_bytes) == (not flush_s)
 
 
 def test_shard_that_receives_many_writes_is_indexed_again(store: Store) -> None:
