@@ -90,6 +90,7 @@ class Prometheus(System):
     name = "prometheus"
     program = "prometheus"
     quiet_s = 0.0
+    block_duration = "7d"
 
     def _command(self) -> list[str]:
         (self.root / "prometheus.yml").write_text("")
@@ -99,8 +100,8 @@ class Prometheus(System):
             f"--storage.tsdb.path={self.data_directory()}",
             f"--web.listen-address={self.host}:{self.port}",
             "--web.enable-remote-write-receiver",
-            "--storage.tsdb.min-block-duration=7d",
-            "--storage.tsdb.max-block-duration=7d",
+            f"--storage.tsdb.min-block-duration={self.block_duration}",
+            f"--storage.tsdb.max-block-duration={self.block_duration}",
         ]
 
     def _ready(self) -> bool:
@@ -153,17 +154,22 @@ def host_series(host: int, scrapes: int) -> Iterator[tuple[dict[str, str], Value
         yield common | {"__name__": f"node_{name}"}, random.uniform(0.5, 4, scrapes).round(2)
 
 
+def encode_samples(times_ms: npt.NDArray[np.int64], values: Values) -> npt.NDArray[np.void]:
+    """Return the protobuf encoding of each value. The last axis of ``values`` corresponds to the timestamps."""
+    samples = np.empty(values.shape, _SAMPLE)
+    samples["head"], samples["time_tag"] = (0x12, _SAMPLE.itemsize - 2, 0x09), 0x10
+    samples["value"] = values
+    samples["time"] = (times_ms[:, None] >> np.arange(0, 42, 7) & 0x7F) | [0x80, 0x80, 0x80, 0x80, 0x80, 0]
+    return samples
+
+
 def write_bodies(hosts: int, scrapes: int) -> Iterator[bytes]:
     """Yield remote write bodies in time order. Each host is scraped at a different offset within the interval."""
     encoded = []
     for host in range(hosts):
         times_ms = (_START_S + np.arange(scrapes) * _INTERVAL_S) * 1000 + 1 + host * 577 % 14_000
-        varints = (times_ms[:, None] >> np.arange(0, 42, 7) & 0x7F) | [0x80, 0x80, 0x80, 0x80, 0x80, 0]
         for labels, values in host_series(host, scrapes):
-            samples = np.empty(scrapes, _SAMPLE)
-            samples["head"], samples["time_tag"] = (0x12, _SAMPLE.itemsize - 2, 0x09), 0x10
-            samples["value"], samples["time"] = values, varints
-            encoded.append((series(dict(sorted(labels.items()))), samples))
+            encoded.append((series(dict(sorted(labels.items()))), encode_samples(times_ms, values)))
     for first in range(0, scrapes, _SCRAPES_PER_REQUEST):
         parts = [labels + samples[first : first + _SCRAPES_PER_REQUEST].tobytes() for labels, samples in encoded]
         yield pa.compress(request_1(*parts), codec="snappy", asbytes=True)

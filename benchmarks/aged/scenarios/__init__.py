@@ -1,0 +1,1 @@
+"""The scenarios, each of which defines a history, its measurements and their targets."""
