@@ -17,7 +17,7 @@ from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher
 from dsdbd.promql.reading.metric_table import MetricGroup, metric_table
 from dsdbd.promql.reading.selection import Selection, inexact, tag_predicate
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.storage import Inventory
+from dsdbd.storage import CatalogReader, Inventory
 from dsdbd.storage.inventory.tags import TagTable, marks
 
 _SERIES_AT_ONCE = 10_000
@@ -50,6 +50,8 @@ class InventorySearch:
         is_stable = table.is_remote_write & ~inventory.measurements_of(~has_name_tag)
         unsure = inventory.deleted_from[(table.has_several_fields & ~is_stable)[inventory.deleted_from]]
         if len(unsure):
+            if isinstance(reader, CatalogReader):
+                reader.load([inventory.names[at] for at in unsure.tolist()])
             fields = list(inventory.fields)
             for at in unsure.tolist():
                 fields[at] = frozenset(reader.summary(inventory.names[at]).fields.items())

@@ -12,13 +12,15 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.inventory_listing import Extract, Extracts, Question
-from dsdbd.storage import inventory_of
+from dsdbd.storage import CatalogReader, inventory_of
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 
 _MIN_LOADED_MEASUREMENTS = 64
 """The number of measurements from which a condition on loaded shards is evaluated on their inventory."""
+_MIN_METRICS, _SERIES_PER_METRIC, _SAMPLE_SIZE = 500, range(9, 1_000), 32
+"""The number and the average size of the loaded measurements for which even unfiltered lists use the inventory."""
 _MAX_CACHED_BYTES = 128 << 10
 _ALL_TIMES = MIN_TIME_NS, MAX_TIME_NS
 
@@ -48,17 +50,29 @@ class InventoryReader:
 
     def read(self, reader: ShardReader, times_ns: tuple[int, int] | None) -> list[str]:
         """Read an inventory if that is worthwhile, and return the measurements that must still be read one by one."""
-        extract = self._of_cold(reader, times_ns) if isinstance(reader, ColdShard) else None
-        if extract is None:
-            names = select_measurements(self._sources, reader.measurements())
-            if isinstance(reader, ColdShard) or len(names) < _MIN_LOADED_MEASUREMENTS or self._question is None:
-                return names
-            # The live catalog has the complete lists of loaded shards.
-            is_filtered = times_ns is not None or self._question.condition is not None
-            if not is_filtered or (extract := self._extract(reader, names, times_ns)) is None:
-                return names
-        self.found.add(extract)
-        return [name for name in extract.unsure if reader.summary(name).fields]
+        if isinstance(reader, ColdShard) and (extract := self._of_cold(reader, times_ns)) is not None:
+            self.found.add(extract)
+            return [name for name in extract.unsure if reader.summary(name).fields]
+        names = select_measurements(self._sources, reader.measurements())
+        if (
+            isinstance(reader, CatalogReader)
+            and self._prefers_inventory(reader, names, has_time=times_ns is not None)
+            and (extract := self._extract(reader, names, times_ns)) is not None
+        ):
+            self.found.add(extract)
+            return sorted(set(extract.unsure).intersection(names))
+        return names
+
+    def _prefers_inventory(self, reader: CatalogReader, names: Sequence[str], *, has_time: bool) -> bool:
+        if len(names) < _MIN_LOADED_MEASUREMENTS or self._question is None:
+            return False
+        if has_time or self._question.condition is not None:
+            return True
+        # The live catalog has complete lists, but one new scrape target invalidates those of all metrics.
+        if len(names) < _MIN_METRICS or self._question.kind not in ("tag keys", "tag values", "fields"):
+            return False
+        sample = names[:: len(names) // _SAMPLE_SIZE]
+        return reader.count_indexed_series(sample) // len(sample) in _SERIES_PER_METRIC
 
     def _of_cold(self, reader: ColdShard, times_ns: tuple[int, int] | None) -> Extract | None:
         check_may_wait()

@@ -108,6 +108,10 @@ class CatalogReader:
             return None
         return self._catalogs.inventory(self._schemas)
 
+    def count_indexed_series(self, names: Iterable[str]) -> int:
+        """Return the number of series that some measurements have in the index, with or without points."""
+        return sum(len(self._series_catalog.entry(name)) for name in names)
+
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have points."""
         return self._select(measurement, predicate, self._all_live(measurement))

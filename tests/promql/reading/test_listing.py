@@ -259,6 +259,17 @@ def test_show_with_many_loaded_measurements(store: Store) -> None:
     assert found == [shown([ShardSet(spans(store))], text) for text in texts]
 
 
+def test_unfiltered_show_does_not_index_each_metric(store: Store) -> None:
+    scrape(store, 110, "abcdefghi", metrics=500)
+    for text, columns in (
+        ("SHOW TAG KEYS", [[NAME_LABEL, "pod"]]),
+        ("SHOW FIELD KEYS", [["value"], ["float"]]),
+        ("SHOW TAG VALUES WITH KEY = pod LIMIT 2", [["pod", "pod"], ["a", "b"]]),
+    ):
+        assert [table[2] for table in shown(catalog_readers(store), text)] == [columns] * 500
+    assert not store.shards()[0].state.catalog.entry("r1").has_index
+
+
 def test_stored_inventory_survives_restarts_and_deletes(tmp_path: Path) -> None:
     with closing(open_store(tmp_path)) as store:
         scrape(store, 110, [f"p{number}" for number in range(90)])
