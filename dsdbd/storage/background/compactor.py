@@ -113,7 +113,8 @@ class Compactor:
         existing, now_s = self._existing[-_EXISTING_SHARDS_PER_ROUND:], time.time()
         del self._existing[-_EXISTING_SHARDS_PER_ROUND:]
         due = [shard_id for shard_id, at_s in self._deadlines_s.items() if at_s <= now_s]
-        for shard_id in sorted((self._changes.take() - self._postponed).union(existing, due), reverse=True):
+        changed = self._changes.take().difference(self._postponed, self._existing)
+        for shard_id in sorted(changed.union(existing, due), reverse=True):
             self._deadlines_s.pop(shard_id, None)
             self._postponed.discard(shard_id)
             if (shard := self._find(shard_id)) is not None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-import numpy as np
-
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.manifest.contents import Manifest, Part, shard_fingerprint
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
@@ -39,7 +37,7 @@ def _may_shrink(manifest: Manifest, settings: StoreSettings) -> bool:
     parts = manifest.parts
     if len(parts.name) > len(manifest.names):
         return True
-    return len(np.unique(parts.file[parts.rows <= settings.shared_values])) > 1
+    return len(set(parts.file[parts.rows <= settings.shared_values].tolist())) > 1
 
 
 def stored_rows(measurement: str, parts: Sequence[Part]) -> list[FileRows]:
