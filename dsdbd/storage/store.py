@@ -126,20 +126,7 @@ class Store:
         self.quarantine = Quarantine()
         self.changes = ChangeFeed()
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache, self.changes)
-        is_listing = self.live_catalogs.is_in_use
-        self._resources = ShardResources(
-            settings,
-            self._cache,
-            self._report,
-            self._note_damage,
-            file_format,
-            self.index.memory,
-            is_listing,
-            self.quarantine,
-            self.manifest_cache,
-            self.changes,
-            self.index.residency.catalog_if_small,
-        )
+        self._resources = self._shard_resources(file_format)
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
         self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes)
@@ -151,6 +138,21 @@ class Store:
         self._with_tombstones = ShardsWithTombstones(self.shard, self.changes.subscribe())
         self._create_workers(on_fatal)
         self._tombstone_collector = TombstoneCollector(self._with_tombstones, wal_dir, late_ns, settled)
+
+    def _shard_resources(self, file_format: Callable[[], int]) -> ShardResources:
+        return ShardResources(
+            self._settings,
+            self._cache,
+            self._report,
+            self._note_damage,
+            file_format,
+            self.index.memory,
+            self.live_catalogs.is_in_use,
+            self.quarantine,
+            self.manifest_cache,
+            self.changes,
+            self.index.residency.catalog_if_small,
+        )
 
     def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
         settings, data_dir = self._settings, self._data_dir
