@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from itertools import takewhile
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -69,6 +70,7 @@ class RecentWrites:
 
     def note_write(self, shard_id: int, now_s: float) -> None:
         """Record a write to a shard."""
+        self._written_s.pop(shard_id, None)  # keeps the oldest write first
         self._written_s[shard_id] = now_s
 
     def record_version(self, newest_version: int, now_s: float) -> None:
@@ -76,7 +78,8 @@ class RecentWrites:
         self._versions.append((now_s, newest_version))
         while self._versions[0][0] < now_s - 2 * _REMEMBERED_S:
             self._versions.popleft()
-        self._written_s = {shard: at_s for shard, at_s in self._written_s.items() if at_s >= now_s - _REMEMBERED_S}
+        for shard in list(takewhile(lambda one: self._written_s[one] < now_s - _REMEMBERED_S, self._written_s)):
+            del self._written_s[shard]
 
     def shards(self, since_s: float) -> list[int]:
         """Return the shards written since ``since_s``, most recently written first."""

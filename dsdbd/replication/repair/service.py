@@ -458,9 +458,9 @@ class AntiEntropy:
         """
         store, now_s = self._storage.opened, self._now_s()
         shard = None if store is None else store.shard(shard_id)
-        if shard is None:
+        if shard is None or now_s - shard.written_s > self._config.check_interval_s + _SETTLE_S:
             return 0
-        changes, since_s = self._seen_changes.get(shard_id, (0, now_s - 2 * _SETTLE_S))
+        changes, since_s = self._seen_changes.get(shard_id, (-1, now_s))
         if shard.changes != changes:
             since_s = now_s
             self._seen_changes[shard_id] = shard.changes, now_s
