@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import compress
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -16,6 +17,7 @@ from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, store
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import Labels
+from dsdbd.promql.reading.history_lists import version_if_covered
 from dsdbd.promql.reading.inventory_search import InventorySearch
 from dsdbd.promql.reading.metric_names import Metric, Source, candidate_measurements, has_one_metric, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, sample_values
@@ -28,12 +30,13 @@ from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.storage import CatalogReader, Inventory, inventory_of
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
+from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
 
 _SERIES_AT_ONCE = 10_000
 _LOOKUP_COST, _SERIES_PER_VALUE = 1_000, 32
 """Looking up a cached list costs as much as scanning this many values, and one more for this many series."""
-_ENTRY_BYTES = 500
+_ENTRY_BYTES, _MAX_CACHED_BYTES = 500, 1 << 20
 _SCANS_BEFORE_EXAMINING = 16
 """The number of measurements in one round of scans from which all small measurements are examined together instead."""
 
@@ -55,6 +58,12 @@ class Listed(NamedTuple):
 
     series: set[Labels]
     texts: set[str]
+
+    def add_encoded(self, texts: bytes) -> None:
+        """Add the strings in a MessagePack array. Raises TooLarge and WouldBlock."""
+        check_may_scan(len(texts) // 8)
+        self.texts.update(decode_msgpack(texts, list[str]))
+        self.check_size()
 
     def check_size(self) -> None:
         """Raise TooLarge if the result has too many entries, and otherwise reserve memory for it."""
@@ -80,22 +89,50 @@ def merge_lists(responses: Sequence[bytes]) -> list[Labels] | list[str]:
     return sorted(merged.series) or sorted(merged.texts)
 
 
-def list_labels(readers: Sequence[ShardReader], request: ListRequest, cancelled: Callable[[], bool]) -> bytes:
-    """Return the encoded ``Listed`` of the given shards. Raises TooLarge and QueryCancelled."""
+def list_labels(
+    readers: Sequence[ShardReader], request: ListRequest, cancelled: Callable[[], bool], cache: SizedCache | None = None
+) -> bytes:
+    """Return the encoded ``Listed`` of the given shards. Raises TooLarge and QueryCancelled.
+
+    ``cache`` keeps the combined list of the cold shards that the time range covers entirely.
+    """
     listed = Listed(set(), set())
-    for reader in readers:
-        for selection in request.selections:
-            lister = _Lister(listed, request, reader, selection, cancelled)
-            if lister.is_full():
-                break
-            names = candidate_measurements(selection.exact_names())
-            inventory = inventory_of(reader, names, cancelled)
-            lister.check_cancelled()
-            if inventory is None:
-                lister.add_measurements(None)
-            else:
-                lister.add_inventory(inventory)
+    for selection in request.selections:
+        others = readers
+        if cache is not None and request.kind != "series":
+            times_ns = selection.times_ns()
+            versions = [version_if_covered(reader, *times_ns) for reader in readers]
+            others = [reader for reader, version in zip(readers, versions, strict=True) if version is None]
+            if len(others) < len(readers):
+                key = request.kind, request.label, selection.matchers, *filter(None, versions)
+                if (encoded := cache.get(key)) is None:
+                    history = Listed(set(), set())
+                    _add_shards(history, request, compress(readers, versions), selection, cancelled)
+                    if len(encoded := msgspec.msgpack.encode(history.texts)) <= _MAX_CACHED_BYTES:
+                        cache.put(key, encoded, len(encoded) + len(repr(key[:3])) + _ENTRY_BYTES * len(key))
+                listed.add_encoded(encoded)
+        _add_shards(listed, request, others, selection, cancelled)
     return msgspec.msgpack.encode(listed)
+
+
+def _add_shards(
+    listed: Listed,
+    request: ListRequest,
+    readers: Iterable[ShardReader],
+    selection: Selection,
+    cancelled: Callable[[], bool],
+) -> None:
+    names = candidate_measurements(selection.exact_names())
+    for reader in readers:
+        lister = _Lister(listed, request, reader, selection, cancelled)
+        if lister.is_full():
+            return
+        inventory = inventory_of(reader, names, cancelled)
+        lister.check_cancelled()
+        if inventory is None:
+            lister.add_measurements(None)
+        else:
+            lister.add_inventory(inventory)
 
 
 class _Lister(NamedTuple):
@@ -141,8 +178,7 @@ class _Lister(NamedTuple):
         rows = np.packbits(certain).tobytes() + np.packbits(doubtful).tobytes()
         cached_rows, encoded = inventory.derived.get(key) or (None, b"")
         if cached_rows == rows:
-            check_may_scan(len(encoded) // 4)
-            self.listed.texts.update(decode_msgpack(encoded, list[str]))
+            self.listed.add_encoded(encoded)
         else:
             own = Listed(set(), set())
             if self._replace(listed=own)._search(inventory, certain, doubtful):

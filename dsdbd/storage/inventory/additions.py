@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from dsdbd.model.field_type import FieldType
@@ -12,6 +12,7 @@ from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
 from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.nonblocking import WouldBlock, check_may_scan, locked
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
@@ -51,6 +52,19 @@ class ShardCursor:
             is_only_written = self._other_changes == state.changes - state.write_changes
             # A tombstone that arrives before the first row of its measurement does not count as a change.
             return is_only_written and self.deleted_from.issuperset(state.tombstones.measurements)
+
+    def advance_without_blocking(self, state: ShardState, add: Callable[[list[ValueTable]], None]) -> None:
+        """Pass a few new values to ``add``. Raises WouldBlock, without moving, if anything else may have changed."""
+        with locked(state.lock):
+            head = state.head
+            if head is None or self._head is None or self._head() is not head:
+                raise WouldBlock
+            if head.dense or state.tombstones.all or not self.is_valid(state):
+                raise WouldBlock
+            check_may_scan((len(head.values) - self._position) // 2)
+            values, reached = head.values.newest(self._position), (state.changes, len(head.values))
+        add(values)
+        self.changes, self._position = reached
 
     def advance(self, state: ShardState) -> Additions:
         """Return the rows that were added since the last call. Raises OSError or Overloaded."""

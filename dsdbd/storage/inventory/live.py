@@ -22,7 +22,7 @@ from dsdbd.storage.inventory.table import Inventory, StoredFields
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Deletes, Presence, RunBounds, SeriesTimes
 from dsdbd.storage.measurement.memory_block import MemoryBlock
-from dsdbd.storage.nonblocking import check_may_wait, locked
+from dsdbd.storage.nonblocking import WouldBlock, check_may_wait, locked, must_not_block
 from dsdbd.storage.scan.run_selection import MAX_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -66,8 +66,7 @@ class LiveInventory:
         """Return the inventory with every acknowledged write. Raises OSError, Overloaded or WouldBlock."""
         with locked(self._lock):
             if [one.changes for one in self._cursors] != [state.changes for state in states]:
-                check_may_wait()
-                self._update(states)
+                (self._update_without_blocking if must_not_block() else self._update)(states)
             examine = partial(self._examine, states, self._tags.count)
             fields = tuple(self._fields)
             return Inventory(
@@ -80,6 +79,22 @@ class LiveInventory:
                 examine,
                 self._derived,
             )
+
+    def _update_without_blocking(self, states: Sequence[ShardState]) -> None:
+        """Add a few values of known series and fields, which is faster than switching threads. Raises WouldBlock."""
+        catalog = states[0].catalog
+
+        def add(values: list[ValueTable]) -> None:
+            if len(catalog.fields) * len(TYPES) > len(self._owners):
+                raise WouldBlock
+            for runs in self._values(catalog, values, ()):
+                self._times.add(runs)
+
+        if not self._cursors:
+            raise WouldBlock
+        for cursor, state in zip(self._cursors, states, strict=True):
+            if cursor.changes != state.changes:
+                cursor.advance_without_blocking(state, add)
 
     def _update(self, states: Sequence[ShardState]) -> None:
         # After an error, there are no cursors, so the next update starts from the beginning.
@@ -153,6 +168,7 @@ class LiveInventory:
         fields = fields_of(columns)
         owners = self._owners[fields]
         if owners.min(initial=0) < 0:
+            check_may_wait()
             new = np.flatnonzero(marks(fields[owners < 0], len(self._owners)))
             by_name: dict[str, list[tuple[str, FieldType]]] = {}
             for name, key, kind in map(catalog.fields.field, new.tolist()):
@@ -171,6 +187,7 @@ class LiveInventory:
         return rows.astype(np.int64)
 
     def _add_series(self, catalog: SeriesCatalog, grown: Int64s) -> None:
+        check_may_wait()
         tags, counts, keys = self._tags, [], []
         for number, known in zip(grown.tolist(), self._counts[grown].tolist(), strict=True):
             count = 0

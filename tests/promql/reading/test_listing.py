@@ -5,13 +5,14 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
 
+from dsdbd.limits import SMALL_QUERY_VALUES
 from dsdbd.model.columns import Batch
 from dsdbd.model.digest import TimeRanges
 from dsdbd.model.metric_storage import NAME_LABEL, STALE, nonfinite_field, stored_label, stored_name
@@ -29,6 +30,7 @@ from dsdbd.storage import CatalogReader, Shard, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
@@ -119,8 +121,11 @@ def scanned(readers: Sequence[Any], selection: Selection) -> list[Any]:
     return sorted(labels for runs in scan.found.runs for labels in runs.labels)
 
 
-def listed(readers: Sequence[Any], request: ListRequest) -> list[Any]:
-    return merge_lists([list_labels(readers, request, lambda: False)])
+def listed(readers: Sequence[Any], request: ListRequest, cache: SizedCache | None = None) -> list[Any]:
+    """Return a list, trying first without blocking, as a node does."""
+    with suppress(WouldBlock), nonblocking(SMALL_QUERY_VALUES):
+        return merge_lists([list_labels(readers, request, bool, cache)])
+    return merge_lists([list_labels(readers, request, bool, cache)])
 
 
 def values_of(label: str, *matchers: Matcher, times_ms: tuple[int, int] = (0, 1_000)) -> ListRequest:
@@ -205,8 +210,8 @@ class ColdHistory(MetricHistory):
         if self.random.random() < 0.7:
             self.store.flush()
         cold, plain = cold_readers(self.store), [ShardSet([span]) for span in spans(self.store)]
-        request = self.request()
-        assert listed(cold, request) == listed(plain, request), request
+        request = self.random.choice([self.request(), self.request(), values_of(NAME_LABEL)])
+        assert listed(cold, request, self.store.manifest_cache) == listed(plain, request), request
         for text in self.random.sample(STATEMENTS, 3):
             assert shown(cold, text, self.store.manifest_cache) == shown(plain, text), text
         self.check_samples(cold[:1])
@@ -243,6 +248,28 @@ def test_lists_do_not_visit_every_measurement(store: Store, flushes: bool) -> No
         request = values_of(NAME_LABEL, Matcher("pod", "=", "a"), times_ms=times_ms)
         assert len(listed(catalog_readers(store), request)) == count
     assert len(state.made) <= 5
+
+
+def test_repeated_lists_do_not_block(store: Store) -> None:
+    def pods(readers: Sequence[Any], start_ms: int) -> list[Any]:
+        with nonblocking(SMALL_QUERY_VALUES):
+            request = values_of("pod", times_ms=(start_ms, 190))
+            return merge_lists([list_labels(readers, request, bool, store.manifest_cache)])
+
+    scrape(store, 110, "ab")
+    listed(catalog_readers(store), values_of("pod"))
+    scrape(store, 120, "ab")
+    assert pods(catalog_readers(store), 115) == ["a", "b"]
+    scrape(store, 130, "c")
+    assert listed(catalog_readers(store), values_of("pod")) == ["a", "b", "c"]
+    store.flush()
+    listed(cold_readers(store), values_of("pod"), store.manifest_cache)
+    assert pods(cold_readers(store), 105) == ["a", "b", "c"]
+    assert listed(cold_readers(store), values_of("pod", times_ms=(125, 190)), store.manifest_cache) == ["c"]
+    store.delete_all(
+        [(key_of(1), [Tombstone(f"r{n}", TagEquals("pod", "a"), MIN_NS, MAX_NS, 200) for n in range(100)])]
+    )
+    assert listed(cold_readers(store), values_of("pod"), store.manifest_cache) == ["b", "c"]
 
 
 def test_show_with_many_loaded_measurements(store: Store) -> None:

@@ -114,7 +114,8 @@ class LocalExecutor:
         if request.kind == "samples":
             return self._samples(request, readers, cancelled)
         if request.kind == "labels":
-            return list_labels(self._with_catalogs(readers), decode_request(request.argument, ListRequest), cancelled)
+            wanted, cache = decode_request(request.argument, ListRequest), self._storage.require().manifest_cache
+            return list_labels(self._with_catalogs(readers), wanted, cancelled, cache)
         if request.kind == "loads":
             return encode(survey(readers, request.now_ns, cancelled.check))
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
