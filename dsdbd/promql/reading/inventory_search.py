@@ -19,8 +19,11 @@ from dsdbd.promql.reading.selection import Selection, inexact, tag_predicate
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage import CatalogReader, Inventory
 from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 
 _SERIES_AT_ONCE = 10_000
+_TAG_KEY_COST = 200
+"""The cost of examining a tag key, expressed as the number of values that can be scanned in the same time."""
 
 
 class _Match(NamedTuple):
@@ -44,12 +47,14 @@ class InventorySearch:
 
     def __init__(self, inventory: Inventory, reader: ShardReader, selection: Selection) -> None:
         self._inventory, self._tags = inventory, inventory.tags
+        check_may_scan(self._tags.count // 5 + _TAG_KEY_COST * len(self._tags.names()))
         has_name_tag = self._tags.with_key(NAME_LABEL)
         self._families = (inventory.measurements * 2 + has_name_tag).astype(np.int64)
         table = metric_table(inventory.names, inventory.fields, selection.exact_names())
         is_stable = table.is_remote_write & ~inventory.measurements_of(~has_name_tag)
         unsure = inventory.deleted_from[(table.has_several_fields & ~is_stable)[inventory.deleted_from]]
         if len(unsure):
+            check_may_wait()
             if isinstance(reader, CatalogReader):
                 reader.load([inventory.names[at] for at in unsure.tolist()])
             fields = list(inventory.fields)
@@ -64,6 +69,7 @@ class InventorySearch:
         self.is_self_contained = not self.omitted and not len(unsure)
         self._matches = []
         for group in table.groups:
+            check_may_scan(len(group.names))
             metrics = group.matching(selection.matchers) & ~is_omitted[group.families >> 1]
             if metrics.any():
                 families = marks(group.families[metrics], 2 * len(inventory.names))
@@ -172,6 +178,7 @@ def _added_values(group: MetricGroup, label: str) -> Any:
 
 
 def _originals(values: Any) -> list[str]:
+    check_may_scan(4 * len(values))
     texts: list[str] = values.to_numpy(zero_copy_only=False).tolist()
     return list(map(original_label, texts)) if ESCAPE in "".join(texts) else texts
 

@@ -189,13 +189,15 @@ class _Lister(NamedTuple):
 
     def _search(self, inventory: Inventory, certain: Bools, doubtful: Bools) -> bool:
         """Add the entries, and return True if they depend only on the arguments."""
-        check_may_wait()
+        if self.selection.matchers or self.request.kind == "series":
+            check_may_wait()
         search, times_ns = InventorySearch(inventory, self.reader, self.selection), self.selection.times_ns()
         needs_scan = np.zeros_like(certain)
         if self.selection.matchers and not search.has_one_metric.all():
             needs_scan = ~search.has_one_metric.take(inventory.measurements)
         self._add_rows(search, certain & ~needs_scan)
-        self.add_measurements(sorted(search.omitted))
+        if search.omitted:
+            self.add_measurements(sorted(search.omitted))
         left, count, examine = doubtful | (certain & needs_scan), 1, inventory.examine
         # Measurements have most labels in common, so the first few scans often make the others unnecessary.
         while not self.is_full() and (left := self._with_new_entries(search, left)).any():

@@ -17,6 +17,7 @@ from dsdbd.model.scan import MeasurementSummary
 from dsdbd.promql.labels import Matcher, anchored
 from dsdbd.promql.reading.metric_names import Metric, candidate_measurements, has_one_metric, metrics_of
 from dsdbd.storage.inventory.table import StoredFields
+from dsdbd.storage.nonblocking import check_may_wait
 
 _REMOTE_WRITE_FIELDS = frozenset((key, FieldType.FLOAT) for key in (VALUE, STALE, nonfinite_field(VALUE)))
 _MAX_CACHED_TABLES = 4
@@ -71,6 +72,7 @@ class MetricTable:
     """
 
     def __init__(self, names: Sequence[str], fields: Sequence[StoredFields], exact: tuple[str, ...] | None) -> None:
+        check_may_wait()
         masks = np.zeros((5, len(names)), np.bool_)
         self.has_one_metric, self.has_several_fields, self.is_remote_write = masks[:3]
         self.has_only_markers, self.has_changed_types = masks[3:]

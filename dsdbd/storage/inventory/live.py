@@ -22,7 +22,7 @@ from dsdbd.storage.inventory.table import Inventory, StoredFields
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Deletes, Presence, RunBounds, SeriesTimes
 from dsdbd.storage.measurement.memory_block import MemoryBlock
-from dsdbd.storage.nonblocking import WouldBlock, check_may_wait, locked, must_not_block
+from dsdbd.storage.nonblocking import WouldBlock, check_may_scan, check_may_wait, locked, must_not_block
 from dsdbd.storage.scan.run_selection import MAX_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -32,6 +32,8 @@ from dsdbd.storage.sized_cache import SizedCache
 _RUNS_PER_STEP = 1 << 15
 _MEASUREMENT_BYTES, _SHARD_BYTES = 50, 1_500
 _DERIVED_BYTES = 512 << 10
+_NEW_SERIES_COST = 100
+"""The cost of adding a series, expressed as the number of values that can be scanned in the same time."""
 _Runs = tuple[Int64s, ...]
 """The measurement ID, series ID, first timestamp, last timestamp and highest version of each run."""
 
@@ -44,7 +46,6 @@ class LiveInventory:
     """
 
     def __init__(self) -> None:
-        self.size_bytes = 0
         self._lock = threading.Lock()
         self._cursors: list[ShardCursor] = []
         self._names: tuple[str, ...] = ()
@@ -81,7 +82,7 @@ class LiveInventory:
             )
 
     def _update_without_blocking(self, states: Sequence[ShardState]) -> None:
-        """Add a few values of known series and fields, which is faster than switching threads. Raises WouldBlock."""
+        """Add a few values of known fields, which is faster than switching threads. Raises WouldBlock."""
         catalog = states[0].catalog
 
         def add(values: list[ValueTable]) -> None:
@@ -111,8 +112,12 @@ class LiveInventory:
                 for runs, deleted in self._runs(catalog, added):
                     self._times.add(runs, deleted)
         self._cursors = cursors
-        self.size_bytes = self._tags.size_bytes() + self._times.size_bytes() + 2 * self._rows.nbytes
-        self.size_bytes += _MEASUREMENT_BYTES * len(self._names) + _SHARD_BYTES * len(states) + _DERIVED_BYTES
+
+    @property
+    def size_bytes(self) -> int:
+        """The approximate memory used by the inventory."""
+        arrays = self._tags.size_bytes() + self._times.size_bytes() + 2 * self._rows.nbytes + self._derived.size_bytes()
+        return arrays + _MEASUREMENT_BYTES * len(self._names) + _SHARD_BYTES * len(self._cursors)
 
     def _advance(self, cursor: ShardCursor, state: ShardState) -> Additions:
         """Return the new rows of a shard, after making room for their measurements and fields."""
@@ -187,7 +192,10 @@ class LiveInventory:
         return rows.astype(np.int64)
 
     def _add_series(self, catalog: SeriesCatalog, grown: Int64s) -> None:
-        check_may_wait()
+        if must_not_block():
+            check_may_scan(_NEW_SERIES_COST * len(grown) + self._tags.count // 8)
+            total = sum(len(catalog.entry(self._names[number])) for number in grown.tolist())
+            check_may_scan(_NEW_SERIES_COST * (total - int(self._counts[grown].sum())))
         tags, counts, keys = self._tags, [], []
         for number, known in zip(grown.tolist(), self._counts[grown].tolist(), strict=True):
             count = 0

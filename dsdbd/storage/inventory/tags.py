@@ -15,11 +15,14 @@ import re2
 from dsdbd.model.columns import Bools, Int32s
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import TagColumn
+from dsdbd.model.series import parse_key
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.tag_values import large_string_scalar
+from dsdbd.storage.nonblocking import check_may_scan
 
 Codes = npt.NDArray[np.integer[Any]]
 _KEYS_PER_STEP = 16_384
+_MAX_KEYS_WITHOUT_ARROW = 32
 _MAX_PIECES = 64
 """The number of appended pieces at which a tag is combined, even if nobody reads it."""
 _PIECE_BYTES = 600
@@ -77,6 +80,7 @@ class TagTable:
 
     def __init__(self, count: int = 0, pieces: Mapping[str, Sequence[Tag]] | None = None) -> None:
         self.count = count
+        self._size_bytes = 0
         self._pieces = dict(pieces or {})
 
     def names(self) -> list[str]:
@@ -126,19 +130,21 @@ class TagTable:
         return _matches(predicate, self.tag, self.count)
 
     def size_bytes(self) -> int:
-        """Return the memory used by the table."""
-        return sum(
+        """Return the memory used by the table at the first call."""
+        self._size_bytes = self._size_bytes or sum(
             _PIECE_BYTES + getattr(rows, "nbytes", 0) + codes.nbytes + values.get_total_buffer_size()
             for pieces in self._pieces.values()
             for rows, codes, values in pieces
         )
+        return self._size_bytes
 
     def plus_keys(self, keys: Any) -> TagTable:
         """Return a table with further rows for an Arrow binary array of series keys."""
         table = self
         for start in range(0, len(keys), _KEYS_PER_STEP):
             some = keys[start : start + _KEYS_PER_STEP]
-            table = table._plus(len(some), _parse(some, table.count))
+            parse = _parse_few if len(some) <= _MAX_KEYS_WITHOUT_ARROW else _parse
+            table = table._plus(len(some), parse(some, table.count))
         return table
 
     def plus_columns(self, count: int, columns: Mapping[str, TagColumn]) -> TagTable:
@@ -164,10 +170,22 @@ class TagTable:
 
 
 def _combined(pieces: Sequence[Tag]) -> Tag:
+    check_may_scan(sum(len(piece.values) + len(piece.codes) // 16 for piece in pieces))
     encoded = pa.concat_arrays([piece.values for piece in pieces]).dictionary_encode()
     new_codes, starts = encoded.indices.to_numpy(), itertools.accumulate((len(one.values) for one in pieces), initial=0)
     codes = [new_codes[start:].take(piece.codes) for piece, start in zip(pieces, starts, strict=False)]
     return Tag.of(np.concatenate([piece.row_numbers() for piece in pieces]), np.concatenate(codes), encoded.dictionary)
+
+
+def _parse_few(keys: Any, first_row: int) -> Iterable[tuple[str, Tag]]:
+    by_name: dict[str, dict[int, str]] = {}
+    for row, key in enumerate(keys.to_pylist(), first_row):
+        for name, value in parse_key(key).tags:
+            by_name.setdefault(name, {}).setdefault(row, value)
+    for name, by_row in by_name.items():
+        values: dict[str, int] = {}
+        codes = np.array([values.setdefault(value, len(values)) for value in by_row.values()])
+        yield name, Tag.of(np.array(list(by_row)), codes, pa.array(list(values), pa.large_string()))
 
 
 def _parse(keys: Any, first_row: int) -> Iterable[tuple[str, Tag]]:
