@@ -92,7 +92,7 @@ from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Coroutine, Mapping
 
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
@@ -273,6 +273,10 @@ async def _open_directories(services: Services) -> None:
         await open_handoff(services)
 
 
+def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
+    return [services.repair.run(), services.transfer.run(), Scrub(services.node, services.storage).run()]
+
+
 async def _run_member(
     services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
 ) -> None:
@@ -318,8 +322,7 @@ async def _run_member(
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),
             OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
-            *((services.repair.run(), services.transfer.run()) if node.config.data.enabled else ()),
-            *([Scrub(node, services.storage).run()] if node.config.data.enabled else ()),
+            *(_data_jobs(services) if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
             Backups(node, services.detector, applications.open_for_backups).run(),
             UnknownShards(node, services.storage, services.writer, services.deleter).run(),

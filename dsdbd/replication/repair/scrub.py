@@ -56,12 +56,13 @@ class Scrub:
 
     async def run(self) -> None:
         """Run a pass whenever one is due, until cancelled."""
-        progress = None
+        progress: _Progress | None = None
         while self._interval_s:
             await asyncio.sleep(min(_POLL_S, self._interval_s))
             if (store := self._storage.opened) is None:
                 continue
-            progress = progress or await asyncio.to_thread(self._load)
+            if progress is None:
+                progress = await asyncio.to_thread(self._load)
             # A time far in the future was recorded while the clock was wrong.
             if progress.position is None and abs(self._clock.now_ns() - progress.began_ns) >= self._interval_s * 1e9:
                 progress = _Progress(self._clock.now_ns(), (0, ""))

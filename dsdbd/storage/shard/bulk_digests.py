@@ -58,7 +58,7 @@ class BulkDigests:
         self._numbers = numbers = state.catalog.fields
         with state.lock:
             heads = state.heads()
-            self._kept = _active.pop(state, None) or _ActiveShard(state)
+            self._kept = _active.pop(state) if state in _active else _ActiveShard(state)
             if heads:
                 _active[state] = self._kept
             wanted = set(state.names()) if names is None else set(names).intersection(state.names())

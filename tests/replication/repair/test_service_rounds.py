@@ -235,3 +235,27 @@ async def test_replicas_are_compared_when_a_peer_without_hints_reaches_this_node
     owners.probes[3]["links"] = []
     await owners.until(1.2)
     assert owners.times(SUMMARIES_PATH) == [0.3, 1]
+
+
+@simulated
+async def test_a_full_comparison_of_a_written_shard_pulls_old_and_recent_rows_separately(owners):
+    owners.assign({7: BOTH})
+    owners.write(BOTH, 7, 1)
+    owners.store(1).flush()
+    owners.write([2], 7, 2)
+    owners.write([2], 7, 3, version=time.time_ns())
+    repair = await owners.start()
+    older, newer = (one.body for one in owners.requests(DIGESTS_PATH))
+    assert older.below == newer.since != 0
+    assert owners.stored(1, 7) == [1, 2, 3] and repair.is_clean(7)
+
+
+@simulated
+async def test_a_time_range_of_an_unloaded_shard_is_repaired(owners):
+    owners.assign({7: BOTH, 8: BOTH})
+    owners.write([2], 8, 3, 9)
+    for shard in (7, 8):
+        owners.store(1).make_replica(key(shard), 0, 10)
+        assert (await owners.pull(shard, min_ns=2, max_ns=5)).equal == (shard == 7)
+    assert [one.body.part.is_all for one in owners.requests(DIGESTS_PATH)] == [True, True, False]
+    assert owners.stored(1, 8) == [3]

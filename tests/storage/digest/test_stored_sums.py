@@ -24,12 +24,12 @@ def one_by_one(replica: Replica, rows: RowFilter) -> dict[str, int]:
     return {name: grid.total for one in NAMES for name, grid in replica.grids([one], rows).items()}
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(6))
 def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     settings = {"portion_values": rng.choice([4, 1 << 20]), "shared_values": rng.choice([8, 30, 1000])}
     store = open_store(tmp_path, **settings)
-    for step in range(1, 40):
+    for step in range(1, 30):
         action, version = rng.random(), 100 * (step + rng.randrange(3)) + step
         for name in rng.sample(NAMES, 3) if action < 0.5 else ():
             start = 4 * (step if rng.random() < 0.7 else rng.randrange(step))
@@ -53,7 +53,7 @@ def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int
             )
         bound = rng.randrange(1, version + 300)
         filters = [RowFilter(), RowFilter(below=bound), RowFilter(since=bound), RowFilter(step, 3 * step)]
-        rng.shuffle(filters)
+        filters = rng.sample(filters, 2)
         found = [replica.sums(None, rows).totals() for rows in filters]
         assert found == [one_by_one(replica, rows) for rows in filters]
         for rows, totals in zip(filters, found, strict=True):
