@@ -107,6 +107,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
             # The series index may also use the caches' share of the budget: evicting a cache entry only costs time,
             # whereas a full index rejects points.
             series_bytes=budget.limit_bytes(Share.SERIES) + budget.limit_bytes(Share.CACHES),
-            key_cache_bytes=budget.limit_bytes(Share.CACHES, 0.07),
+            # This overcommits the share, because a miss makes a remote write many times slower. The cache is cleared
+            # under memory pressure.
+            key_cache_bytes=budget.limit_bytes(Share.CACHES, 0.2),
             **{name: min(getattr(self, name), limit) for name, limit in limits.items()},
         )

@@ -122,7 +122,7 @@ class CatalogEntry:
         """Build an index in which each key's ID equals its position in ``keys``."""
         meter = Meter(self._meter)
         index = SeriesIndex(meter=meter, key_caches=self._key_caches)
-        if (index.numbers(keys) == np.arange(len(keys))).all():
+        if (index.numbers(keys, may_cache=False) == np.arange(len(keys))).all():
             return index
         # Bulk insertion grouped the series by tag keys and changed their order, so insert them one at a time.
         meter.add(-meter.size_bytes)
@@ -149,7 +149,7 @@ class CatalogEntry:
                 return self._new.setdefault(key, len(self._new))
         return None
 
-    def numbers(self, keys: Sequence[bytes]) -> Int64s:
+    def numbers(self, keys: Sequence[bytes], *, may_cache: bool = True) -> Int64s:
         """Return the ID of each series key, adding the series that are new."""
         if (
             self._index is None
@@ -160,7 +160,7 @@ class CatalogEntry:
                 return np.fromiter(map(self._new.__getitem__, keys), np.int64, len(keys))
             except KeyError:
                 return np.array([self.number(key) for key in keys], np.int64)
-        return self.index.numbers(keys)
+        return self.index.numbers(keys, may_cache=may_cache)
 
     def contains(self, keys: Sequence[bytes]) -> Bools:
         """Return a boolean mask of the series keys that are already known, without adding any."""
@@ -252,7 +252,7 @@ class SeriesCatalog:
             new.setdefault(measurement, []).append(place)
         for measurement, places in new.items():
             some = [keys[place] for place in places]
-            numbers[places] = found = self.entry(measurement).numbers(some)
+            numbers[places] = found = self.entry(measurement).numbers(some, may_cache=False)
             packed = column_numbers(np.int64(self.fields.measurement(measurement)), found)
             self._key_caches.add(self.sample_keys, some, packed.tolist())
         return numbers

@@ -79,7 +79,7 @@ class SeriesIndex:
         found = self._cache.get(key)
         return int(self.numbers((key,))[0]) if found is None else found
 
-    def numbers(self, keys: Iterable[bytes]) -> Numbers:
+    def numbers(self, keys: Iterable[bytes], *, may_cache: bool = True) -> Numbers:
         """Return the ID of each series key, adding new series. Raises CorruptData if a key is invalid."""
         if isinstance(keys, EncodedKeys):
             known = keys.numbers()
@@ -95,7 +95,8 @@ class SeriesIndex:
                 unknown = list(part) if len(missing) == len(part) else [part[position] for position in missing]
                 with self._adding:
                     numbers[missing] = resolved = self._resolve(unknown)
-                    self._key_caches.add(self._cache, unknown, resolved.tolist())
+                    if may_cache:
+                        self._key_caches.add(self._cache, unknown, resolved.tolist())
             found[start : start + len(part)] = numbers
         return found
 
