@@ -147,7 +147,6 @@ class Store:
             self._note_damage,
             file_format,
             self.index.memory,
-            self.live_catalogs.is_in_use,
             self.quarantine,
             self.manifest_cache,
             self.changes,

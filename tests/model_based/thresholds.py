@@ -307,7 +307,6 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "background.flusher._BACKGROUND_THREADS",
         "background.flusher._MAX_FLUSH_AGE_FACTOR",
         "background.flusher._MIN_MEASUREMENTS_FOR_ESTIMATE",
-        "shard.state._MAX_YIELDS_PER_SEGMENT",
         "reading.series_counts._RECOUNT_DELAY_FACTOR",
         "segment.cache_snapshot._WARMUP_TABLE_ROWS",
     ),

@@ -55,10 +55,6 @@ class LiveCatalogs:
         self._inventories: OrderedDict[tuple[int, ...], LiveInventory] = OrderedDict()
         self._size_bytes = 0
 
-    def is_in_use(self) -> bool:
-        """Return False. Indexing no longer pauses for SHOW statements."""
-        return False
-
     def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
         """Return the up-to-date metadata for SHOW statements over shards that share a series catalog.
 

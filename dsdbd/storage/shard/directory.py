@@ -177,7 +177,6 @@ class ShardResources(msgspec.Struct, frozen=True):
         on_damaged: Called with the ID of a shard that has lost rows to a corrupt file.
         file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
         catalog_if_small: Maps the ID of a cold shard that is being loaded to a catalog, if it becomes resident.
-        is_listing: Returns True if a SHOW statement is reading shards.
     """
 
     settings: StoreSettings
@@ -186,7 +185,6 @@ class ShardResources(msgspec.Struct, frozen=True):
     on_damaged: Callable[[int], None] = lambda _: None
     file_format: Callable[[], int] = lambda: FORMAT
     series_memory: SeriesMemory | None = None
-    is_listing: Callable[[], bool] = lambda: False
     quarantine: Quarantine = msgspec.field(default_factory=Quarantine)
     manifest_cache: SizedCache = msgspec.field(default_factory=SizedCache)
     changes: ChangeFeed = msgspec.field(default_factory=ChangeFeed)

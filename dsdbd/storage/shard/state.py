@@ -45,11 +45,6 @@ Small measurements are read together in a single pass.
 """
 _UNCHANGED = -1
 """The change counter value of a measurement that exists but has not changed since the shard was loaded."""
-_YIELD_SLEEP_S, _MAX_YIELDS_PER_SEGMENT = 0.01, 50
-"""Lets background series indexing pause for running SHOW statements, so that it does not slow them down.
-
-The values are the length of a pause in seconds and the maximum number of pauses per segment.
-"""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
 
@@ -148,7 +143,6 @@ class ShardState:
         self._inherited: ShardContents | None = None
         self._is_retired = False
         self._has_read_tombstones = False
-        self._is_index_awaited = False
         self._successor: ShardState | None = None
         """The ``ShardState`` that replaced this one, set only if that happened before this state loaded its files."""
         self.log_id = log_id
@@ -633,14 +627,12 @@ class ShardState:
         measurement = self.made.get(name)
         return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
 
-    def number_series(self, name: str, *, is_required: bool = False, in_background: bool = False) -> None:
+    def number_series(self, name: str, *, is_required: bool = False) -> None:
         """Add the series of a measurement's unindexed segments to the index, reading each file's series list once.
 
         Raises OSError. Raises Overloaded if the series index is at its memory limit, unless ``is_required``.
         """
         self.load(is_required=is_required)
-        if not in_background and self.has_unnumbered_series(name):
-            self._is_index_awaited = True
         # A second thread waits here instead of reading the same files again.
         with self.numbering_lock:
             with self.lock:
@@ -666,7 +658,7 @@ class ShardState:
     def number_all_series(self, is_stopped: Callable[[], bool] | None = None) -> None:
         """Add the series of all files to the index, ignoring its memory limit. Raises OSError.
 
-        Background threads pass ``is_stopped``. They yield to SHOW statements unless another thread needs the index.
+        Background threads pass ``is_stopped``.
         """
         if self.is_numbered:
             return
@@ -676,7 +668,7 @@ class ShardState:
         for name in names:
             if self.dropped or (is_stopped is not None and is_stopped()):
                 return
-            self.number_series(name, is_required=True, in_background=is_stopped is not None)
+            self.number_series(name, is_required=True)
         with self.lock:
             # A file may have been imported in the meantime.
             self.is_numbered = all(segment.run_series is not None for segment in self.segments())
@@ -688,13 +680,7 @@ class ShardState:
             self.quarantine(measurement, CorruptBlock(error.message, segment))
             return
         numbers: list[Int64s] = []
-        yields_left = _MAX_YIELDS_PER_SEGMENT
         for add_step in measurement.index.steps_of_columns(name, tags):
-            # Pause for SHOW statements. They can read series from the files without the index, but each indexing step
-            # would make them wait for the lock and the GIL.
-            while numbers and yields_left and not self._is_index_awaited and self._resources.is_listing():
-                time.sleep(_YIELD_SLEEP_S)
-                yields_left -= 1
             # Release the lock between steps, so that writes and queries can proceed.
             with self.lock:
                 numbers.append(add_step())

@@ -21,6 +21,7 @@ from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.promql.reading.listing import ListRequest, list_labels
+from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
@@ -128,7 +129,8 @@ class LocalExecutor:
         settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)
         scan = SampleScan(selection, request.most_rows, settings.max_select_series, cancelled)
         try:
-            for reader in readers:
+            for stored in readers:
+                reader = narrowed(stored, self._storage.require().live_catalogs, selection, cancelled)
                 most = settings.max_select_point
                 scan.read(CountingReader(reader, cancelled.points, most) if most else reader)
         except TooManySamples:
