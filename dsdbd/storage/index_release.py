@@ -63,11 +63,10 @@ class _Count(NamedTuple):
 
 
 class _Watched(msgspec.Struct):
-    """The time at which a shard last changed, and its counts of points and deletes when it began to change."""
+    """The time at which a shard last changed, and its count of points when it began to change."""
 
     changed_s: float
     points: int
-    deletes: int = 0
 
 
 def active_shards(shards: Iterable[Shard], now_s: float) -> set[Shard]:
@@ -116,6 +115,9 @@ class IndexRelease:
         self._residency, self._memory = residency, residency.memory
         self._move, self._unload = move, unload
         self._watched: dict[int, _Watched] = {}
+        self._written: set[int] = set()
+        """The shards that may be active. Inactive shards are removed when all catalogs are examined."""
+        self._deletes: WeakKeyDictionary[Shard, int] = WeakKeyDictionary()
         self._counts: WeakKeyDictionary[SeriesCatalog, _Count] = WeakKeyDictionary()
         self._collected_s, self._collect_interval_s = -math.inf, _COLLECT_INTERVAL_S
         self._closing = threading.Event()
@@ -135,7 +137,7 @@ class IndexRelease:
         return sum(map(_size_bytes, _by_catalog(list(self._active()))))
 
     def _active(self) -> set[Shard]:
-        return active_shards(filter(None, map(self._find, {*self._watched, *self._changes})), time.monotonic())
+        return active_shards(filter(None, map(self._find, {*self._written, *self._changes})), time.monotonic())
 
     def run_once(self) -> None:
         """Release unused index memory once, and update whether the series index is full."""
@@ -143,9 +145,9 @@ class IndexRelease:
             failures: list[str] = []
             for shard in filter(None, map(self._find, self._changes.take())):
                 self._watched.setdefault(shard.shard_id, _Watched(0.0, shard.points)).changed_s = time.monotonic()
-            active = self._active()
+                self._written.add(shard.shard_id)
             for shard_id in list(self._watched):
-                self._attempt(partial(self._follow, shard_id, active), failures)
+                self._attempt(partial(self._follow, shard_id), failures)
             if self.is_due or self._memory.is_short or self._memory.is_full:
                 self._release_all(failures)
             self.failure = failures[-1] if failures else ""
@@ -159,14 +161,14 @@ class IndexRelease:
             failures.append(f"cannot release series index memory: {error}")
             return False
 
-    def _follow(self, shard_id: int, active: set[Shard]) -> bool:
+    def _follow(self, shard_id: int) -> bool:
         """Index or unload a shard that has changed recently. Return True if the shard needs no further attention."""
         shard, watched = self._find(shard_id), self._watched[shard_id]
         if shard is not None:
             state, idle_s = shard.state, time.monotonic() - watched.changed_s
-            if shard.deletes != watched.deletes:
-                watched.deletes, self.is_due = shard.deletes, True
-            if shard in active:
+            if shard.deletes != self._deletes.get(shard, 0):
+                self._deletes[shard], self.is_due = shard.deletes, True
+            if not state.is_numbered and state.is_resident and time.monotonic() - shard.written_s < _SUPERSEDED_S:
                 # Otherwise, a series that exists only on disk would be counted as new.
                 state.number_all_series(self._closing.is_set)
             elif (state.loaded or state.heads()) and not state.is_resident:
@@ -180,14 +182,13 @@ class IndexRelease:
             if state.generations.has_postponed_deletions:
                 state.generations.remove()
                 return False
-            if shard in active:
-                return False
         del self._watched[shard_id]
         return True
 
     def _release_all(self, failures: list[str]) -> None:
         self.is_due = False
         shards, active = self._shards(), self._active()
+        self._written = {shard.shard_id for shard in active}
         groups = sorted(filter(_size_bytes, _by_catalog(shards)), key=_size_bytes, reverse=True)
         # Cold shards come first, because unloading them may make it unnecessary to rebuild a catalog.
         groups.sort(key=lambda group: group[0].state.is_resident)
