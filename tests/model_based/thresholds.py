@@ -19,6 +19,7 @@ SETTINGS = "settings"
 LOWERED: dict[str, dict[str, int]] = {
     "background.flusher": {"_MAX_CONCURRENT_FLUSH_HEAD_BYTES": 4096, "_IDLE_FLUSH_THRESHOLD_BYTES": 8192},
     "background.warmup": {"_MAX_CANDIDATES": 2, "_MAX_OPENING_BYTES": 8192},
+    "blocks.predicate_index": {"_PATTERNS_PER_SET": 2},
     "blocks.row_ranges": {"_MIN_MEAN_ROWS_TO_SLICE": 3, "_MAX_SCALAR_SEARCHES": 2, "_MAX_CACHED_ROWS": 4},
     "blocks.rows": {"_SCALAR_CONCAT_THRESHOLD_ROWS": 1},
     "catalog.integer_map": {"_MIN_SPARE_SLOTS": 1},
@@ -30,11 +31,12 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_CACHED_COLUMN_LISTS": 2,
         "_MAX_CACHED_LIST_COLUMNS": 16,
     },
-    "cold.cold_shard": {"_MAX_CACHED_SELECTION_BYTES": 16_384},
     "cold.selection": {"_MAX_COPIED_ROWS": 8, "_SAMPLE_SERIES": 2},
     "cold.shared_parts": {"_MAX_KEPT_BYTES": 1024},
     "compaction.policy": {"_SMALLEST_TIER_BYTES": 512},
     "digest.export": {"EXPORT_BATCH_BYTES": 256},
+    "digest.notes": {"_MIN_FILE_BYTES_FOR_GRID": 1, "_FILE_BYTES_PER_GRID_BYTE": 1},
+    "digest.value_hasher": {"_STEP_VALUES": 16},
     "digest.versioned_rows": {
         "_TARGET_BATCH_CELLS": 128,
         "_MAX_BATCH_ROWS": 16,
@@ -105,7 +107,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "recovery": {"_PREFETCHED_RECORDS": 2, "_MAX_KEYS_DECODED_EAGERLY": 1},
     "residency": {"_MAX_SMALL_SHARD_FILES": 1, "_MAX_SMALL_SHARD_SERIES": 4, "_MAX_GROWTH_BYTES": 16_384},
     "scan.block_reader": {"DEFAULT_BATCH_ROWS": 32},
-    "scan.live_content": {"_DELETION_CHECK_BATCH_ROWS": 16, "_FIELD_CHECK_BATCH_ROWS": 8},
+    "scan.live_content": {"_DELETION_CHECK_BATCH_ROWS": 16, "_FIELD_CHECK_BATCH_ROWS": 8, "_SAMPLED_SERIES": 2},
     "scan.run_selection": {"_MIN_ROWS_PER_SPLIT": 8},
     "scan.scan": {"_MAX_ROWS_FOR_FULL_EDGE_READ": 4, "_EDGE_WINDOW_GROWTH_FACTOR": 2, "_MAX_EDGE_WINDOW_ATTEMPTS": 2},
     "segment.cache_snapshot": {"_MAX_COLUMNS": 4},
@@ -120,6 +122,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_WINDOWS": 2,
     },
     "segment.file_digest": {"FILE_CHUNK_BYTES": 2048},
+    "segment.footer_cache": {"_MIN_ROW_GROUPS": 2, "_MIN_PARSES": 2, "_MAX_COUNTED_FILES": 8},
     "segment.format": {"ROW_GROUP_ROWS": 8},
     "segment.shared_segment": {
         "GROUP_ROWS": 16,
@@ -128,6 +131,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_TAIL_READ_BYTES": 2048,
     },
     "segment.writer": {"_MAX_LISTED_TAG_VALUES": 3},
+    "shard.bulk_digests": {"_MAX_DENSE_VALUES": 16},
     "shard.delete_log": {"_MAX_INSPECTED_TOMBSTONES": 3, "_MAX_RANGES": 2, "_MAX_RECORDS": 8},
     "shard.replica": {"_MIN_MEASUREMENTS_FOR_BULK_DIGEST": 2},
     "shard.separation": {"_MAX_SHARED_FILES": 3, "_MIN_VALUES_TO_SEPARATE": 24},
@@ -144,7 +148,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_LONG_STRINGS": 2,
     },
     "shard.state": {"_MAX_SMALL_MEASUREMENT_DENSE_VALUES": 16},
-    "shard.tombstones": {"_MIN_TOMBSTONES_TO_APPEND": 3},
+    "shard.tombstones": {"_MIN_TOMBSTONES_TO_APPEND": 3, "_MAX_CHECKED_SEPARATELY": 1},
     SETTINGS: {
         "key_cache_bytes": 2048,
         "head_max_bytes": 32_768,
@@ -191,6 +195,7 @@ EXTREME: dict[str, dict[str, int]] = {
 NOT_LOWERED: dict[str, tuple[str, ...]] = {
     "a default for indexes outside a store": ("index.accounting._DEFAULT_CACHE_BYTES",),
     "part of a file format or an encoding": (
+        "digest.value_hasher._STRING_TYPE_CODE",
         "blocks.tombstone.NOT_DELETED",
         "blocks.tombstone._FORMAT",
         "blocks.value_table._SERIES_BITS",
@@ -214,6 +219,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "wal.format._FORMAT",
     ),
     "an estimate of memory use, not a threshold": (
+        "segment.footer_cache._COLUMN_CHUNK_BYTES",
         "catalog.field_numbers._FIELD_BYTES",
         "catalog.field_numbers._MEASUREMENT_BYTES",
         "catalog.series_catalog._KEY_BYTES",
@@ -271,6 +277,10 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "recovery._LARGE_RECORD_BYTES",
     ),
     "a ratio, which small data crosses as well": (
+        "blocks.predicate_index._MATCH_COST",
+        "blocks.tombstone._PREDICATE_COST",
+        "blocks.tombstone._SERIES_PER_PREDICATE",
+        "cold.cold_shard._SELECTIONS_PER_CACHE",
         "cold.cold_shard._SCAN_COST",
         "index.accounting._CLEAR_AFTER_OVERFLOW_FACTOR",
         "index_release._UNUSED_FRACTION",
@@ -301,6 +311,8 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "segment.encodings._MIN_VALUES_PER_DICTIONARY_ENTRY",
     ),
     "paces background work": (
+        "background.compactor._EXISTING_SHARDS_PER_ROUND",
+        "background.compactor._POSTPONED_ROUNDS",
         "index_release._RECOUNT_DELAY_FACTOR",
         "index_release._RECOUNT_DELAY_FACTOR_LOW_MEMORY",
         "background.flusher.SHUTDOWN_FLUSH_THREADS",
@@ -311,6 +323,9 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "segment.cache_snapshot._WARMUP_TABLE_ROWS",
     ),
     "applies only to overload, a full disk or corruption, which the model does not cause": (
+        "series_limit._ESTABLISHED_FACTOR",
+        "series_limit._MAX_GROUPS",
+        "series_limit._MAX_GROUP_LIMITS",
         "catalog.series_memory.FULL_FRACTION",
         "catalog.series_memory._READ_LIMIT_FACTOR",
         "catalog.series_memory._RELEASE_FRACTION",

@@ -31,7 +31,8 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.sized_cache import SizedCache
 
 _T = TypeVar("_T")
-_MAX_CACHED_SELECTION_BYTES = 2 << 20
+_SELECTIONS_PER_CACHE = 8
+"""A selection is cached only if the cache has room for this many selections of its size."""
 _KEY_BYTES = 150
 """The approximate memory used by each field or tag key of a cached summary."""
 _SCAN_COST = 10 * SHARD_COST
@@ -191,7 +192,8 @@ class ColdShard:
             check_may_read()
             found = Selector(self.shard.state.directory, snapshot, wanted, self._cache).select(parts, self._shared)
             size_bytes = found.meter.size_bytes + len(repr(wanted))
-            if size_bytes <= _MAX_CACHED_SELECTION_BYTES and not snapshot.unflushed and not wanted.is_sample:
+            fits = size_bytes * _SELECTIONS_PER_CACHE <= self.shard.state.settings.manifest_cache_bytes
+            if fits and not snapshot.unflushed and not wanted.is_sample:
                 self._cache.put(key, found, size_bytes)
         return found
 
