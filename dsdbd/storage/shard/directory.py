@@ -8,7 +8,7 @@ import math
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 
@@ -191,10 +191,20 @@ class ShardResources(msgspec.Struct, frozen=True):
     catalog_if_small: Callable[[int], SeriesCatalog | None] = lambda _: None
 
 
+class CorruptionListener(Protocol):
+    """The shard that a directory informs about its corrupt files."""
+
+    def exclude_corrupt(self, path: Path) -> None:
+        """Record the gap that a corrupt file leaves, before the file is moved."""
+
+    def report_corruption(self, path: Path, problem: str) -> None:
+        """Report a corrupt file, after the attempt to move it."""
+
+
 class ShardDirectory:
     """Manages the files of one shard under ``path``.
 
-    ``report`` is called with a message when a file is corrupt. ``catalog`` assigns the column IDs of shared segments.
+    ``catalog`` assigns the column IDs of shared segments.
     """
 
     def __init__(
@@ -202,13 +212,13 @@ class ShardDirectory:
         key: ShardKey,
         path: Path,
         resources: ShardResources,
-        report: Callable[[str], None],
+        listener: CorruptionListener,
         catalog: SeriesCatalog,
     ) -> None:
         self.path = path
         self._key = key
         self._resources = resources
-        self._report = report
+        self._listener = listener
         self._catalog = catalog
 
     def use_catalog(self, catalog: SeriesCatalog) -> None:
@@ -445,7 +455,7 @@ class ShardDirectory:
         """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
         quarantine_path = path.parent / CORRUPT_DIR / path.name
         quarantine = self._resources.quarantine
-        quarantine.add(path, self._key.shard_id)
+        self._listener.exclude_corrupt(path)
         try:
             quarantine_path = quarantine_path_for(path)
             # Invalidate the checkpoint first: the WAL may still hold the file's rows, so the next startup must replay
@@ -462,9 +472,10 @@ class ShardDirectory:
                 "anti-entropy repair will restore any "
                 f"of its rows that other replicas of shard {self._key.shard_id} have"
             )
-            self._report(Quarantined(message, quarantine_path, self._key.shard_id))
+            self._listener.report_corruption(path, Quarantined(message, quarantine_path, self._key.shard_id))
         except OSError as failure:
-            self._report(f"{error.message}; the file could not be moved to {quarantine_path}: {failure}")
+            message = f"{error.message}; the file could not be moved to {quarantine_path}: {failure}"
+            self._listener.report_corruption(path, message)
 
     # --- tombstones and shard.json
 

@@ -171,7 +171,7 @@ class FileExchange:
             with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
                 arrived.number_columns(lambda table: number_columns(table, state.catalog))
                 arrived.verify()
-            number = max((file.high for file in state.shared), default=0) + 1
+            number = state.next_shared_number()
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]
             state.tombstones.add_shared([rows for rows in found if rows is not None])

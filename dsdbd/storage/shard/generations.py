@@ -16,6 +16,8 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.problems import may_exist
+from dsdbd.storage.segment.file_name import parse_segment_name
 
 
 class FileRef(NamedTuple):
@@ -64,6 +66,11 @@ class Generations:
         self._kept: Counter[Path] = Counter()
         self.removals = 0
         """The number of files that have stopped being part of the shard."""
+        self.corrupt_numbers: dict[Path, int] = {}
+        """The highest number of a corrupt segment in each directory.
+
+        New files need higher numbers, because the segment or the files that it replaced may still be withdrawn.
+        """
 
     def withdraw(self, path: Path) -> None:
         """Record that a file is no longer part of the shard, although it may still be on disk."""
@@ -71,6 +78,19 @@ class Generations:
             self.removals += 1
             if path.exists():
                 self._withdrawn.add(path)
+
+    def withdraw_corrupt(self, path: Path) -> None:
+        """Withdraw a corrupt file if it is a segment, and reserve its numbers."""
+        if (numbers := parse_segment_name(path.name)) is not None:
+            with self._lock:
+                self.corrupt_numbers[path.parent] = max(numbers[1], self.corrupt_numbers.get(path.parent, 0))
+                self.withdraw(path)
+
+    def forget_if_moved(self, path: Path) -> None:
+        """Forget a withdrawn file unless it is still on disk."""
+        with self._lock:
+            if not may_exist(path):
+                self._withdrawn.discard(path)
 
     def withdrawn(self) -> frozenset[Path]:
         """Return the files that are on disk but no longer part of the shard."""

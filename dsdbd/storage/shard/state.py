@@ -21,6 +21,7 @@ from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.index.accounting import Meter
+from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
@@ -122,8 +123,7 @@ class ShardState:
         self.catalog = catalog = catalog or SeriesCatalog(resources.series_memory)
         self.settings = resources.settings
         # Avoid a reference cycle, so that the catalog is freed as soon as the last reader finishes.
-        this = weakref.proxy(self)
-        self.directory = ShardDirectory(key, path, resources, lambda problem: this.report_corruption(problem), catalog)
+        self.directory = ShardDirectory(key, path, resources, weakref.proxy(self), catalog)
         self.tombstones = ShardTombstones(self.directory, key.shard_id)
         self.made: dict[str, Measurement] = {}
         self.fields = ShardFields(catalog.fields)
@@ -195,8 +195,19 @@ class ShardState:
         """Tell the background jobs that the shard has changed."""
         self._resources.changes.announce(self.shard_id)
 
-    def report_corruption(self, problem: str) -> None:
+    def exclude_corrupt(self, path: Path) -> None:
+        """Record the gap that a corrupt file leaves, and invalidate the manifest and the digests in the same step.
+
+        With a digest that still included the file, repair would find the replicas equal and close the gap.
+        """
+        with self.lock:
+            self._resources.quarantine.add(path, self.shard_id)
+            self.generations.withdraw_corrupt(path)
+            self.changes += 1
+
+    def report_corruption(self, path: Path, problem: str) -> None:
         """Count and report a corrupt file."""
+        self.generations.forget_if_moved(path)
         self.damages += 1
         self._resources.on_problem(problem)
         self._resources.on_damaged(self.shard_id)
@@ -218,6 +229,8 @@ class ShardState:
             with self.lock:
                 for name, number in self._inherited.next_numbers.items() if self._inherited else ():
                     self.measurement(name).next_number = number
+                for measurement in self.made.values():
+                    self._skip_corrupt_numbers(measurement)
                 for segment in segments:
                     measurement = self.measurement(segment.measurement)
                     measurement.add(segment)
@@ -255,7 +268,6 @@ class ShardState:
     def _quarantine_unopened(self, path: Path, error: CorruptData) -> None:
         self._check_may_quarantine(error)
         self.directory.quarantine(path, error)
-        self.changes += 1
         if self._inherited is not None:
             # Forget the quarantined file, so that the next load does not look for it.
             self._inherited = self._inherited.without(path)
@@ -355,8 +367,13 @@ class ShardState:
                 self.fields,
                 deleted_from=bool(self.tombstones.of(name)),
             )
+            self._skip_corrupt_numbers(found)
             self.meter.add(_MEASUREMENT_BYTES)
         return found
+
+    def _skip_corrupt_numbers(self, measurement: Measurement) -> None:
+        if reserved := self.generations.corrupt_numbers:
+            measurement.next_number = max(measurement.next_number, reserved.get(measurement.directory, 0) + 1)
 
     def find(self, name: str) -> Measurement | None:
         """Return a measurement with its series registered, or None if the shard never had it. Requires ``lock``."""
@@ -453,6 +470,12 @@ class ShardState:
 
     # --- shared segments
 
+    def next_shared_number(self) -> int:
+        """Return the number for a new shared segment. Requires ``files_lock``."""
+        with self.lock:
+            reserved = self.generations.corrupt_numbers.get(self.directory.path / SHARED_DIR, 0)
+            return max([reserved, *(file.high for file in self.shared)]) + 1
+
     def add_shared(self, file: SharedSegment) -> None:
         """Add a shared segment to the shard, making its rows visible. Requires ``lock``."""
         self.shared = tuple(sorted((*self.shared, file), key=lambda one: one.low))
@@ -522,7 +545,7 @@ class ShardState:
             self._check_may_quarantine(error)
             if file not in self.shared:
                 return
-            self._resources.quarantine.add(file.path, self.shard_id)
+            self.exclude_corrupt(file.path)
             self.damages += 1
             self.remove_shared([file])
             self.mark_fields_changed(file.fields)
@@ -604,7 +627,7 @@ class ShardState:
             self._check_may_quarantine(error)
             if segment not in measurement.segments:
                 return
-            self._resources.quarantine.add(segment.path, self.shard_id)
+            self.exclude_corrupt(segment.path)
             self.damages += 1
             measurement.segments.remove(segment)
             self.mark_changed(measurement)
@@ -620,7 +643,7 @@ class ShardState:
             self.quarantine(self.made[file.measurement], CorruptBlock(error.message, file))
         elif path.exists() and path not in self.generations.withdrawn():
             self._quarantine_unopened(path, error)
-        self.generations.withdraw(path)  # a file that cannot be moved remains on disk
+        self.generations.withdraw(path)  # this invalidates the manifest even if the file has vanished
 
     def has_unnumbered_series(self, name: str) -> bool:
         """Return whether a measurement has segments whose series are not in the index yet."""
