@@ -155,6 +155,13 @@ class SegmentMerger:
 
     def _rewrite(self, name: str, segments: Sequence[Segment], throttle: Throttle) -> bool:
         """Compact adjacent segments into one. Return True on success, or if a corrupt input was quarantined."""
+        try:
+            return self._write_and_replace(name, segments, throttle)
+        finally:
+            with self._state.files_lock:
+                self._state.tombstones.merge_output = None
+
+    def _write_and_replace(self, name: str, segments: Sequence[Segment], throttle: Throttle) -> bool:
         state = self._state
         with state.lock:
             measurement = state.measurement(name)

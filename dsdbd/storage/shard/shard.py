@@ -286,7 +286,7 @@ class Shard:
     def delete(self, *tombstones: Tombstone) -> None:
         """Durably apply tombstones, determining the files that they affect. Raises OSError or Overloaded.
 
-        The shard is loaded only if that frees whole files.
+        The shard is loaded only if it is being written, or if that frees whole files.
         """
         with self.state.files_lock:
             state, names = self.state, {tombstone.measurement for tombstone in tombstones}
@@ -295,7 +295,8 @@ class Shard:
             if not state.loaded:
                 state.load_tombstones()
                 parts = {name: self.manifest.parts_of(name) for name in names}
-                if state.heads() or any(removes_file(one, parts[one.measurement]) for one in tombstones):
+                is_written = state.heads() or not names.isdisjoint(state.typed)
+                if is_written or any(removes_file(one, parts[one.measurement]) for one in tombstones):
                     state.load(is_required=True)
             served = {
                 name: self._served_rows(name) if state.loaded else stored_rows(name, parts[name]) for name in names
@@ -359,8 +360,10 @@ class Shard:
             if state.dropped:
                 return 0
             state.load_tombstones()
-            limits = {}
+            limits, output = {}, state.tombstones.merge_output
             for name in state.tombstones.measurements:
+                if output is not None and output[0] == name:
+                    continue  # The tombstones must keep listing a compaction's output, which may not exist yet.
                 files = {one.numbers for one in self._served_rows(name)}
                 with state.lock:
                     oldest = min((table.oldest_version for table in state.head_tables(name)), default=horizon)

@@ -59,7 +59,7 @@ class ShardTombstones:
         all: All tombstones. The tuple is replaced only after the new state is durable.
         erased: For each measurement, the highest version of a tombstone that covers all series and timestamps.
         newest_erased: The highest version in ``erased``.
-        merge_output: The measurement and file numbers of the current or most recent compaction output.
+        merge_output: The measurement and file numbers of the running compaction's output.
     """
 
     def __init__(self, directory: ShardDirectory, shard_id: int) -> None:

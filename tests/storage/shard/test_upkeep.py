@@ -2,17 +2,34 @@
 
 from __future__ import annotations
 
+import shutil
 from contextlib import closing
 from pathlib import Path
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
+from dsdbd.errors import FieldTypeConflict
+from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.compaction.merge import Throttle
 from dsdbd.storage.reading.series_counts import count_series
-from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, Model, eventually, make_batch, open_store, put, scan
+from tests.storage.storage_model import (
+    KEY,
+    MAX_NS,
+    MIN_NS,
+    Model,
+    eventually,
+    make_batch,
+    make_shard,
+    open_store,
+    put,
+    put_samples,
+    scan,
+)
 
 HOSTS = [f"h{number}" for number in range(1_100)]
 """More series than a shard may have to be indexed at startup."""
@@ -99,3 +116,38 @@ def test_deletes_in_unloaded_shards_match_the_model(tmp_path: Path, seed: int) -
         assert scan(store.shard(1)) == model.rows()
     finally:
         store.close()
+
+
+def test_dropping_a_measurement_frees_the_types_that_a_rejected_write_looked_up(tmp_path: Path) -> None:
+    with closing(open_store(tmp_path)) as store:
+        (points,) = make_batch(1, [(host, 1, {"i": 1}) for host in HOSTS]).points
+        store.submit(KEY, Batch(1, (replace(points, fields={"f": points.fields["i"]}),))).result(20)
+        put(store, 1, [("a", 1, {"i": 1})], measurement="other")
+        store.index.unload(store.shards())
+        with pytest.raises(FieldTypeConflict):
+            put_samples(store, 2, [("a", 2, {"f": 2.5})])
+        store.delete(KEY, [Tombstone("m", None, MIN_NS, MAX_NS, 3)])
+        put_samples(store, 4, [("a", 2, {"f": 2.5})])
+        assert [row[2] for row in scan(store.shard(1))] == [{"f": 2.5}]
+
+
+def test_delete_during_a_purge_survives_expiry_and_a_crash(tmp_path: Path) -> None:
+    shard, crashed = make_shard(tmp_path / "shard", pytest.fail), tmp_path / "crashed"
+    shard.load()
+    shard.check_types(batch := make_batch(1, [("a", at, {"i": 1}) for at in range(3)]))
+    shard.insert(batch, 1, 0.0)
+    shard.flush()
+    shard.delete(Tombstone("m", None, 0, 0, 2))
+
+    def delete_and_expire(_: int) -> None:
+        shard.delete(Tombstone("m", None, 1, 1, 3))
+        shard.expire_tombstones(0)
+        shutil.copytree(shard.directory, crashed)
+
+    shard.purge(3, Throttle(delete_and_expire, bool))
+    (output,) = shard.directory.glob("m/*.parquet")
+    shutil.copy(output, crashed / "m")  # The crash occurs as soon as the output has its final name.
+    for one in (shard, make_shard(crashed, pytest.fail)):
+        one.purge(9)
+        assert one.expire_tombstones(9) == 0
+        assert [row[1] for row in scan(one)] == [2]
