@@ -13,11 +13,21 @@ from urllib.parse import quote_plus
 
 import structlog
 
+from dsdbd.cluster.metadata_updates import TaggedState
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.outcomes import NotAVoter, polled_metadata
-from dsdbd.errors import DiskFull, DSDBError, NodeRemoved, NoLeader, OutcomeUnknown, RemovedError, Unavailable
+from dsdbd.errors import (
+    CorruptData,
+    DiskFull,
+    DSDBError,
+    NodeRemoved,
+    NoLeader,
+    OutcomeUnknown,
+    RemovedError,
+    Unavailable,
+)
 from dsdbd.meta.metadata import Metadata, ProposalFailed
-from dsdbd.meta.state import MetaState, decode_state
+from dsdbd.meta.state import MetaState
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_cache, write_cache
 
 if TYPE_CHECKING:
@@ -61,6 +71,7 @@ class MetadataFollower:
         self._join = join
         self._on_fatal = on_fatal
         self._leader = ""
+        self._received = TaggedState()
         self._task: asyncio.Task[None] | None = None
         self.last_contact_s: float | None = None
 
@@ -157,12 +168,20 @@ class MetadataFollower:
         # ignores the leader parameter, but responds immediately to an outdated index.
         path = f"/?index={index if self._leader else max(0, index - 1)}&leader={quote_plus(self._leader, safe=':')}"
         timeout_s = _DOWN_TIMEOUT_S if self._peers.is_down(address) else LONG_POLL_S + _GRACE_S
-        raw = await self._peers.call(address, "GET", path, timeout_s=timeout_s)
+        raw = await self._peers.call(address, "GET", f"{path}&base={self._received.tag}", timeout_s=timeout_s)
         self._leader, blob = polled_metadata(raw)
         self.last_contact_s = asyncio.get_running_loop().time()
         if blob is None:
             return
-        state = await asyncio.to_thread(decode_state, blob)
+        base, self._received = self._received, TaggedState()
+        try:
+            self._received = await asyncio.to_thread(base.updated, blob)
+        except CorruptData as error:
+            if not base.tag:
+                raise
+            log.info("fetching the whole metadata", reason=error.message)
+            return
+        state = self._received.state
         if state.index <= self._metadata.state.index:
             return
         self._metadata.publish(state)

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.cluster.metadata_follower import LONG_POLL_S
+from dsdbd.cluster.metadata_updates import UpdateEncoder
 from dsdbd.cluster.rpc.outcomes import NO_VOTE, NotAVoter
 from dsdbd.errors import RequestError, Unavailable
 from dsdbd.limits import MAX_COMMAND_BYTES
-from dsdbd.meta.state import encode_state
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -24,7 +24,7 @@ class MetadataHandlers:
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
-        self._encoded_state: tuple[object, bytes] = (None, b"")
+        self._updates = UpdateEncoder()
 
     async def execute(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Propose an encoded command to the Raft group."""
@@ -44,6 +44,7 @@ class MetadataHandlers:
         """Long-poll for metadata newer than ``index``.
 
         The response contains the leader's address and a newline, followed by the encoded metadata if it is newer.
+        With the parameter ``base``, it may contain only the changes (see ``cluster.metadata_updates``).
         With the parameter ``relay``, a non-voter also responds (see ``cluster.metadata_relay``).
         """
         if "relay" not in request.query:
@@ -63,10 +64,7 @@ class MetadataHandlers:
         head = self._leader().encode() + b"\n"
         if metadata.state.index <= int(text):
             return web.Response(body=head)
-        state = metadata.state
-        if self._encoded_state[0] is not state:
-            self._encoded_state = (state, encode_state(state))
-        return web.Response(body=head + self._encoded_state[1])
+        return web.Response(body=head + self._updates.encode(metadata.state, request.query.get("base")))
 
     def _leader(self) -> str:
         """Return the leader's address, or an empty string if there is no leader with a quorum."""
