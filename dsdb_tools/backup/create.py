@@ -19,6 +19,7 @@ from dsdb_tools.backup.directory import BackupDirectory, Removal, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
 from dsdb_tools.backup.retention import BackupAge, expendable, newest_whole
 from dsdb_tools.backup.shard import open_shard, paths_of
+from dsdb_tools.backup.verified_shards import VerifiedShards
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.coordinator.backup.manifest import (
     FORMAT,
@@ -76,6 +77,7 @@ class Backup:
         self._client = client
         self._report = report
         self._directory = BackupDirectory(open_destination(options.destination))
+        self._verified = VerifiedShards(self._directory.files)
         self._number = 0
         self._stored: dict[_FileIdentity, FileRecord] = {}
         self._earlier: dict[int, ShardRecord] = {}
@@ -111,7 +113,9 @@ class Backup:
         for number in self._directory.numbers()[-1:]:
             self._require_cluster(self._directory.read(number), contents.cluster_id)
         with self._directory.files.locked():
+            self._verified.load()
             shards = self._write_freeing_space(contents)
+            self._verified.save((self._earlier | self._copied).values())
             if self._keep:
                 self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
         self._notify_node()
@@ -503,20 +507,21 @@ class Backup:
     def _verify(self, record: ShardRecord) -> None:
         """Read a shard's new and reused files, and compare the digests of their points with the owner's digests.
 
-        A shard that is unchanged since an earlier backup is skipped if the destination guarantees integrity or the
-        backup is quick. A quick backup checks only the new files of a changed shard; the next regular backup checks the
-        rest. Raises CorruptData.
+        The points of a shard are compared only once. Afterwards, the file checksums suffice, and reused files are not
+        read at all if the destination guarantees integrity. A quick backup checks only the new files; the next regular
+        backup checks the rest. Raises CorruptData.
         """
         files, is_quick = self._directory.files, self._options.is_quick
-        if (is_quick or files.keeps_content) and _is_unchanged(record, self._earlier.get(record.id)):
-            return
+        is_verified = record.digests is not None and record in self._verified
         read = record
-        if is_quick:
+        if is_quick or (is_verified and files.keeps_content):
             own = f"{self._directory.shard_directory(record, self._number)}/"
             read = replace(record, files=[file for file in record.files if file.path.startswith(own)])
         with files.near(paths_of(read)) as near:
             if damages := self._directory.damages(read, near):
                 raise CorruptData("\n".join(damages))
+            if is_verified:
+                return
             for file in read.files:
                 if file.path and (rows := _row_count(near[file.path])) != file.rows:
                     raise CorruptData(
@@ -540,6 +545,8 @@ class Backup:
                 )
                 + (f", and {len(differences) - 1} more" if len(differences) > 1 else "")
             )
+        else:
+            self._verified.add(record)
 
     def _summarize(self, shards: list[ShardRecord]) -> None:
         files = [file for shard in shards for file in shard.files if file.path]
@@ -582,12 +589,3 @@ def _is_copy_of(record: ShardRecord, opened: OpenedShard) -> bool:
     """Return True if a replica still has the files and the points that were copied."""
     has_files = record.uuid == opened.uuid and [*map(_listed, record.files)] == [*map(_listed, opened.files)]
     return has_files and record.digests == opened.digests
-
-
-def _is_unchanged(record: ShardRecord, earlier: ShardRecord | None) -> bool:
-    """Return True if a shard has the same files, tombstones and digests as in an earlier backup."""
-    return (
-        earlier is not None
-        and earlier.digests is not None
-        and (earlier.files, earlier.tombstones, earlier.digests) == (record.files, record.tombstones, record.digests)
-    )

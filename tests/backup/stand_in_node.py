@@ -26,6 +26,7 @@ class Node:
         self.content = content
         self.rows = rows
         self.modified_ns = 1_000
+        self.digests: dict[str, str] | None = None
         self.requests: list[str] = []
 
     def answer(self, method: str, path: str) -> tuple[int, bytes]:
@@ -50,7 +51,7 @@ class Node:
             return 204, b""
         name = {"measurement": "m", "name": "00000001.parquet"}
         file = {**name, "size_bytes": len(self.content), "rows": self.rows, "modified_ns": self.modified_ns}
-        opened = {"owner": 1, "uuid": "u", "token": "t", "clean": True, "files": [file], "digests": None}
+        opened = {"owner": 1, "uuid": "u", "token": "t", "clean": True, "files": [file], "digests": self.digests}
         return 200, json.dumps({**opened, "tombstones": {"format": 1, "tombstones": []}}).encode()
 
 

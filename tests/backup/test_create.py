@@ -12,7 +12,12 @@ import pytest
 
 from dsdb_cli.errors import EXIT_INTERRUPTED, RequestRejected, ShellError
 from dsdb_tools.backup import program
+from dsdb_tools.backup.directory import BackupDirectory
 from dsdb_tools.backup.files.local import LocalFiles
+from dsdb_tools.backup.shard import open_stored
+from dsdb_tools.backup.verified_shards import VERIFIED_FILE, VerifiedShards
+from dsdbd.coordinator.backup.manifest import grid_digests
+from dsdbd.errors import CorruptData
 from tests.backup.stand_in_node import back_up
 
 if TYPE_CHECKING:
@@ -62,6 +67,30 @@ def test_quick_backup_skips_verification_of_reused_files(address: str, node: Nod
     copy.write_bytes(bytes(len(node.content)))
     assert not any("again" in line for line in back_up(address, "-quick", kept))
     assert any("copying shard 1 again" in line for line in back_up(address, kept))
+
+
+def test_only_compared_shards_are_remembered_as_verified(address: str, node: Node, tmp_path: Path) -> None:
+    kept = tmp_path / "kept"
+    directory = BackupDirectory(LocalFiles(kept))
+
+    def is_verified_after(*flags: str) -> bool:
+        back_up(address, *flags, kept)
+        verified = VerifiedShards(directory.files)
+        verified.load()
+        return directory.read(directory.newest()).shards[0] in verified
+
+    assert not is_verified_after()
+    with open_stored(directory.files, directory.read(0).shards[0]) as replica:
+        node.digests = grid_digests(replica.digests())
+    assert not is_verified_after("-quick")
+    (kept / VERIFIED_FILE).write_bytes(b"\xff damaged")
+    assert is_verified_after() and is_verified_after("-quick")
+    next(kept.glob("*.00/m/*.parquet")).write_bytes(bytes(len(node.content)))
+    assert any("copying shard 1 again" in line for line in back_up(address, kept))
+    node.digests = {"m": "1" * 16}
+    assert not is_verified_after("-quick")
+    with pytest.raises(CorruptData, match="do not match the digests"):
+        back_up(address, kept)
 
 
 def at_a_segment(error: BaseException) -> Callable[[int], None]:

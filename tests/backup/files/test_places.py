@@ -17,11 +17,12 @@ from dsdb_tools.backup.directory import BackupDirectory
 from dsdb_tools.backup.files import leases
 from dsdb_tools.backup.files.destination import open_destination
 from dsdb_tools.backup.flags import parse_restore
+from dsdb_tools.backup.shard import open_stored
 from dsdb_tools.backup.verify import open_backup
-from dsdbd.coordinator.backup.manifest import FileRecord
+from dsdbd.coordinator.backup.manifest import FileRecord, grid_digests
 from dsdbd.errors import NotFound
 from tests.backup.manifests import manifest, shard
-from tests.backup.stand_in_node import back_up
+from tests.backup.stand_in_node import Node, back_up
 from tests.helpers.buckets import bucket_service
 
 if TYPE_CHECKING:
@@ -228,3 +229,18 @@ def test_backup_removed_while_being_read_is_reported(tmp_path: Path) -> None:
     with pytest.raises(NotFound, match="removed while it was being read"), open_backup(directory, options, print):
         (tmp_path / "meta.00").unlink()
         raise FileNotFoundError
+
+
+def test_verified_shard_is_not_downloaded_again(options: str, address: str, node: Node) -> None:
+    place = f"s3://backups/verified{options}"
+    back_up(address, place)
+    files = open_destination(place)
+    (record,) = BackupDirectory(files).read(0).shards
+    with open_stored(files, record) as replica:
+        node.digests = grid_digests(replica.digests())
+    back_up(address, place)
+    with files.locked():
+        files.write(record.files[0].path, bytes(len(node.content)))  # a download would find this damage
+    assert not any("again" in line for line in back_up(address, place))
+    files.remove([".verified"])
+    assert any("again" in line for line in back_up(address, place))

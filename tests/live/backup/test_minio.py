@@ -108,7 +108,7 @@ def test_backup_retention_verification_and_restore(minio: Minio, cluster: Cluste
     assert "-keep 1: meta.00, meta.01" in must_run("backup", *host, "-database", "d", "-keep", "1", place)
     assert "2 rows, all intact" in must_run("restore", "-verify", place)
     assert "digests match the backup" in must_run("restore", *host, "-database", "d", "-newdb", "back", place)
-    assert [name for name in open_destination(place).names() if not name.startswith("d.")] == ["meta.02"]
+    assert [name for name in open_destination(place).names() if not name.startswith(("d.", "."))] == ["meta.02"]
 
 
 @pytest.mark.parametrize(
