@@ -26,6 +26,8 @@ _MAX_CANDIDATES = 64
 """The number of a retention policy's last created shards among which the shards with the newest points are sought."""
 _MAX_OPENING_BYTES, _FOOTER_BYTES = 4 << 20, 64 << 10
 """The bytes that may be read to load small old shards, and the bytes that opening a file reads at most."""
+_MAX_SMALL_SHARDS = 270
+"""The number of old shards that may be loaded, however tiny they are. It covers five years of weekly shards."""
 _MAX_DECODING_S = 10.0
 """Time budget for decoding segment columns into the cache after startup, before any query needs them."""
 
@@ -74,7 +76,7 @@ class Warmup:
         current = self._current_shards(shards)
         self._each(current, self._residency.admit)
         self._each(current, self._index)
-        self._each(shards, self._index_if_small)
+        self._each(shards[:_MAX_SMALL_SHARDS], self._index_if_small)
         load_libraries()
         columns, deadline_s = load_column_list(self._data_dir), time.monotonic() + _MAX_DECODING_S
         self._each(shards, lambda shard: self._decode(shard, columns, deadline_s))
