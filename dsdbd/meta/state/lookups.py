@@ -263,9 +263,12 @@ def shards_arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
 @cached_per_layout
 def _arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
     return tuple(
-        place
-        for place in stored_shards(state)
-        if place.shard.incoming and any(copy.node == node_id for copy in place.shard.incoming)
+        ShardPlace(owner, chosen, group, shard)
+        for owner in (*state.databases.values(), *(entry.content for entry in state.dropped))
+        for chosen in owner.policies.values()
+        for group in chosen.shard_groups
+        for shard in group.shards
+        if shard.incoming and any(copy.node == node_id for copy in shard.incoming)
     )
 
 

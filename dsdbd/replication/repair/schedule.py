@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -122,6 +123,7 @@ class RepairSchedule:
         self._others: dict[int, tuple[int, ...]] = {}
         self._seldom: Collection[int] = ()
         self._is_initialized = False
+        self._turns = itertools.count()
         self._due: dict[int, dict[float, set[int]]] = {}
         """The shards by peer and due time. Due times are rounded, so there are few of them."""
         self._unequal: set[Pair] = set()
@@ -135,23 +137,25 @@ class RepairSchedule:
         their replicas are equal.
         """
         self._seldom = seldom
-        wanted = [(shard, node) for shard, nodes in others.items() for node in nodes]
-        for turn, pair in enumerate(wanted):
+        before, after = self._others, dict(zip(others, map(tuple, others.values()), strict=True))
+        changed = [shard for shard, nodes in after.items() if before.get(shard) != nodes]
+        for pair in ((shard, node) for shard in changed for node in after[shard]):
             if pair not in self._states:
                 # Replicas created after startup are initially consistent: they are either empty or fully transferred.
                 self._states[pair] = _PairState(
-                    now_s, complete=self._is_initialized, is_suspect=not self._is_initialized
+                    now_s, next(self._turns), complete=self._is_initialized, is_suspect=not self._is_initialized
                 )
                 self._set_due(pair, now_s)
                 self._unequal.add(pair)
-            self._states[pair].turn = turn
         # Other threads read both dictionaries, so the states must exist before the pairs are published.
-        self._others = {shard: tuple(nodes) for shard, nodes in others.items()}
-        for pair in self._states.keys() - set(wanted):
-            self._clear_due(pair)
-            self._unequal.discard(pair)
-            del self._states[pair]
-        self._unclean = {shard for shard in others if not self.is_clean(shard)}
+        self._others = after
+        changed += before.keys() - after.keys()
+        for shard in changed:
+            for node in {*before.get(shard, ())}.difference(after.get(shard, ())):
+                self._clear_due((shard, node))
+                self._unequal.discard((shard, node))
+                del self._states[shard, node]
+        self._unclean = self._unclean.difference(changed) | {shard for shard in changed if not self.is_clean(shard)}
         self._unverified = self._unclean & (self._unverified if self._is_initialized else self._unclean)
         self._is_initialized = True
 

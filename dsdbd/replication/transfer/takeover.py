@@ -78,10 +78,10 @@ class TakeoverRunner:
         for shard_id in list(self._pending.by_shard):
             self._pending.finish(shard_id)
 
-    def _on_metadata(self, state: MetaState) -> None:
+    def _on_metadata(self, _: MetaState) -> None:
         own = self._node.data_id
         for shard_id, takeover in list(self._pending.by_shard.items()):
-            place = lookups.find_shard(state, shard_id)
+            place = self._node.shards.get(shard_id)
             if place is None or own not in lookups.write_targets(place.shard):
                 self._pending.finish(shard_id)
             elif own in place.shard.owners and takeover.task is None:

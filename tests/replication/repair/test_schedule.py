@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import sys
 import threading
 
@@ -297,3 +298,16 @@ def test_deferrals_start_again_after_a_result_or_a_suspicion(shrinks_by: int, li
     for reset in (lambda: None, lambda: plan.suspect(0.0), lambda: pauses(plan, EQUAL)):
         reset()
         assert sum(plan.leave_to_handoff((1, 3), 999 - turn * shrinks_by, 0.0) for turn in range(700)) == limit
+
+
+def test_schedule_follows_random_changes_of_owners() -> None:
+    rng, schedule, others = random.Random(1), RepairSchedule(10.0), {1: [2]}
+    for _ in range(500):
+        others.pop(rng.randrange(8), None)
+        others[rng.randrange(4)] = rng.sample(range(2, 6), rng.randrange(4))
+        schedule.set_pairs(others, 0.0)
+        pairs = {(shard, node) for shard, nodes in others.items() for node in nodes}
+        assert {(shard, node) for node, shards in schedule.due(1e9).items() for shard in shards} == pairs
+        assert schedule.unequal_count() == len(pairs)
+        assert schedule.all_clean() == all(map(schedule.is_clean, others))
+        schedule.suspect(0.0, shards={rng.randrange(12)})
