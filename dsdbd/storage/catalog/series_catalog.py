@@ -34,6 +34,8 @@ _KEY_BYTES = 120
 """Memory used by an unindexed series, excluding the bytes of its key."""
 _MAX_SERIES_TO_PARSE_DIRECTLY = 8
 """The maximum number of series whose tags are parsed directly from their keys instead of building an index."""
+_MAX_SINGLE_LOOKUPS = 8
+"""The number of a measurement's uncached keys up to which single lookups are faster than building arrays."""
 _MAX_CACHED_COLUMN_LISTS = 16
 """The number of segment column lists, resolved to field and series IDs, that a series catalog caches.
 
@@ -128,15 +130,15 @@ class CatalogEntry:
         meter.add(-meter.size_bytes)
         index = SeriesIndex(meter=self._meter, key_caches=self._key_caches)
         for key in keys:
-            index.number(key)
+            index.number(key, may_cache=False)
         return index
 
-    def number(self, key: bytes) -> int:
+    def number(self, key: bytes, *, may_cache: bool = True) -> int:
         """Return the ID of a series, adding the series if new. Raises CorruptData if ``key`` is invalid."""
         found = self._new.get(key)
         if found is None and self._index is None:
             found = self._add(key)
-        return self.index.number(key) if found is None else found
+        return self.index.number(key, may_cache=may_cache) if found is None else found
 
     def _add(self, key: bytes) -> int | None:
         """Return the ID of a series from the dictionary, adding it if new, or None if the index must be used."""
@@ -250,11 +252,22 @@ class SeriesCatalog:
         new: dict[str, list[int]] = {}
         for place, measurement in zip(unknown.tolist(), measurements_of(unknown), strict=True):
             new.setdefault(measurement, []).append(place)
+        order: list[int] = []
+        found: list[int] = []
+        owners: list[int] = []
         for measurement, places in new.items():
-            some = [keys[place] for place in places]
-            numbers[places] = found = self.entry(measurement).numbers(some, may_cache=False)
-            packed = column_numbers(np.int64(self.fields.measurement(measurement)), found)
-            self._key_caches.add(self.sample_keys, some, packed.tolist())
+            entry = self.entry(measurement)
+            order += places
+            owners += [entry.number_of_measurement] * len(places)
+            if len(places) > _MAX_SINGLE_LOOKUPS:
+                found += entry.numbers([keys[place] for place in places], may_cache=False).tolist()
+            else:
+                found += [entry.number(keys[place], may_cache=False) for place in places]
+        numbers[order] = series = np.array(found, np.int64)
+        packed = column_numbers(np.array(owners, np.int64), series).tolist()
+        for start in range(0, len(order), INDEX_BATCH_SIZE):  # A part of a large write may still fit in the cache.
+            part = slice(start, start + INDEX_BATCH_SIZE)
+            self._key_caches.add(self.sample_keys, [keys[place] for place in order[part]], packed[part])
         return numbers
 
     def find(self, measurement: str) -> CatalogEntry | None:

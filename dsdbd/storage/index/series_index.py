@@ -74,10 +74,15 @@ class SeriesIndex:
 
     # --- adding
 
-    def number(self, key: bytes) -> int:
+    def number(self, key: bytes, *, may_cache: bool = True) -> int:
         """Return the ID of a series, adding the series if new. Raises CorruptData if ``key`` is invalid."""
         found = self._cache.get(key)
-        return int(self.numbers((key,))[0]) if found is None else found
+        if found is None:
+            with self._adding:
+                found = self._resolve_one(key)
+                if may_cache:
+                    self._key_caches.add(self._cache, (key,), (found,))
+        return found
 
     def numbers(self, keys: Iterable[bytes], *, may_cache: bool = True) -> Numbers:
         """Return the ID of each series key, adding new series. Raises CorruptData if a key is invalid."""

@@ -25,3 +25,19 @@ def test_cached_keys_match_the_index() -> None:
             catalog.sample_keys.clear()
         packed = sorted(expected)
         assert series_keys(np.array(packed), "m{}".format, catalog) == [expected[one] for one in packed]
+
+
+def test_mixed_writes_get_the_ids_of_their_keys() -> None:
+    chance, catalog = random.Random(2), SeriesCatalog()
+    for turn in range(60):
+        names = [f"m{chance.randrange(6)}" for _ in range(chance.randrange(1, 100))]
+        keys = [f"{name},tag{chance.randrange(2)}=h{chance.randrange(80)}".encode() for name in names]
+        numbers = catalog.series_numbers(keys, lambda places, names=names: [names[place] for place in places])
+        assert numbers.tolist() == [
+            catalog.entry(name).numbers([key])[0] for name, key in zip(names, keys, strict=True)
+        ]
+        owners = np.array([catalog.fields.measurement(name) for name in names])
+        assert catalog.sample_keys.keys_of(column_numbers(owners, numbers)) == keys
+        if turn % 10 == 9:
+            assert catalog.entry(names[0]).index.keys[int(numbers[0])] == keys[0]
+            catalog.sample_keys.clear()
