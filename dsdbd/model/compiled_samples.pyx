@@ -213,9 +213,9 @@ def concat_samples(parts):
     cdef const int32_t[:] own_keys, own_fields
     cdef const int64_t[:] own_times, own_words
     cdef const uint8_t[:] own_begins
-    cdef list keys = []
-    cdef dict fields = {}
-    cdef vector[int32_t] places
+    cdef list keys = [], fields = []
+    cdef size_t field_count = sum([len(part.fields) for part in parts])
+    cdef vector[int32_t] places, slots = vector[int32_t](2 << (<object>field_count).bit_length(), -1)
     for part in parts:
         if len(part.texts):
             raise ValueError("samples with string values cannot be concatenated")
@@ -228,7 +228,7 @@ def concat_samples(parts):
             raise ValueError("the columns have different lengths")
         places.clear()
         for field in part.fields:
-            places.push_back(fields.setdefault(field, len(fields)))
+            places.push_back(_place_of(field, fields, slots))
         for at in range(count):
             if <size_t>own_fields[at] >= places.size():
                 raise ValueError("a sample has no field")
@@ -237,7 +237,27 @@ def concat_samples(parts):
             all_begins[start + at] = own_begins is None or own_begins[at]
         keys.extend(part.keys)
         start += count
-    return Samples(keys, list(fields), key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+    return Samples(keys, fields, key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+
+
+cdef int32_t _place_of(field, list fields, vector[int32_t]& slots) except -1:
+    """Return the index of a field in ``fields``, appending it if necessary.
+
+    ``slots`` is a hash table of these indices, whose size is a power of two. Unlike a dictionary, it never grows and
+    needs no integer objects.
+    """
+    if not isinstance(field, tuple) or len(<tuple>field) != 3:
+        raise TypeError("a field must have a measurement, a key and a type")
+    cdef size_t mask = slots.size() - 1
+    cdef size_t at = (<size_t>hash((<tuple>field)[0]) + 2 * <size_t>hash((<tuple>field)[1])) & mask
+    while slots[at] >= 0:
+        other = fields[slots[at]]
+        if other is field or (hash((<tuple>other)[0]) == hash((<tuple>field)[0]) and other == field):
+            return slots[at]
+        at = (at + 1) & mask
+    slots[at] = len(fields)
+    fields.append(field)
+    return slots[at]
 
 
 def pack_columns(samples, const int64_t[:] fields not None, const int64_t[:] series not None):

@@ -57,8 +57,8 @@ _MAX_BODY_BYTES = 64 << 10
 Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
 """
 _MAX_GROUP_BYTES = 512 << 10
-_MAX_SAMPLE_GROUP_BYTES = 400 << 10
-"""The maximum estimated size of a group's encoded samples, which is enough for about 2,000 samples.
+_MIN_SERIES_BYTES = _MAX_GROUP_BYTES // 2_048
+"""The minimum size that a remote write's series counts for, which limits a group to about 2,000 series.
 
 A larger group would take in the requests of all connections, and leave none to parse while it waits for the disk.
 """
@@ -118,7 +118,7 @@ class WriteCoalescer:
         self._store_lines = store_lines
         self._store_parsed = store_parsed
         self._lines = GroupQueue[_Lines](partial(self._store_group, self._join_lines), _MAX_GROUP_BYTES)
-        self._samples = GroupQueue[_Samples](partial(self._store_group, _join_samples), _MAX_SAMPLE_GROUP_BYTES)
+        self._samples = GroupQueue[_Samples](partial(self._store_group, _join_samples), _MAX_GROUP_BYTES)
 
     @staticmethod
     def accepts(body: bytes) -> bool:
@@ -146,7 +146,8 @@ class WriteCoalescer:
             asyncio.get_running_loop().call_soon(finish, [])
             return
         assert type(samples) is Samples, "remote writes are parsed into samples"
-        self._samples.add(target, _Samples(parsed, samples, sender, finish), estimate_encoded_bytes(samples))
+        size_bytes = max(estimate_encoded_bytes(samples), _MIN_SERIES_BYTES * len(samples.keys))
+        self._samples.add(target, _Samples(parsed, samples, sender, finish), size_bytes)
 
     async def store_samples(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
         """Store float samples. The result and the errors are the same as for ``Intake.store``."""
