@@ -109,7 +109,8 @@ class Separator:
         state = self._state
         found = next((one for one in state.shared if one.low > file.low), None)
         if found is None:
-            found = state.directory.write_shared((), file.high + 1, file.high + 1)
+            number = state.next_shared_number()
+            found = state.directory.write_shared((), number, number)
             with state.lock:
                 state.add_shared(found)
         return found
@@ -219,7 +220,6 @@ class Separator:
                 self._rest(values)
 
         with state.directory.staged_shared(portions(), files[0].low, files[-1].high) as publish, state.files_lock:
-            # If an input was quarantined, a flush may have reused its number, which the output's name would cover.
             if state.dropped or not set(files) <= set(state.shared):
                 return
             added.clear()  # even a failed rename may survive a crash, so the dedicated segments must remain

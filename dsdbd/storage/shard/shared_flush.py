@@ -159,7 +159,7 @@ class SharedFlusher:
         """
         state = self._state
         while merged or any(map(len, new)):
-            high = max((file.high for file in state.shared), default=0) + 1
+            high = state.next_shared_number()
             low = merged[0].low if merged else high
             portions = merged_portions(
                 merged, new, without, state.catalog, state.tombstones, state.settings.portion_values

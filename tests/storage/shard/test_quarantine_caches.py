@@ -81,7 +81,7 @@ def test_file_that_a_query_cannot_move_leaves_the_digests(tmp_path: Path, names:
     assert sums(shard) == {}
 
 
-@pytest.mark.parametrize("names", ["m"])
+@LAYOUTS
 @pytest.mark.parametrize("can_move", [True, False])
 def test_rows_written_after_a_quarantine_are_read(tmp_path: Path, names: str, can_move: bool) -> None:
     shard = restarted(tmp_path, names)
@@ -91,3 +91,13 @@ def test_rows_written_after_a_quarantine_are_read(tmp_path: Path, names: str, ca
     shard.files.verify()
     write(shard, names, 2)
     assert cold_times(shard) == [2]
+
+
+def test_new_file_does_not_take_the_name_of_a_file_that_awaits_deletion(tmp_path: Path) -> None:
+    shard = restarted(tmp_path, "mn")
+    with Replica(shard, 0, 100).files():
+        write(shard, "mn", 2)  # This replaces the pinned file.
+        decay(shard)
+        shard.files.verify()
+        write(shard, "mn", 3)
+    assert cold_times(shard) == [3]
