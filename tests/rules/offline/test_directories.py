@@ -6,6 +6,7 @@ import re
 import shutil
 from typing import TYPE_CHECKING
 
+import pyarrow.parquet as pq
 import pytest
 
 from dsdb_tools.diagnosis import program as diagnosis
@@ -103,13 +104,15 @@ def test_wal_without_its_data_directory(root: Path) -> None:
     [
         (f"{SHARD}/large/*.parquet", -20, 2 + IN_WAL),
         (f"{SHARD}/large/*.parquet", 100, 2 + IN_WAL),
-        (f"{SHARD}/%/*.parquet", 390, FLUSHED - 2 + IN_WAL),
+        (f"{SHARD}/%/*.parquet", None, FLUSHED - 2 + IN_WAL),
         (f"{SHARD}/tombstones.json", 0, 1),
         ("wal/*.wal", 400, FLUSHED + IN_WAL - 1),
     ],
 )
-def test_corrupt_file_is_reported_and_the_rest_is_read(root: Path, pattern: str, offset: int, rows: int) -> None:
+def test_corrupt_file_is_reported_and_the_rest_is_read(root: Path, pattern: str, offset: int | None, rows: int) -> None:
     path = max(root.glob(pattern))
+    if offset is None:
+        offset = pq.read_metadata(path).row_group(0).column(3).data_page_offset  # the timestamps
     _corrupt(path, offset)
     files = file_contents(root)
     output = run_import(None, root, code=1)
