@@ -18,13 +18,14 @@ SETTINGS = "settings"
 
 LOWERED: dict[str, dict[str, int]] = {
     "background.flusher": {"_MAX_CONCURRENT_FLUSH_HEAD_BYTES": 4096, "_IDLE_FLUSH_THRESHOLD_BYTES": 8192},
-    "background.warmup": {"_MAX_CANDIDATES": 2, "_MAX_OPENING_BYTES": 8192},
+    "background.warmup": {"_MAX_CANDIDATES": 2, "_MAX_OPENING_BYTES": 8192, "_MAX_SMALL_SHARDS": 2},
     "blocks.predicate_index": {"_PATTERNS_PER_SET": 2},
     "blocks.row_ranges": {"_MIN_MEAN_ROWS_TO_SLICE": 3, "_MAX_SCALAR_SEARCHES": 2, "_MAX_CACHED_ROWS": 4},
     "blocks.rows": {"_SCALAR_CONCAT_THRESHOLD_ROWS": 1},
     "catalog.integer_map": {"_MIN_SPARE_SLOTS": 1},
     "catalog.sample_values": {"_PREASSIGN_THRESHOLD_KEYS": 8},
     "catalog.series_catalog": {
+        "_MAX_SINGLE_LOOKUPS": 1,
         "MAX_CATALOG_SERIES": 40,
         "_MAX_UNINDEXED_SERIES": 6,
         "_MAX_SERIES_TO_PARSE_DIRECTLY": 2,
