@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 CORRUPT_DIR = "corrupt"
 STATE_SUFFIX = ".state"
+MISSING_SUFFIX = ".missing"
+"""The suffix of an empty file in ``corrupt/`` that represents a segment which has disappeared."""
 
 
 class FileProblem(str):
@@ -42,7 +44,9 @@ class Quarantined(FileProblem):
 def quarantined_in(directory: Path, shard_id: int | None = None) -> Iterator[Quarantined]:
     """Yield a problem for each file in the directory's ``corrupt/`` subdirectory."""
     for path in sorted((directory / CORRUPT_DIR).glob("*")):
-        if not path.name.endswith((STATE_SUFFIX, TEMPORARY_SUFFIX)):
+        if path.suffix == MISSING_SUFFIX:
+            yield Quarantined(f"the file {path} marks a data file that has disappeared", path, shard_id)
+        elif not path.name.endswith((STATE_SUFFIX, TEMPORARY_SUFFIX)):
             yield Quarantined(f"the corrupt file {path} was quarantined, and its rows are not served", path, shard_id)
 
 
@@ -93,6 +97,7 @@ class Problems:
 def may_exist(path: Path) -> bool:
     """Return False only if the file is known not to exist."""
     try:
-        return path.exists()
-    except OSError:
-        return True
+        path.stat()
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError | NotADirectoryError)
+    return True

@@ -15,7 +15,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.storage.path_names import escape_name
-from dsdbd.storage.problems import CORRUPT_DIR, may_exist, state_path
+from dsdbd.storage.problems import CORRUPT_DIR, MISSING_SUFFIX, may_exist, state_path
 from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
@@ -86,7 +86,8 @@ class Quarantine:
             directory = directory.parent
             with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
                 states = decode_json(state_path(path).read_bytes(), dict[int, GapState])
-        scope = directory.name if path.suffix == ".parquet" or path.name == PLACEHOLDER else WHOLE_SHARD
+        is_segment = path.suffix in (".parquet", MISSING_SUFFIX) or path.name == PLACEHOLDER
+        scope = directory.name if is_segment else WHOLE_SHARD
         gaps = [Gap(path, shard_id, scope)] if states is None else [Gap(path, at, scope, states[at]) for at in states]
         self._publish(path, tuple(gaps))
         return any(gap.state is GapState.OPEN for gap in gaps)

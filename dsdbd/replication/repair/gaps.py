@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.meta.refusals import named_shards
-from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.problems import CORRUPT_DIR, MISSING_SUFFIX
 from dsdbd.storage.quarantine import PLACEHOLDER, GapState
 from dsdbd.storage.wal.log import shards_of_corrupt_file
 
@@ -75,6 +75,8 @@ class Gaps:
             subject = f"the corrupt file {path} was quarantined"
             if path.name == PLACEHOLDER:
                 subject = f"the file {path} marks a copy of a replica that had a corrupt file"
+            elif path.suffix == MISSING_SUFFIX:
+                subject = f"the file {path} marks a data file that has disappeared"
             elif path.parent.name != CORRUPT_DIR:
                 subject = f"the corrupt file {path} is not in quarantine yet (check the disk and restart the node)"
             missing = [gap for gap in gaps if gap.state is not GapState.REPAIRED]

@@ -1,4 +1,4 @@
-"""The scrub, which slowly reads all segment files and quarantines the corrupt ones.
+"""The scrub, which slowly reads all segment files and quarantines the corrupt and the missing ones.
 
 Comparisons trust stored digests, so they do not notice a file that decays on disk. Anti-entropy restores the rows of a
 quarantined file. One small file records the position of the scrub, so waiting for the next pass touches no shard.
@@ -86,9 +86,12 @@ class Scrub:
 
     def _check(self, shard: Shard, progress: _Progress, after: tuple[int, str]) -> Iterator[int]:
         """Check the files of a shard in blocking steps, and yield the number of bytes that each step has read."""
-        files = []
+        files, damages = [], shard.damages
         with self._reporting_failure(shard):
             files = [file for file in shard.files.on_disk() if (shard.shard_id, file.path) > after]
+        if shard.damages > damages:
+            self._count_corrupt()
+        yield 0
         for file in files:
             with self._reporting_failure(shard):
                 for size_bytes in shard.files.verify_in_steps(file, self._count_corrupt):

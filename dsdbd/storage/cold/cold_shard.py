@@ -176,12 +176,14 @@ class ColdShard:
                         ) from error
 
     def _recover(self, error: CorruptFile | CorruptBlock | FileNotFoundError, snapshot: Snapshot) -> None:
-        """Quarantine a corrupt file. Raises the error again unless another attempt can succeed."""
+        """Quarantine a corrupt or missing file. Raises the error again unless another attempt can succeed."""
         check_may_wait()
         if isinstance(error, CorruptFile):
             self.shard.disk_files.quarantine(error.path, error)
         elif isinstance(error, CorruptBlock) and isinstance(error.block, Segment):
             self.shard.disk_files.quarantine(error.block.path, error)
+        else:
+            self.shard.manifest.recheck()
         if self.shard.disk_files.version() == snapshot.version:
             raise error
 

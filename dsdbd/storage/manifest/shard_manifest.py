@@ -21,7 +21,7 @@ from dsdbd.storage.manifest.manifest_file import (
 )
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.path_names import escape_name
-from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.problems import CORRUPT_DIR, may_exist
 from dsdbd.storage.sized_cache import SizedCache
 
 _NOTE_BYTES = 350
@@ -42,6 +42,12 @@ class ShardFiles(Protocol):
 
     def quarantine(self, path: Path, error: CorruptData) -> None:
         """Remove a corrupt segment file from the shard, so that ``listing`` omits it."""
+
+    def quarantine_missing(self) -> None:
+        """Record the loss of the loaded files that have disappeared."""
+
+    def quarantine_lost(self, old: Manifest, new: Manifest, *, was_checked: bool) -> None:
+        """Record the loss of files that only ``old`` has. ``was_checked`` means that it was current after startup."""
 
 
 class ShardManifest:
@@ -89,9 +95,16 @@ class ShardManifest:
         return manifest.parts_of(measurement)
 
     def recheck(self) -> None:
-        """Compare the manifest with the directory, which has changed without the shard's knowledge."""
+        """Compare the manifest with the directory, and treat files that have disappeared like corrupt ones."""
+        check_may_read()
         with self._lock:
             self._refresh(self._stored())
+
+    def recheck_if_incomplete(self) -> None:
+        """Call ``recheck`` if the stored manifest lists a file that does not exist."""
+        manifest = self._stored() if may_exist(self._root / MANIFEST_FILE) else self._cache.get(self._key)
+        if manifest is not None and not all(may_exist(self._root / file.path) for file in manifest.files):
+            self.recheck()
 
     def note(self, key: str, basis: bytes) -> bytes | None:
         """Return the value of a note, or None if there is no intact note with this key and basis."""
@@ -124,13 +137,16 @@ class ShardManifest:
         known: dict[ListedFile, FileParts] = {}
         while True:
             version, listing = self._files.version(), self._files.listing()
+            self._files.quarantine_missing()
             fingerprint = shard_fingerprint(listing.files, self._files.encoded_tombstones())
             if manifest is not None and manifest.fingerprint == fingerprint:
                 break
             known = known or ({} if manifest is None else manifest.by_file())
             # Without a corrupt output of a compaction, the next listing may include the compaction's inputs.
             if all(file in known or self._describe(file, known) for file in listing.files):
-                manifest = Manifest.of({file: known[file] for file in listing.files}, fingerprint)
+                old, manifest = manifest, Manifest.of({file: known[file] for file in listing.files}, fingerprint)
+                if old is not None:
+                    self._files.quarantine_lost(old, manifest, was_checked=old.fingerprint == self._checked[1])
                 self._cache.put(self._key, manifest, manifest.memory_bytes)
                 self._write(manifest, {})
                 break

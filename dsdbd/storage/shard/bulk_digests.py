@@ -250,6 +250,7 @@ class BulkDigests:
                 self._state.quarantine_file(file.path, error)
             raise FileQuarantined from error
         except FileNotFoundError as error:
+            self._state.quarantine_missing()
             if file in self._state.files() and not self._state.dropped:
                 raise
             raise FileQuarantined from error

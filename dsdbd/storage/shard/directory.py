@@ -27,6 +27,7 @@ from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.problems import (
     CORRUPT_DIR,
+    MISSING_SUFFIX,
     FileProblem,
     Quarantined,
     quarantine_path_for,
@@ -452,23 +453,32 @@ class ShardDirectory:
             return self.open_numbered(path, order[runs])
 
     def quarantine(self, path: Path, error: CorruptData) -> None:
-        """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
+        """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem.
+
+        An empty file takes the place of a file that has disappeared.
+        """
         quarantine_path = path.parent / CORRUPT_DIR / path.name
         quarantine = self._resources.quarantine
         self._listener.exclude_corrupt(path)
         try:
-            quarantine_path = quarantine_path_for(path)
+            source, outcome = path, "the file is kept in quarantine"
+            if not os.path.lexists(path):
+                source, outcome = path.with_name(path.name + MISSING_SUFFIX), "the loss is recorded"
+                path.parent.mkdir(0o750, exist_ok=True)  # This must not recreate a dropped shard.
+                durable_files.fsync_dir(self.path)
+                durable_files.write_atomic(source, b"")
+            quarantine_path = quarantine_path_for(source)
             # Invalidate the checkpoint first: the WAL may still hold the file's rows, so the next startup must replay
             # it in full.
             remove_checkpoint(self.path)
             durable_files.make_dirs(quarantine_path.parent)
-            path.rename(quarantine_path)
+            source.rename(quarantine_path)
             quarantine.add(quarantine_path, self._key.shard_id)
             quarantine.forget(path)
             durable_files.fsync_dir(quarantine_path.parent)
             durable_files.fsync_dir(path.parent)
             message = (
-                f"{error.message}; the file is kept in quarantine as {quarantine_path}; "
+                f"{error.message}; {outcome} as {quarantine_path}; "
                 "anti-entropy repair will restore any "
                 f"of its rows that other replicas of shard {self._key.shard_id} have"
             )

@@ -6,8 +6,13 @@ from collections.abc import Hashable, Iterable
 from pathlib import Path
 
 from dsdbd.errors import CorruptData
+from dsdbd.storage.manifest.contents import Manifest, shard_fingerprint
 from dsdbd.storage.manifest.listing import Listing, list_files
+from dsdbd.storage.manifest.losses import unexplained_removals
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.nonblocking import locked
+from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.storage.shard.state import ShardState
 
 
@@ -44,3 +49,40 @@ class DiskFiles:
         """Remove a corrupt segment file from the shard and move it to ``corrupt/``."""
         with self.state.files_lock:
             self.state.quarantine_file(path, error)
+
+    def quarantine_missing(self) -> None:
+        """Record the loss of the loaded files that have disappeared. Raises OSError."""
+        self.state.quarantine_missing()
+
+    def quarantine_lost(self, old: Manifest, new: Manifest, *, was_checked: bool) -> None:
+        """Record the loss of files that only ``old`` has, if the shard has never been loaded. Raises OSError."""
+        state = self.state
+        if state.generations.was_loaded or state.dropped:
+            return
+        # Only a loaded shard removes files.
+        gone = {file.path for file in old.files} - {file.path for file in new.files}
+        if gone and not was_checked:
+            gone = self._lost_before_startup(old, new)
+        paths = {state.directory.path / path for path in gone}
+        state.quarantine_missing(list(paths - state.generations.corrupt_paths))
+
+    def _lost_before_startup(self, old: Manifest, new: Manifest) -> set[str]:
+        """Return the missing files that no delete, compaction or quarantine after ``old`` can explain."""
+        root = self.state.directory.path
+        if shard_fingerprint(old.files, self.encoded_tombstones()) != old.fingerprint:
+            return set()
+        # The tombstone file has its earlier contents again after a tombstone has expired.
+        if _modified_ns(root / TOMBSTONES_FILE) >= (written_ns := _modified_ns(root / MANIFEST_FILE)):
+            return set()
+        return {
+            path
+            for path in unexplained_removals(old, new, self.state.tombstones.measurements)
+            if _modified_ns((root / path).with_name(CORRUPT_DIR)) < written_ns
+        }
+
+
+def _modified_ns(path: Path) -> int:
+    try:
+        return path.stat().st_mtime_ns
+    except FileNotFoundError:
+        return 0

@@ -17,6 +17,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.digests import Digester, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
 from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile
+from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.column_names import number_columns
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
@@ -24,7 +25,6 @@ from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.segment.verification import verify_segment, verify_shared
-from dsdbd.storage.shard.disk_files import DiskFiles
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system.disk import durable_files
 
@@ -54,8 +54,9 @@ class PinnedFiles(NamedTuple):
 class FileExchange:
     """Exports and imports the segment files of one shard. All methods are thread-safe."""
 
-    def __init__(self, current_state: Callable[[], ShardState]) -> None:
+    def __init__(self, current_state: Callable[[], ShardState], manifest: ShardManifest) -> None:
         self._current_state = current_state
+        self._manifest = manifest
 
     @contextlib.contextmanager
     def _locked_state(self) -> Iterator[ShardState]:
@@ -76,6 +77,7 @@ class FileExchange:
         """
         state = self._current_state()
         state.load()
+        state.quarantine_missing()
         with state.lock:
             found = [(one, segment) for one in state.made.values() for segment in one.segments]
             segments = state.files()
@@ -97,9 +99,12 @@ class FileExchange:
             state.unpin(segments)
 
     def on_disk(self) -> list[ListedFile]:
-        """List the segment files in the order of their paths, without loading the shard. Raises OSError."""
-        with self._current_state().files_lock:
-            return DiskFiles(self._current_state()).listing().files
+        """List the segment files in the order of their paths, without loading the shard. Raises OSError.
+
+        Files that have disappeared are treated like corrupt ones.
+        """
+        self._manifest.recheck()
+        return self._manifest.current().files
 
     def verify(self) -> None:
         """Read all segment files from disk, and quarantine the corrupt ones. Raises OSError or ShardUnavailable."""

@@ -10,10 +10,10 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakMethod
 
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.problems import may_exist
@@ -66,6 +66,10 @@ class Generations:
         self._kept: Counter[Path] = Counter()
         self.removals = 0
         """The number of files that have stopped being part of the shard."""
+        self.before_first_load: WeakMethod[Callable[[], None]] | None = None
+        """Looks for missing files, which a listing of the directory would silently omit."""
+        self.was_loaded = False
+        self.corrupt_paths: set[Path] = set()
         self.corrupt_numbers: dict[Path, int] = {}
         """The highest number of a corrupt segment in each directory.
 
@@ -84,6 +88,7 @@ class Generations:
         if (numbers := parse_segment_name(path.name)) is not None:
             with self._lock:
                 self.corrupt_numbers[path.parent] = max(numbers[1], self.corrupt_numbers.get(path.parent, 0))
+                self.corrupt_paths.add(path)
                 self.withdraw(path)
 
     def forget_if_moved(self, path: Path) -> None:

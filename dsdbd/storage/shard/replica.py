@@ -64,10 +64,14 @@ def open_snapshot(
     new snapshot. Raises OSError.
     """
     state.load()
-    snapshot, segments = _pin(state, name, min_ns, max_ns, below)
+    segments: list[Segment] = []
     try:
+        snapshot, segments = _pin(state, name, min_ns, max_ns, below)
         # Matching tombstones to series can be slow, so do it outside the lock that writes wait for.
         yield None if snapshot is None else snapshot.with_deletions()
+    except FileNotFoundError:
+        state.quarantine_missing()  # so that the next attempt succeeds
+        raise
     finally:
         state.unpin(segments)
 
@@ -406,6 +410,7 @@ class Replica:
         with shard.state.files_lock:
             if shard.state.loaded:
                 return None
+            shard.manifest.recheck_if_incomplete()
             files = tuple(
                 PinnedFile(
                     "" if file.is_shared else parts.names[0],

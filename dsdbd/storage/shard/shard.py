@@ -6,6 +6,7 @@ import contextlib
 import math
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 from pathlib import Path
@@ -89,6 +90,7 @@ class Shard:
         self.schema = ShardSchema(self.state)
         self.disk_files = DiskFiles(self.state)
         self.manifest = ShardManifest(directory, self.disk_files, self.state.files_lock, resources.manifest_cache)
+        self.state.generations.before_first_load = weakref.WeakMethod(self.manifest.recheck_if_incomplete)
         self.created_s = -math.inf if catalog is None else time.monotonic()
         """The monotonic time at which the shard was created, or minus infinity if it existed at startup."""
         self.written_s = -math.inf
@@ -120,7 +122,7 @@ class Shard:
     @property
     def files(self) -> FileExchange:
         """The interface for exporting and importing the shard's segment files."""
-        return FileExchange(lambda: self.state)
+        return FileExchange(lambda: self.state, self.manifest)
 
     # --- the series index
 
@@ -425,6 +427,9 @@ class Shard:
             state = self.state
             try:
                 yield state
+            except FileNotFoundError:
+                state.quarantine_missing()  # so that the next attempt succeeds
+                raise
             finally:
                 state.file_changes += 1
                 state.update_meter()

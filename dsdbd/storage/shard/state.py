@@ -30,6 +30,7 @@ from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.nonblocking import check_may_read, locked
+from dsdbd.storage.problems import may_exist
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -255,11 +256,15 @@ class ShardState:
             self._inherit(contents)
             self._successor = None
         if self._inherited is None:
+            if self.generations.before_first_load and (check := self.generations.before_first_load()):
+                check()
             segments, shared = self.directory.load(), self.directory.load_shared()
             self.tombstones.load(segments, lambda name: any(self._rows_in(file, name) is not None for file in shared))
+            self.generations.was_loaded = True
             return segments, shared
         if self.dropped:
             return [], []
+        self.quarantine_missing()
         return (
             self.directory.reopen(self._inherited.segments, self._quarantine_unopened),
             self.directory.reopen_shared(self._inherited.shared, self._quarantine_unopened),
@@ -645,6 +650,25 @@ class ShardState:
             self._quarantine_unopened(path, error)
         self.generations.withdraw(path)  # this invalidates the manifest even if the file has vanished
 
+    def quarantine_missing(self, paths: Sequence[Path] = ()) -> None:
+        """Treat the files that have disappeared like corrupt ones. Takes ``files_lock``. Raises OSError.
+
+        A shard that has never been loaded does not know its files, so the caller must pass their ``paths``.
+        """
+        with self.files_lock:
+            if self._inherited is not None:
+                paths = [file.path for file in (*self._inherited.segments, *self._inherited.shared)]
+            opened = {file.path for file in self.files()}
+            missing = sorted(path for path in opened.union(paths) if not may_exist(path))
+            if not missing or self.dropped or self._is_retired:
+                return
+            self.directory.path.parent.stat()  # Nothing may be created in place of an unmounted disk.
+            self.directory.create()
+            for path in missing:
+                quarantine = self.quarantine_file if path in opened else self._quarantine_unopened
+                quarantine(path, CorruptData(f"segment {path} has disappeared"))
+            self.announce()
+
     def has_unnumbered_series(self, name: str) -> bool:
         """Return whether a measurement has segments whose series are not in the index yet."""
         measurement = self.made.get(name)
@@ -656,6 +680,13 @@ class ShardState:
         Raises OSError. Raises Overloaded if the series index is at its memory limit, unless ``is_required``.
         """
         self.load(is_required=is_required)
+        try:
+            self._number_series(name, is_required)
+        except FileNotFoundError:
+            self.quarantine_missing()
+            self._number_series(name, is_required)
+
+    def _number_series(self, name: str, is_required: bool) -> None:
         # A second thread waits here instead of reading the same files again.
         with self.numbering_lock:
             with self.lock:

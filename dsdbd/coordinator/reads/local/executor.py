@@ -5,6 +5,8 @@ If a result may be missing rows, the read is rejected and the coordinator retrie
 
 from __future__ import annotations
 
+import contextlib
+import errno
 from typing import TYPE_CHECKING, Any, cast
 
 import re2
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
     from dsdbd.storage import Store, StoredReader
 
 log = structlog.get_logger("query")
+_NODE_WIDE_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})
 
 
 class LocalExecutor:
@@ -173,23 +176,30 @@ class LocalExecutor:
     def _require_complete(
         self, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards, *, salvages: bool = False
     ) -> _CompletenessCheck:
-        return _CompletenessCheck(self._node, None if salvages else self._storage.opened, request, plan, shards)
+        return _CompletenessCheck(self._node, self._storage.opened, request, plan, shards, salvages=salvages)
 
 
 class _CompletenessCheck:
-    """A context manager that rejects a read if its result may be missing rows. It does not access the disk.
+    """A context manager that rejects a read if its result may be missing rows. Only a failure accesses the disk.
 
     Raises NotOwner if a shard has moved to another node, because its files may have been removed. Raises
     ShardUnavailable if files are unreadable, and ReplicaCorrupt if the read may need a corrupt file of ``store``. Rows
     missing from shards that were dropped during the read are not an error.
     """
 
-    __slots__ = ("_damages", "_node", "_plan", "_request", "_shards", "_shared", "_store")
+    __slots__ = ("_damages", "_node", "_plan", "_request", "_salvages", "_shards", "_shared", "_store")
 
     def __init__(
-        self, node: LocalNode, store: Store | None, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards
+        self,
+        node: LocalNode,
+        store: Store | None,
+        request: ReadRequest,
+        plan: SelectPlan | None,
+        shards: FoundShards,
+        *,
+        salvages: bool,
     ) -> None:
-        self._node, self._store, self._shards = node, store, shards
+        self._node, self._store, self._shards, self._salvages = node, store, shards, salvages
         self._request, self._plan = request, plan
         places = shards.places if shards.sole_owner_in is None else ()
         self._shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
@@ -201,7 +211,7 @@ class _CompletenessCheck:
         A counter that increases during a read means that the result may be missing rows, even if repair has already
         filled the gap.
         """
-        if not self._shared or self._store is None:
+        if not self._shared or self._store is None or self._salvages:
             return {}
         return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}
 
@@ -211,8 +221,7 @@ class _CompletenessCheck:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         node, own = self._node, self._node.data_id
         if isinstance(error, OSError):
-            log.warning("data files cannot be read", reason=str(error))
-            raise ShardUnavailable(f"data node {own} cannot read its files: {error}; retry the query") from error
+            self._reject_unreadable(error)
         if error is not None:
             return
         if self._shards.sole_owner_in is node.metadata.state:
@@ -224,6 +233,20 @@ class _CompletenessCheck:
                 raise node.shards.not_owner(place.shard.id)
         self.verify_files()
 
+    def _reject_unreadable(self, error: OSError) -> None:
+        places = self._shards.places
+        message = f"data node {self._node.data_id} cannot read its files: {error}; retry the query"
+        if isinstance(error, FileNotFoundError) and self._store is not None:
+            for shard in filter(None, (self._store.shard(place.shard.id) for place in places)):
+                with contextlib.suppress(OSError):
+                    shard.manifest.recheck()
+            self.verify_files()
+        if len(places) > 1 and error.errno not in _NODE_WIDE_ERRNOS:
+            # This error makes the coordinator split the request until it has found the affected shard.
+            raise ReplicaCorrupt(message) from error
+        log.warning("data files cannot be read", reason=str(error))
+        raise ShardUnavailable(message) from error
+
     def verify_files(self) -> None:
         """Raise ReplicaCorrupt if the rows read so far may be incomplete because of a corrupt file."""
         self._verify_gaps()
@@ -233,7 +256,7 @@ class _CompletenessCheck:
                 raise ReplicaCorrupt(f"data node {own} found a corrupt file while reading shard {shard_id}")
 
     def _verify_gaps(self) -> None:
-        if self._store is None or not self._store.quarantine.unrepaired:
+        if self._store is None or not self._store.quarantine.unrepaired or self._salvages:
             return
         measurements = ShardsRequest(self._request, (), self._plan).measurements()
         for place in self._shards.places:
