@@ -171,10 +171,10 @@ class PrometheusServer(Server, Prometheus):
 
 
 class VictoriaServer(Server, VictoriaMetrics):
-    """VictoriaMetrics without its result cache."""
+    """VictoriaMetrics without its result cache, and without closing connections after two minutes."""
 
     def _command(self) -> list[str]:
-        return [*super()._command(), "-search.disableCache"]
+        return [*super()._command(), "-search.disableCache", "-http.connTimeout=24h"]
 
     def wait_idle(self, limit_s: float | None = None) -> float:
         """Also flush the buffered samples, which queries would not see."""
