@@ -107,6 +107,12 @@ class Restore:
             self._report(f"{quantity(count, 'row')} {'was' if count == 1 else 'were'} not stored: {reason}")
         compared = [self._verify(target, add_digests(digests), parts) for target, digests in sent.items()]
         files = sum(1 for shard in shards for file in shard.files if file.path)
+        if (stored := sum(file.rows for shard in shards for file in shard.files if file.path)) != self._rows:
+            self._report(
+                f"the backup's files have {quantity(stored, 'row')}, which yielded {quantity(self._rows, 'row')} to "
+                "restore: shared files have one row per field value, and files can hold overwritten or deleted rows"
+                + ("" if self._options.at_ns is None else ", or rows written after the -at time")
+            )
         self._report(
             f"restored {quantity(len(shards), 'shard')}: {quantity(files, 'file')}, {quantity(self._rows, 'row')}"
         )
