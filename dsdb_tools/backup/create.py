@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import time
+from collections import deque
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -36,6 +37,7 @@ from dsdbd.coordinator.backup.manifest import (
 )
 from dsdbd.errors import CorruptData, NoLeader, NotFound
 from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.segment.verification import verify_segment, verify_shared
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
@@ -529,6 +531,9 @@ class Backup:
                         f"{file.rows}"
                     )
             if is_quick or not record.whole:
+                # The checksum of a download does not reveal a file that had already decayed on its owner.
+                for file in (one for one in read.files if one.path):
+                    deque((verify_segment if file.measurement else verify_shared)(near[file.path]), maxlen=0)
                 return
             with open_shard(near, record) as replica:
                 digests = grid_digests(replica.digests())

@@ -68,7 +68,7 @@ async def complete(services: Services, index: int) -> None:
 async def absorb(services: Services, index: int) -> None:
     sync = ShardSync(services.node, services.versions, services.repair.puller)
     request = encode(FinalSyncRequest(7, 2, index, 0, 0))
-    await FinalSync(services.node, sync).receive(request)
+    await FinalSync(services.node, services.storage, sync).receive(request)
 
 
 @pytest.mark.parametrize("ask", [write, delete, read, digests_for_a_backup, summaries, digests, complete, absorb])

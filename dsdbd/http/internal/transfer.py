@@ -37,8 +37,8 @@ class TransferHandlers:
         self._files = FileServer(node, services.storage, versions)
         rate = RateLimiter(node.config.anti_entropy.max_throughput_bytes)
         sync = ShardSync(node, versions, services.repair.puller.at_rate(rate))
-        self._final_sync = FinalSync(node, sync)
-        self._older_sync = FinalSync(node, sync, partial(trusted_since, node, services.storage))
+        self._final_sync = FinalSync(node, services.storage, sync)
+        self._older_sync = FinalSync(node, services.storage, sync, partial(trusted_since, node, services.storage))
 
     async def list_files(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """List a shard's files for a transfer, and take a lease that keeps the files until they have been copied."""

@@ -1,7 +1,8 @@
 """The final sync of a moved shard, in which a current owner pulls the remaining rows from a previous owner.
 
 The previous owner removes its files only after the current owner confirms the sync, because a coordinator with stale
-metadata may have written to the previous owner until that node learned about the move.
+metadata may have written to the previous owner until that node learned about the move. The current owner
+first checks its files, because its stored digests would still match after a file has decayed.
 """
 
 from __future__ import annotations
@@ -14,14 +15,18 @@ import structlog
 
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
+from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import DSDBError, ShardUnavailable
 from dsdbd.meta.state import lookups
+from dsdbd.storage.quarantine import GapState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
     from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import DataNode
     from dsdbd.replication.repair.shard_sync import ShardSync
 
@@ -39,6 +44,8 @@ If fetching takes longer, it continues in the background and the requester polls
 """
 _REQUEST_TIMEOUT_S = 10.0
 _METADATA_TIMEOUT_S = 5.0
+_TRUSTED_S = 3600.0
+"""How long a file that was received or checked is assumed to stay intact."""
 
 
 class FinalSyncRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -66,12 +73,16 @@ class FinalSyncResponse(msgspec.Struct, frozen=True, array_like=True):
 class FinalSync:
     """Pulls the remaining rows of local shards from their previous owners. Must be used on the event loop."""
 
-    def __init__(self, node: LocalNode, sync: ShardSync, since_version: Callable[[int], int] = lambda _: 0) -> None:
+    def __init__(
+        self, node: LocalNode, storage: LocalStore, sync: ShardSync, since_version: Callable[[int], int] = lambda _: 0
+    ) -> None:
         """Initialize the handler.
 
         ``since_version`` maps a shard ID to the lowest row version to pull, or to 0 to pull all rows.
         """
         self._node = node
+        self._storage = storage
+        self._verifying = asyncio.Lock()
         self._sync = sync
         self._since_version = since_version
         self._pulls: dict[FinalSyncRequest, asyncio.Task[None]] = {}
@@ -93,7 +104,7 @@ class FinalSync:
                 # The pull failed or its result was never collected. A new request starts a new comparison.
                 del self._pulls[ended]
             since, peer = self._since_version(request.shard_id), request.from_node
-            pulling = self._sync.pull_since(place, peer, since) if since else self._sync.pull(place, peer)
+            pulling = self._sync.pull_since(place, peer, since) if since else self._verify_and_pull(place, peer)
             task = self._pulls[request] = asyncio.create_task(pulling)
             task.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait({task}, timeout=_MAX_RESPONSE_DELAY_S)
@@ -102,6 +113,29 @@ class FinalSync:
         self._pulls.pop(request, None)
         task.result()
         return encode(FinalSyncResponse(holds_all=True))
+
+    async def _verify_and_pull(self, place: ShardPlace, peer: int) -> None:
+        """Quarantine the corrupt local files, and pull all missing rows. Raises DSDBError."""
+        store, shard_id = self._storage.require(), place.shard.id
+        if store.shard(shard_id) is None:
+            await self._sync.pull(place, peer)
+            return
+        replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        try:
+            async with self._verifying:
+                before = await asyncio.to_thread(replica.sums)
+                had_gaps = bool(store.quarantine.gaps(shard_id))
+                steps = replica.shard.files.verify_unless_recent(_TRUSTED_S)
+                while await asyncio.to_thread(next, steps, None) is not None:
+                    pass
+            gaps = [] if had_gaps else store.quarantine.gaps(shard_id)
+            await self._sync.pull(place, peer)
+            # A previous owner may have missed writes, so only the earlier digests prove that all rows are back.
+            if gaps and (await asyncio.to_thread(replica.sums)).sums == before.sums:
+                for gap in gaps:
+                    await asyncio.to_thread(store.quarantine.settle, gap, GapState.REPAIRED)
+        except OSError as error:
+            raise ShardUnavailable(f"cannot read the local replica of shard {shard_id}: {error}") from error
 
 
 async def request_final_sync(
@@ -115,18 +149,19 @@ async def request_final_sync(
 
 
 async def is_held_by_an_owner(
-    node: LocalNode, detector: FailureDetector, shard_id: int, index: int, changes: int
+    node: LocalNode, detector: FailureDetector, shard_id: int, index: int, changes: int, earlier: Collection[int] = ()
 ) -> bool:
     """Return True if an owner confirms that it has all of this node's rows for a shard that has moved away.
 
     ``index`` is the metadata index at which this node learned about the move. ``changes`` is the shard's change count
-    before the call; the confirmation does not cover later changes.
+    before the call; the confirmation does not cover later changes. The ``earlier`` owners are asked last, because a new
+    owner has already checked its files.
     """
     place = lookups.find_shard(node.metadata.state, shard_id)
     if place is None or node.data_id is None or node.data_id in lookups.write_targets(place.shard):
         return False
     down = detector.down()
-    for owner in sorted(place.shard.owners, key=lambda owner: owner in down):
+    for owner in sorted(place.shard.owners, key=lambda owner: (owner in down, owner in earlier)):
         peer = lookups.data_node(node.metadata.state, owner)
         if peer is None:
             continue

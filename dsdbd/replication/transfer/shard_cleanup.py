@@ -17,11 +17,12 @@ from dsdbd.replication.transfer.final_sync import is_held_by_an_owner
 from dsdbd.replication.unassigned_shards import UnassignedShards
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.storage import ShardKey, Store
     from dsdbd.storage.shard.shard import Shard
 
@@ -52,6 +53,8 @@ class ShardCleanup:
         self._late_runs = 0
         self._moved: dict[int, int] = {}
         """The shards that have moved away, each with the metadata index at which this node noticed the move."""
+        self._earlier: Mapping[int, ShardPlace] = {}
+        """The shards when no move was last awaiting its cleanup."""
         node.metadata.on_change(lambda _: self._changed.set())
 
     async def run(self) -> None:
@@ -125,7 +128,7 @@ class ShardCleanup:
         """Remove the files of moved shards once a current owner has all their rows."""
         store = self._storage.opened
         if store is None or not self._moved_away(store):
-            self._waiting = 0
+            self._waiting, self._earlier = 0, self._node.shards.all()
             return
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         removed, moved = 0, dict(self._moved_away(store))
@@ -134,7 +137,8 @@ class ShardCleanup:
             if shard is None or shard_id in self._storage.losses.older:
                 continue
             changes = shard.changes
-            if await is_held_by_an_owner(self._node, self._detector, shard_id, index, changes):
+            earlier = self._earlier[shard_id].shard.owners if shard_id in self._earlier else ()
+            if await is_held_by_an_owner(self._node, self._detector, shard_id, index, changes, earlier):
                 # The removal rechecks the latest metadata, because the shard may have moved back to this node.
                 gone = await asyncio.to_thread(self._remove_confirmed, store, shard, changes)
                 removed += gone

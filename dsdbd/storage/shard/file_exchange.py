@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
+import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -111,6 +113,14 @@ class FileExchange:
         for file in self.on_disk():
             deque(self.verify_in_steps(file), maxlen=0)
 
+    def verify_unless_recent(self, max_age_s: float) -> Iterator[int]:
+        """Do the work of ``verify`` in steps, omitting the files that this method or ``adopt`` has checked recently."""
+        root, verified_s = self._current_state().directory.path, self._current_state().generations.verified_s
+        for file in self.on_disk():
+            if time.monotonic() - verified_s.get(root / file.path, -math.inf) > max_age_s:
+                yield from self.verify_in_steps(file)
+                verified_s[root / file.path] = time.monotonic()
+
     def verify_in_steps(self, file: ListedFile, on_corrupt: Callable[[], None] = lambda: None) -> Iterator[int]:
         """Do the work of ``verify`` for one file, yielding the number of bytes after each row group.
 
@@ -194,6 +204,7 @@ class FileExchange:
         path.rename(target)
         try:
             durable_files.fsync_dir(target.parent)
+            self._current_state().generations.verified_s[target] = time.monotonic()
             return open_file(target, number, number)
         except BaseException:
             # A file that the shard does not track would resurrect deleted rows after a restart.

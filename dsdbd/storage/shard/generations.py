@@ -69,6 +69,8 @@ class Generations:
         self.before_first_load: WeakMethod[Callable[[], None]] | None = None
         """Looks for missing files, which a listing of the directory would silently omit."""
         self.was_loaded = False
+        self.verified_s: dict[Path, float] = {}
+        """The monotonic time at which each file was checked for a shard transfer."""
         self.corrupt_paths: set[Path] = set()
         self.corrupt_numbers: dict[Path, int] = {}
         """The highest number of a corrupt segment in each directory.
@@ -80,6 +82,7 @@ class Generations:
         """Record that a file is no longer part of the shard, although it may still be on disk."""
         with self._lock:
             self.removals += 1
+            self.verified_s.pop(path, None)
             if path.exists():
                 self._withdrawn.add(path)
 
