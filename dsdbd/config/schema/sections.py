@@ -566,6 +566,16 @@ class MonitorConfig(msgspec.Struct, frozen=True, kw_only=True):
     store_interval_s: Annotated[
         float, duration("store-interval", "10s", "Interval at which the statistics are stored.", least="1s")
     ]
+    store_shards: Annotated[
+        int,
+        integer(
+            "store-shards",
+            32,
+            "Newest shards of each retention policy that get their own rows; older shards are summed. 0: all shards.",
+            least=0,
+            most=1_000_000,
+        ),
+    ]
 
 
 class SubscriberConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
@@ -9,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.layout import same_layout
-from dsdbd.storage.reading.series_counts import Pacing, SeriesCounts, count_series
+from dsdbd.storage.reading.series_counts import Pacing, SeriesCounts, count_series, unindexed_measurements
 from dsdbd.storage.shard.shard import ShardSizes
 
 if TYPE_CHECKING:
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
 
 OLDER = "older"
 """The ``id`` tag of the rows that sum the older shards of a retention policy."""
-_NEWEST_SHARDS = 32
-"""The number of a retention policy's local shards that always have their own rows."""
 _NO_SIZES = ShardSizes(0, 0, 0, 0, False)
 
 
@@ -54,6 +53,7 @@ class _Shard:
     values: _Values = field(default_factory=_Values)
     listed: _Values = field(default_factory=_Values)
     contents: object = None
+    unindexed: tuple[str, ...] = ()
     pacing: Pacing = field(default_factory=Pacing)
 
 
@@ -65,20 +65,22 @@ class _Policy:
     """
 
     tags: dict[str, str]
+    newest: int
+    """The number of shards that always have their own rows."""
     shards: list[_Shard] = field(default_factory=list)
     older: _Values | None = None
     older_path: str = ""
 
     def rows(self, every_shard: bool) -> Iterator[StatisticsRow]:
         """Yield the rows of each shard, or those of the newest shards and the sum of the others."""
-        if len(self.shards) > _NEWEST_SHARDS:
+        if len(self.shards) > self.newest:
             self.older_path = self.shards[0].path.rpartition("/")[0]
         if self.older_path and not every_shard:
             if self.older is None:
-                each = (map(int.__sub__, one.values, one.listed) for one in self.shards[:-_NEWEST_SHARDS])
+                each = (map(int.__sub__, one.values, one.listed) for one in self.shards[: -self.newest])
                 self.older = _Values(*map(sum, zip(*each, strict=True)))
             yield from self.rows_of(OLDER, self.older_path, self.older)
-        for one in self.shards if every_shard else self.shards[-_NEWEST_SHARDS:]:
+        for one in self.shards if every_shard else self.shards[-self.newest :]:
             if not every_shard:
                 one.listed = _Values(one.values.points, one.values.writes)
             yield from self.rows_of(str(one.id), one.path, one.values)
@@ -97,6 +99,8 @@ class _Database:
     policies: dict[str, _Policy] = field(default_factory=dict)
     counts: SeriesCounts = field(default_factory=lambda: SeriesCounts(0, 0))
     is_counted: bool = False
+    unindexed: set[str] | None = None
+    """The measurements of the shards that are not in the series index, or None after a change."""
     pacing: Pacing = field(default_factory=Pacing)
 
     def count(self, store: Store) -> None:
@@ -104,7 +108,9 @@ class _Database:
         if self.is_counted or not self.pacing.is_due:
             return
         known = [one for policy in self.policies.values() for one in policy.shards]
-        indexed = self.pacing.run(lambda: count_series(filter(None, (store.shard(one.id) for one in known))))
+        if (names := self.unindexed) is None:
+            names = self.unindexed = set[str]().union(*(one.unindexed for one in known))
+        indexed = self.pacing.run(lambda: count_series(filter(None, (store.shard(one.id) for one in known)), names))
         single = [(one.sizes.measurements, one.sizes.series) for one in known if not one.sizes.has_deleted]
         self.counts, self.is_counted = SeriesCounts(*map(max, zip(indexed, *single, strict=True))), True
 
@@ -175,13 +181,16 @@ class StorageMetrics:
         for owner in self._node.metadata.state.databases.values():
             database = databases.get(owner.name) or _Database()
             policies, database.policies, database.is_counted = database.policies, {}, False
+            database.unindexed = None
             for place in lookups.shards_of(owner):
                 shard_id, name = place.shard.id, place.policy.name
                 if (shard := store.shard(shard_id)) is None:
                     continue
                 if name not in database.policies:
                     tags = {"database": owner.name, "id": "", "path": "", "retentionPolicy": name}
-                    database.policies[name] = _Policy(tags, older_path=policies.get(name, _Policy(tags)).older_path)
+                    older_path = policies[name].older_path if name in policies else ""
+                    newest = self._node.config.monitor.store_shards or sys.maxsize
+                    database.policies[name] = _Policy(tags, newest, older_path=older_path)
                 one = known[shard_id][2] if shard_id in known else _Shard(shard_id, str(shard.directory))
                 database.policies[name].shards.append(one)
                 self._databases[owner.name], self._shards[shard_id] = database, (database, database.policies[name], one)
@@ -193,8 +202,10 @@ class StorageMetrics:
         is_due, is_settled = one.pacing.is_due, not state.head_bytes and (state.is_numbered or not state.loaded)
         one.sizes = sizes = one.pacing.run(shard.sizes) if is_due else shard.sizes(count_series=False)
         values = _Values(shard.points, shard.writes, sizes.file_bytes, sizes.files, shard.head_bytes, sizes.series)
-        if values != one.values and all(one is not other for other in policy.shards[-_NEWEST_SHARDS:]):
+        if values != one.values and policy.older and all(one is not other for other in policy.shards[-policy.newest :]):
             policy.older = None
+        if (unindexed := unindexed_measurements(shard)) != one.unindexed:
+            one.unindexed, database.unindexed, database.is_counted = unindexed, None, False
         # After a delete, any write may re-create a series.
         contents = state.loaded, state.is_numbered, sizes[2:], shard.changes if sizes.has_deleted else 0
         database.is_counted &= contents == one.contents

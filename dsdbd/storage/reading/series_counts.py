@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -12,6 +13,7 @@ import numpy as np
 from dsdbd.model.columns import Bools
 from dsdbd.storage.blocks.value_table import fields_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.shard import Shard
 
@@ -51,8 +53,21 @@ class Pacing:
         return result
 
 
-def count_series(shards: Iterable[Shard]) -> SeriesCounts:
-    """Count the distinct measurements and series in the given shards.
+def unindexed_measurements(shard: Shard) -> tuple[str, ...]:
+    """Return the measurements without tombstones of a shard that ``count_series`` skips. Raises OSError."""
+    state = shard.state
+    if state.loaded and state.is_resident:
+        return ()
+    with state.lock:
+        names = {name for name in state.names() if state.fields.of(name)}
+    if not state.loaded and (shard.directory / MANIFEST_FILE).exists():
+        state.load_tombstones()
+        names.update(shard.manifest.estimate().names)
+    return tuple(map(sys.intern, sorted(names.difference(state.tombstones.measurements))))
+
+
+def count_series(shards: Iterable[Shard], other_measurements: Iterable[str] = ()) -> SeriesCounts:
+    """Count the distinct measurements and series in the given shards, including ``other_measurements``.
 
     A series is counted once per retention policy. Only the series that are in the index count, so that nothing is
     loaded just for counting. This takes milliseconds with thousands of measurements, so call it from a worker thread.
@@ -62,7 +77,7 @@ def count_series(shards: Iterable[Shard]) -> SeriesCounts:
     for schema in [shard.schema for shard in shards]:
         if schema.state.loaded and schema.state.is_resident:
             by_catalog[schema.state.catalog].append(schema)
-    names: set[str] = set()
+    names = set(other_measurements)
     series = 0
     for catalog, some in by_catalog.items():
         here = set().union(*map(_measurements, some))

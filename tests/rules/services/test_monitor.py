@@ -102,6 +102,27 @@ def test_meta_only_node_stores_statistics_and_logs_outage_once(cluster: InProces
     assert ["not stored" in line for line in events()] == [True, False]
 
 
+def test_every_shard_can_have_its_own_rows(cluster: InProcessCluster) -> None:
+    node = cluster.add(monitored=True, settings={"monitor": [*EVERY_SECOND["monitor"], "store-shards = 0"]}).start()
+    node.query("CREATE DATABASE d WITH SHARD DURATION 1d")
+    assert node.write("\n".join(f"m v=1 {day * 24}" for day in range(40)), db="d", precision="h").status == 204
+    cluster.advance(5)
+    ids = [one for name, one in last(node, "diskBytes", "shard", "database", "id") if name == "d"]
+    assert len(ids) == 40 and "older" not in ids
+
+
+def test_measurements_of_cold_shards_are_counted(cluster: InProcessCluster) -> None:
+    node = cluster.add().start()
+    node.query("CREATE DATABASE d WITH SHARD DURATION 1d")
+    lines = (f"m{day},pod={pod} v=1 {day * 24}" for day in range(4) for pod in range(1100))
+    assert node.write("\n".join(lines), db="d", precision="h").status == 204
+    assert node.stop() == 0
+    node.start()
+    wait_until(lambda: node.metric("dsdb_database_measurements", database="d") == 4, "all are counted", pause_s=0.2)
+    node.rows("DROP MEASUREMENT m0", db="d")
+    wait_until(lambda: node.metric("dsdb_database_measurements", database="d") == 3, "the drop counts", pause_s=0.2)
+
+
 def test_sums_over_shards_stay_exact_when_older_shards_share_a_row(cluster: InProcessCluster) -> None:
     node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     node.query("CREATE DATABASE d WITH SHARD DURATION 1d")
