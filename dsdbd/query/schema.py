@@ -163,7 +163,7 @@ def shard_schema(
     wanted = None if wanted is None else list(wanted)
     schemas: dict[str, MeasurementSchema] = {}
     for reader in readers:
-        for name, found in _summaries(reader, _names(reader, wanted)):
+        for name, found in summaries_of(reader, _names(reader, wanted)):
             if found.fields:
                 schema = MeasurementSchema(
                     found.fields, frozenset(found.tags), found.extents, None, mixed_fields_of(found)
@@ -172,7 +172,8 @@ def shard_schema(
     return schemas
 
 
-def _summaries(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
+def summaries_of(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
+    """Return the name and the summary of each measurement, in the given order."""
     if len(names) > 1 and isinstance(reader, MultiMeasurementReader):
         return reader.summaries(names)
     return [(name, reader.summary(name)) for name in names]

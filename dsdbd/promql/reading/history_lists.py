@@ -6,7 +6,7 @@ from collections.abc import Hashable
 
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage.cold.cold_shard import ColdShard
-from dsdbd.storage.nonblocking import check_may_scan, locked
+from dsdbd.storage.nonblocking import check_may_scan
 
 _SHARD_COST = 50
 
@@ -16,10 +16,8 @@ def version_if_covered(reader: ShardReader, min_ns: int, max_ns: int) -> Hashabl
     if not isinstance(reader, ColdShard):
         return None
     check_may_scan(_SHARD_COST)
-    shard = reader.shard
-    with locked(shard.state.lock):
-        version = None if shard.state.heads() else shard.disk_files.version()
+    version = reader.version()
     if version is None or (min_ns <= reader.start_ns and reader.end_ns - 1 <= max_ns):
         return version
-    parts = shard.manifest.current().parts
+    parts = reader.shard.manifest.current().parts
     return version if (parts.min_ns >= min_ns).all() and (parts.max_ns <= max_ns).all() else None

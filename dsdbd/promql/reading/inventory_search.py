@@ -16,6 +16,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher
 from dsdbd.promql.reading.metric_table import MetricGroup, metric_table
 from dsdbd.promql.reading.selection import Selection, inexact, tag_predicate
+from dsdbd.query.schema import summaries_of
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage import CatalogReader, Inventory
 from dsdbd.storage.inventory.tags import TagTable, marks
@@ -55,11 +56,11 @@ class InventorySearch:
         unsure = inventory.deleted_from[(table.has_several_fields & ~is_stable)[inventory.deleted_from]]
         if len(unsure):
             check_may_wait()
+            names, fields = [inventory.names[at] for at in unsure.tolist()], list(inventory.fields)
             if isinstance(reader, CatalogReader):
-                reader.load([inventory.names[at] for at in unsure.tolist()])
-            fields = list(inventory.fields)
-            for at in unsure.tolist():
-                fields[at] = frozenset(reader.summary(inventory.names[at]).fields.items())
+                reader.load(names)
+            for at, (_, summary) in zip(unsure.tolist(), summaries_of(reader, names), strict=True):
+                fields[at] = frozenset(summary.fields.items())
             table = metric_table(inventory.names, tuple(fields), selection.exact_names())
         self.has_one_metric: Bools = table.has_one_metric
         is_omitted = table.has_changed_types | (table.has_only_markers & ~is_stable)

@@ -52,7 +52,7 @@ class InventoryReader:
         """Read an inventory if that is worthwhile, and return the measurements that must still be read one by one."""
         if isinstance(reader, ColdShard) and (extract := self._of_cold(reader, times_ns)) is not None:
             self.found.add(extract)
-            return [name for name in extract.unsure if reader.summary(name).fields]
+            return [name for name, summary in reader.summaries(extract.unsure) if summary.fields]
         names = select_measurements(self._sources, reader.measurements())
         if (
             isinstance(reader, CatalogReader)

@@ -47,7 +47,11 @@ class JoinedSeries:
         bounds = self.name_codes.searchsorted(np.arange(len(self._names) + 1)).tolist()
         keys: list[bytes] = []
         for name, start, stop in zip(self._names, bounds, bounds[1:], strict=False):
-            keys += self._catalog.entry(name).keys(numbers[start:stop])
+            entry = self._catalog.entry(name)
+            if entry.has_index:
+                keys += entry.keys(numbers[start:stop])
+            else:
+                keys += map(entry.keys_from(0, len(entry)).__getitem__, numbers[start:stop].tolist())
         return keys
 
     @cached_property

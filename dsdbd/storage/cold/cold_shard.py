@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -13,12 +13,14 @@ from msgspec.structs import replace
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
 from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.cold.small_measurements import SmallMeasurements, small_measurements
 from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
+from dsdbd.storage.inventory.stored import stored_inventory
 from dsdbd.storage.manifest.contents import Part
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
@@ -36,6 +38,8 @@ _SELECTIONS_PER_CACHE = 8
 _KEY_BYTES = 150
 """The approximate memory used by each field or tag key of a cached summary."""
 _SCAN_COST = 10 * SHARD_COST
+_MANY_MEASUREMENTS = 16
+"""The number of measurements from which one pass over the shard is faster than examining each measurement."""
 
 
 class ColdShard:
@@ -67,15 +71,34 @@ class ColdShard:
         unsure = set(written).difference(names) | self.shard.state.tombstones.measurements
         if not unsure:
             return names
-        return sorted({*names} - unsure | {name for name in unsure if self.summary(name).fields})
+        found = {*names} - unsure
+        if len(unsure) >= _MANY_MEASUREMENTS and (inventory := stored_inventory(self.shard)) is not None:
+            certain, doubtful = map(inventory.measurements_of, inventory.times.between(MIN_NS, MAX_NS))
+            found.update(inventory.names_of(certain))
+            unsure = {*inventory.unlisted, *inventory.names_of(doubtful)} - found
+        return sorted(found | {name for name, one in self.summaries(sorted(unsure)) if one.fields})
 
-    def may_have_summaries(self, measurements: Iterable[str]) -> bool:
-        """Return True if any of the measurements has downsampling summaries."""
+    def may_have_summaries(self, measurements: Collection[str]) -> bool:
+        """Return False if none of the measurements has downsampling summaries."""
+        if len(measurements) >= _MANY_MEASUREMENTS and self.version() is not None:
+            return any(is_summary_field(key) for one in self.shard.manifest.current().schemas for key, _ in one.fields)
         return any(is_summary_field(key) for name in measurements for key in self._snapshot(name).types)
+
+    def version(self) -> Hashable:
+        """Return a value that identifies the shard's rows, or None if some of them have not been flushed."""
+        state = self.shard.state
+        with locked(state.lock):
+            return None if state.heads() else self.shard.disk_files.version()
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
         """Yield the name and the summary of each measurement."""
-        return ((name, self.summary(name)) for name in measurements)
+        small = None
+        if len(measurements) >= _MANY_MEASUREMENTS:
+            # Without tombstones, the manifest has the summaries, so the table is used only if it is cached or tiny.
+            unsure = self.shard.state.tombstones.measurements & set(measurements)
+            small = small_measurements(self.shard, len(unsure), self._cache)
+        for name in measurements:
+            yield name, self.summary(name) if small is None or name not in small.names else small.summary(name)
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimate and time range."""
@@ -90,6 +113,9 @@ class ColdShard:
         known: MeasurementSummary | None = None if snapshot.unflushed else self._cache.get(key)
         if known is not None:
             return known
+        small: SmallMeasurements | None = self._cache.get((snapshot.version, SmallMeasurements))
+        if small is not None and snapshot.name in small.names:
+            return small.summary(snapshot.name)
         check_may_read()
         # A few series usually prove that every field and tag key still exists.
         wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=True)
@@ -124,6 +150,18 @@ class ColdShard:
         wanted = Wanted(request.predicate, frozenset(request.fields), not request.only_with_values)
         for batch in self._read(name, wanted, partial(self._scan, request), request.min_ns, request.max_ns):
             yield from changed_types.of_one_type(batch, changed)
+
+    def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, ColdShard]]:
+        """Return the rows of the small measurements, and a reader for each other measurement."""
+        if self.between(request.min_ns, request.max_ns) is None:
+            return [], {}
+        small = small_measurements(self.shard, len(request.measurements), self._cache)
+        if small is None:
+            return [], dict.fromkeys(request.measurements, self)
+        left = dict.fromkeys(set(request.measurements) - small.names, self)
+        request = replace(request, measurements=list(small.names.intersection(request.measurements)))
+        batches = map(small.values.scan, [request, *changed_types.of_other_types(request)])
+        return [batch for batch in batches if batch is not None], left
 
     def _scan(self, request: ScanRequest, snapshot: Snapshot, selection: Selection) -> Iterator[ScanChunk]:
         types = {key: snapshot.types[key] for key in request.fields if key in snapshot.types}

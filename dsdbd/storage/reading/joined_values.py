@@ -15,7 +15,7 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType, add_type, has_changed_types
-from dsdbd.model.predicate import EVERY_SERIES
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk
 from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.rows import Rows
@@ -160,6 +160,13 @@ class JoinedValues:
         chosen: Bools = np.zeros(len(self.names), np.bool_)
         chosen[[code for name in measurements if (code := self._codes.get(name)) is not None]] = True
         return chosen
+
+    def ranges(self, measurements: Sequence[str], predicate: TagPredicate | None) -> tuple[Int64s, Int64s]:
+        """Return the half-open ranges of ``table`` that hold the matching series of some measurements."""
+        runs = np.flatnonzero(self._chosen(measurements)[self._name_of_run])
+        if predicate is not None:
+            runs = runs[self.series.matching(predicate)[self.series.of_run[runs]]]
+        return self._bounds[runs], self._bounds[runs + 1]
 
     def scan(self, request: MultiScanRequest) -> ScanChunk | None:
         """Return the requested rows of many measurements, grouped by series, or None if there are none."""

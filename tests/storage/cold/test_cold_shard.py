@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import random
 from collections.abc import Iterator
@@ -14,17 +15,31 @@ from msgspec.structs import replace
 
 from dsdbd.errors import FieldTypeConflict, RequestError
 from dsdbd.model.columns import Batch
+from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
-from dsdbd.model.scan import ScanRequest
+from dsdbd.model.scan import MultiScanRequest, ScanRequest
 from dsdbd.storage import ColdShard, ShardKey, ShardReaders, ShardSet, Store, residency
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.cold import selection
+from dsdbd.storage.cold import cold_shard, selection, small_measurements
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.segment import shared_segment
+from dsdbd.storage.shard import placement
 from dsdbd.system.memory.memory_budget import MemoryBudget
 from dsdbd.system.memory.query_memory import QueryMemory
 from tests.helpers.examples import by_profile
-from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, files_held_open, make_points, open_store, put, scan, whole
+from tests.storage.storage_model import (
+    KEY,
+    MAX_NS,
+    MIN_NS,
+    as_points,
+    files_held_open,
+    make_points,
+    open_store,
+    put,
+    rows_of,
+    scan,
+    whole,
+)
 
 HOSTS = ["", "a", "ab", "b", "a b", "a,zone=za", "ü", "c\\d", *(f"h{number}" for number in range(20))]
 NAMES = ["m", "n", "o p", "q"]
@@ -78,6 +93,7 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
     monkeypatch.setattr(selection, "_SAMPLE_SERIES", 2)
     monkeypatch.setattr(shared_segment, "GROUP_ROWS", chance.choice([7, 1_000]))
     monkeypatch.setattr(residency, "_MAX_SMALL_SHARD_FILES", -1)
+    monkeypatch.setattr(cold_shard, "_MANY_MEASUREMENTS", 1 if seed % 2 else 16)
     predicates = [EVERY_SERIES, *(any_predicate(chance) for _ in range(5))]
     try:
         for version in range(1, 30):
@@ -102,6 +118,49 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
         assert store.problems() == []
     finally:
         plain.close()
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=40)))
+def test_combined_reads_equal_separate_reads(store: Store, tmp_path: Path, monkeypatch, seed: int) -> None:
+    chance, combined_rows = random.Random(seed), 0
+    monkeypatch.setattr(cold_shard, "_MANY_MEASUREMENTS", 1)
+    monkeypatch.setattr(small_measurements, "_MAX_VALUES", chance.choice([30, 1_000]))
+    monkeypatch.setattr(shared_segment, "GROUP_ROWS", chance.choice([7, 1_000]))
+    monkeypatch.setattr(placement, "_MAX_DEDICATED_FILES_PER_FLUSH", 0)
+    types = {"f": FieldType.FLOAT, "i": FieldType.INTEGER, "s": FieldType.STRING}
+    with closing(open_store(tmp_path / "plain")) as plain:
+        for one, name in itertools.product((store, plain), NAMES):
+            put(one, 1, [(host, 25, {"f": 1.0}) for host in HOSTS[:8]], measurement=name)
+        for version in range(2, 30):
+            change([store, plain], chance, version)
+            if chance.random() < 0.8:
+                store.flush()
+            expected, found, names = whole(plain.shard(1)), cold(store), chance.sample(NAMES, 3)
+            assert found.measurements() == expected.measurements()
+            assert [one[:2] for _, one in found.summaries(names)] == [expected.summary(name)[:2] for name in names]
+            within = {
+                "predicate": chance.choice([EVERY_SERIES, any_predicate(chance)]),
+                "min_ns": chance.choice([MIN_NS, 20]),
+                "max_ns": MAX_NS,
+            }
+            chunks, left = found.scan_many(MultiScanRequest(measurements=names, types=types, **within))
+            rows = [row for chunk in chunks for row in rows_of(as_points(chunk))]
+            assert sorted(rows) == sorted(row for name in names - left.keys() for row in scan(expected, name, **within))
+            combined_rows += len(rows)
+    assert combined_rows
+
+
+def test_combined_read_leaves_a_missing_file_to_separate_reads(store: Store) -> None:
+    for name in NAMES:
+        put(store, 1, [("a", 1, {"f": 1.0})], measurement=name)
+    store.index.unload(store.shards())
+    (file,) = store.shard(1).manifest.current().files
+    (store.shard(1).directory / file.path).unlink()
+    request = MultiScanRequest(
+        measurements=["m"], types={"f": FieldType.FLOAT}, predicate=EVERY_SERIES, min_ns=0, max_ns=MAX_NS
+    )
+    chunks, left = cold(store).scan_many(request)
+    assert chunks == scan(left["m"]) == [] and store.quarantine.may_lack(1, ["m"])
 
 
 def write_weeks(store: Store, weeks: int, pods: int, width: int = 8) -> None:
