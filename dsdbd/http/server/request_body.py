@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 _INLINE_BYTES = 4096
 """The maximum size of a body that is decompressed on the event loop. It expands to at most 4 MB in milliseconds."""
+_SNAPPY = pa.Codec("snappy")
 _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"
@@ -107,7 +108,7 @@ def decompress_snappy(packed: bytes, limit_bytes: int) -> bytes:
     if size > limit_bytes:
         raise _too_large()
     try:
-        unpacked: bytes = pa.decompress(packed, decompressed_size=size, codec="snappy", asbytes=True)
+        unpacked: bytes = _SNAPPY.decompress(packed, size, asbytes=True)
     except (OSError, ValueError) as error:
         raise RequestError(
             "the request body is not valid snappy data, although its Content-Encoding is snappy"

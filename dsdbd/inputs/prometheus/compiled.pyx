@@ -38,22 +38,22 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
         size_t samples
         int32_t known
         cbool is_plain
-    cdef cppclass Request:
-        vector[Series] series
-        vector[Sample] samples
-        cbool read(string_view, int64_t) except +
     cdef cppclass LabelTable:
         int32_t find(string_view, uint64_t)
         void find_all(Series*, size_t)
         int32_t add(string_view, uint64_t) except +
+    cdef cppclass Request:
+        vector[Series] series
+        vector[Sample] samples
+        cbool read(string_view, int64_t, const LabelTable*) except +
     cbool make_key(string_view, size_t, string_view&, string&) except +
 
 cdef int64_t _NS = 1_000_000
 cdef int64_t _MOST_MS = MAX_TIME_NS // _NS
 cdef size_t _MOST_PLAIN_BYTES = MAX_KEY_BYTES // 4
 """Labels up to this size always produce a series key within the key length limit."""
-cdef size_t _BRIEF_BYTES = 16 << 10
-"""Bodies up to this size are parsed with the GIL held, because reacquiring it could take longer than parsing."""
+cdef size_t _BRIEF_BYTES = 512 << 10
+"""Bodies up to this size are parsed with the GIL held, which gives access to the cache and takes under 1 ms."""
 cdef int64_t _ENTRY_BYTES = ENTRY_BYTES
 cdef size_t _SERIES_AT_ONCE = 10_000
 """The GIL is released briefly after this many series, so that other threads can run."""
@@ -110,17 +110,18 @@ cdef class RequestReader:
         cdef string_view text = string_view(PyBytes_AS_STRING(body), PyBytes_GET_SIZE(body))
         cdef Request* request = new Request()
         cdef cbool is_read
+        cdef _Generation searched = self.recent  # the generation can change before the request is finished
         try:
             if text.size() <= _BRIEF_BYTES:
-                is_read = request.read(text, _MOST_MS)
+                is_read = request.read(text, _MOST_MS, &searched.numbers)
             else:
                 with nogil:
-                    is_read = request.read(text, _MOST_MS)
-            return self._samples(request) if is_read else None
+                    is_read = request.read(text, _MOST_MS, NULL)
+            return self._samples(request, searched) if is_read else None
         finally:
             del request
 
-    cdef object _samples(self, Request* request):
+    cdef object _samples(self, Request* request, _Generation searched):
         cdef Series* series
         cdef Sample* sample
         cdef size_t number, at = 0, end = 0
@@ -129,7 +130,6 @@ cdef class RequestReader:
         cdef list keys = [], fields = [], others = []
         cdef dict places = {}
         cdef object last = None, field, marker
-        cdef _Generation searched = self.recent
         count = request.samples.size()
         # Bytes are cheaper to create and to access than arrays.
         key_of, field_of, number_of = _buffer(count * 4), _buffer(count * 4), _buffer(count * 4)
@@ -143,7 +143,6 @@ cdef class RequestReader:
             series = &request.series[number]
             at, end = end, end + series.samples
             if number % _BLOCK_SERIES == 0:
-                searched = self.recent  # the generation can change before the block is finished
                 searched.find_all(series, min(_BLOCK_SERIES, request.series.size() - number))
             if series.known >= 0:
                 key, field = searched.keys[series.known], searched.fields[series.known]

@@ -88,7 +88,7 @@ struct Sample {
 
 // A series in a request. ``samples`` is its number of entries in ``Request::samples``, which is ordered by series.
 // ``is_plain`` is true if the series contains only labels and samples with valid timestamps. ``known`` is the
-// result of ``LabelTable::find_all``.
+// index of its labels in a ``LabelTable``, or -1. ``hash`` is valid only in the latter case.
 struct Series {
     string_view labels = "";
     uint64_t hash = 0;
@@ -114,13 +114,102 @@ inline uint64_t hash_labels(string_view text) {
     return hash;
 }
 
+// A hash table that maps the raw bytes of a label set to a series index.
+class LabelTable {
+public:
+    // Returns the index of a label set, or -1 if it is not in the table.
+    int32_t find(string_view labels, uint64_t hash) const {
+        const size_t mask = slots_.size() - 1;
+        for (size_t at = hash & mask; slots_[at].number >= 0; at = (at + 1) & mask)
+            if (slots_[at].hash == hash && string_view(slots_[at].labels, slots_[at].size) == labels)
+                return slots_[at].number;
+        return -1;
+    }
+
+    // Returns the label set with the given index if ``text`` starts with it, and otherwise an empty string.
+    string_view prefix_of(string_view text, int32_t number) const {
+        if (size_t(number) >= labels_.size()) return {};
+        const string_view labels = labels_[number];
+        return text.substr(0, labels.size()) == labels ? labels : string_view();
+    }
+
+    // Completes ``known`` in a few dozen series. Successive requests have different series, so nearly every lookup
+    // misses the CPU caches. The first two passes let the CPU wait for the memory of all lookups at the same time.
+    void find_all(Series* series, size_t count) const {
+        const size_t mask = slots_.size() - 1;
+        for (size_t at = 0; at < count; at++) __builtin_prefetch(&slots_[series[at].hash & mask]);
+        for (size_t at = 0; at < count; at++) {
+            if (series[at].known >= 0) continue;
+            const Slot& slot = slots_[series[at].hash & mask];
+            for (size_t offset = 0; offset < std::min(slot.size, PREFETCHED_BYTES); offset += CACHE_LINE_BYTES)
+                __builtin_prefetch(slot.labels + offset);
+        }
+        for (size_t at = 0; at < count; at++)
+            if (series[at].is_plain && series[at].known < 0)
+                series[at].known = find(series[at].labels, series[at].hash);
+    }
+
+    // Adds a label set that is not in the table yet, and returns its new index.
+    int32_t add(string_view labels, uint64_t hash) {
+        const int32_t number = int32_t(labels_.size());
+        if (labels_.size() * 2 >= slots_.size()) grow();
+        labels_.emplace_back(copy(labels), labels.size());
+        place(Slot{hash, labels_.back().data(), uint32_t(labels.size()), number});
+        return number;
+    }
+
+private:
+    static constexpr uint32_t CACHE_LINE_BYTES = 64, PREFETCHED_BYTES = 512;
+    static constexpr size_t CHUNK_BYTES = 32 << 10;
+
+    struct Slot {
+        uint64_t hash = 0;
+        const char* labels = nullptr;
+        uint32_t size = 0;
+        int32_t number = -1;
+    };
+    std::vector<Slot> slots_ = std::vector<Slot>(64);
+    // The label sets in the order of their first request, which later requests usually repeat.
+    std::deque<std::vector<char>> chunks_;
+    std::vector<string_view> labels_;
+
+    // Returns a copy of a label set. The copy never moves, because a chunk does not grow beyond its capacity.
+    const char* copy(string_view labels) {
+        if (chunks_.empty() || chunks_.back().capacity() - chunks_.back().size() < labels.size())
+            chunks_.emplace_back().reserve(std::max(CHUNK_BYTES, labels.size()));
+        std::vector<char>& chunk = chunks_.back();
+        const size_t start = chunk.size();
+        chunk.insert(chunk.end(), labels.begin(), labels.end());
+        return chunk.data() + start;
+    }
+
+    void place(const Slot& slot) {
+        const size_t mask = slots_.size() - 1;
+        size_t at = slot.hash & mask;
+        while (slots_[at].number >= 0) at = (at + 1) & mask;
+        slots_[at] = slot;
+    }
+
+    void grow() {
+        std::vector<Slot> before(slots_.size() * 2);
+        before.swap(slots_);
+        for (const Slot& slot : before)
+            if (slot.number >= 0) place(slot);
+    }
+};
+
 class Request {
 public:
     std::vector<Series> series;
     std::vector<Sample> samples;
 
     // Parses a body. Returns false if it is invalid or requires the Python parser.
-    bool read(string_view body, int64_t most_ms) {
+    //
+    // Senders repeat the order of their series. If ``table`` is not null, each series is therefore first compared with
+    // the table's entry after that of the previous series. A match needs neither parsing of its labels nor a hash.
+    bool read(string_view body, int64_t most_ms, const LabelTable* table) {
+        int32_t previous = -1;
+        size_t misses = 0;
         const size_t expected = std::min(body.size() / 100, size_t(4096));
         series.reserve(expected);
         samples.reserve(expected);
@@ -131,10 +220,22 @@ public:
             if (field.kind != BYTES) return false;
             const size_t before = samples.size();
             Series found;
+            const size_t matched = previous < 0 ? 0 : table->prefix_of(field.bytes, previous + 1).size();
+            found.labels = field.bytes.substr(0, matched ? matched : short_labels_size(field.bytes));
             found.is_plain = read_series(field.bytes, most_ms, found.labels);
             if (!found.is_plain) samples.resize(before);
             found.samples = samples.size() - before;
-            found.hash = hash_labels(found.labels);
+            if (matched && found.is_plain && found.labels.size() == matched) {
+                found.known = previous + 1;
+                misses = 0;
+            } else {
+                found.hash = hash_labels(found.labels);
+                // A single lookup is slower than ``find_all``, so it becomes rarer while the order does not match.
+                const bool is_due = (misses & (misses - 1)) == 0;
+                if (table && found.is_plain && is_due) found.known = table->find(found.labels, found.hash);
+                misses++;
+            }
+            previous = found.known;
             series.push_back(found);
         }
         return !message.is_broken();
@@ -152,8 +253,8 @@ private:
         return size;
     }
 
+    // Reads the part of a series that follows ``labels``, which is extended if there are more labels.
     bool read_series(string_view text, int64_t most_ms, string_view& labels) {
-        labels = text.substr(0, short_labels_size(text));
         Message message(text.substr(labels.size()));
         Field field;
         while (message.next(field)) {
@@ -187,79 +288,6 @@ private:
         }
         samples.push_back(sample);
         return !message.is_broken() && -most_ms <= sample.time_ms && sample.time_ms <= most_ms;
-    }
-};
-
-// A hash table that maps the raw bytes of a label set to a series index.
-class LabelTable {
-public:
-    // Returns the index of a label set, or -1 if it is not in the table.
-    int32_t find(string_view labels, uint64_t hash) const {
-        const size_t mask = slots_.size() - 1;
-        for (size_t at = hash & mask; slots_[at].number >= 0; at = (at + 1) & mask)
-            if (slots_[at].hash == hash && string_view(slots_[at].labels, slots_[at].size) == labels)
-                return slots_[at].number;
-        return -1;
-    }
-
-    // Sets ``known`` in each of a few dozen series. Successive requests have different series, so nearly every lookup
-    // misses the CPU caches. The first two passes let the CPU wait for the memory of all lookups at the same time.
-    void find_all(Series* series, size_t count) const {
-        const size_t mask = slots_.size() - 1;
-        for (size_t at = 0; at < count; at++) __builtin_prefetch(&slots_[series[at].hash & mask]);
-        for (size_t at = 0; at < count; at++) {
-            const Slot& slot = slots_[series[at].hash & mask];
-            for (size_t offset = 0; offset < std::min(slot.size, PREFETCHED_BYTES); offset += CACHE_LINE_BYTES)
-                __builtin_prefetch(slot.labels + offset);
-        }
-        for (size_t at = 0; at < count; at++)
-            series[at].known = series[at].is_plain ? find(series[at].labels, series[at].hash) : -1;
-    }
-
-    // Adds a label set that is not in the table yet, and returns its new index.
-    int32_t add(string_view labels, uint64_t hash) {
-        if (size_t(count_) * 2 >= slots_.size()) grow();
-        place(Slot{hash, copy(labels), uint32_t(labels.size()), count_});
-        return count_++;
-    }
-
-private:
-    static constexpr uint32_t CACHE_LINE_BYTES = 64, PREFETCHED_BYTES = 512;
-    static constexpr size_t CHUNK_BYTES = 32 << 10;
-
-    struct Slot {
-        uint64_t hash = 0;
-        const char* labels = nullptr;
-        uint32_t size = 0;
-        int32_t number = -1;
-    };
-    std::vector<Slot> slots_ = std::vector<Slot>(64);
-    // The label sets in the order of their first request, which later requests usually repeat.
-    std::deque<std::vector<char>> chunks_;
-    int32_t count_ = 0;
-
-    // Returns a copy of a label set. The copy never moves, because a chunk does not grow beyond its capacity.
-    const char* copy(string_view labels) {
-        if (chunks_.empty() || chunks_.back().capacity() - chunks_.back().size() < labels.size())
-            chunks_.emplace_back().reserve(std::max(CHUNK_BYTES, labels.size()));
-        std::vector<char>& chunk = chunks_.back();
-        const size_t start = chunk.size();
-        chunk.insert(chunk.end(), labels.begin(), labels.end());
-        return chunk.data() + start;
-    }
-
-    void place(const Slot& slot) {
-        const size_t mask = slots_.size() - 1;
-        size_t at = slot.hash & mask;
-        while (slots_[at].number >= 0) at = (at + 1) & mask;
-        slots_[at] = slot;
-    }
-
-    void grow() {
-        std::vector<Slot> before(slots_.size() * 2);
-        before.swap(slots_);
-        for (const Slot& slot : before)
-            if (slot.number >= 0) place(slot);
     }
 };
 

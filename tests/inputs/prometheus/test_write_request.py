@@ -202,7 +202,8 @@ def outcome(read: Callable[[bytes], RemoteWrite], body: bytes) -> object:
         parsed = read(body)
     except RequestError as error:
         return error.message
-    assert len(rows(parsed)) == parsed.rows <= len(body)
+    # The marker of a histogram is a second field of one of its points.
+    assert len(rows(parsed)) - parsed.histograms <= parsed.rows <= min(len(rows(parsed)), len(body))
     return answer(parsed)
 
 
@@ -213,3 +214,19 @@ def answer(parsed: RemoteWrite) -> tuple[object, ...]:
     assert set(parsed.points.key_of.tolist()) == set(range(len(parsed.points.keys)))
     about = parsed.errors, parsed.rows, parsed.error_count, parsed.conflict_count, parsed.samples, parsed.histograms
     return rows(parsed), about
+
+
+@pytest.mark.parametrize("cache_bytes", [4_000, 1 << 20])
+def test_a_partly_repeated_order_of_series_is_parsed_as_in_python(cache_bytes: int) -> None:
+    """Some label sets extend the label set that the compiled parser expects next, or are a prefix of it."""
+    chance, reader, plain = random.Random(1), RemoteWriteReader(cache_bytes), RemoteWriteReader(is_compiled=False)
+    for turn in range(60):
+        sent = []
+        for number in range(chance.choice([4, 80])):
+            labels = {"__name__": f"m{number % 3}", "n": str(number)}
+            one = series(chance.choice([*[labels] * 8, labels | {"z": "1"}, {"__name__": "m1"}]), (turn, number))
+            sent.append(one + chance.choice([*[b""] * 20, series({"y": "after the sample"}), b"\x0a"]))
+        if turn % 5 == 4:
+            chance.shuffle(sent)
+        found, expected = reader.read(request_1(*sent)), plain.read(request_1(*sent))
+        assert (rows(found), found.error_count) == (rows(expected), expected.error_count)
