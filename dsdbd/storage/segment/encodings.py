@@ -39,6 +39,7 @@ _MIN_REPEATED_FRACTION = 0.04
 _MIN_SAVING_FRACTION = 0.03
 _MIN_SAVING_BYTES_PER_VALUE = 0.06
 """An alternative encoding must save the sum of both amounts, because a smaller difference may be a sampling error."""
+_MAX_TRIVIAL_BYTES_PER_VALUE = 0.02
 
 
 def choose_encoding(values: npt.NDArray[Any], *, thorough: bool = False) -> str:
@@ -73,7 +74,17 @@ def time_and_version_encodings(time_ns: Int64s, versions: Int64s) -> dict[str, s
     """
     micros, nanos = np.divmod(_sample(time_ns, _MAX_SAMPLE_VALUES), 1000)
     columns = {TIME: micros, NANOS: nanos.astype(np.int32), VERSION: versions}
-    return {name: choose_encoding(values, thorough=True) for name, values in columns.items()}
+    return {
+        name: PLAIN if name != VERSION and _is_trivial(values) else choose_encoding(values, thorough=True)
+        for name, values in columns.items()
+    }
+
+
+def _is_trivial(sample: npt.NDArray[Any]) -> bool:
+    """Return True if a full sample compresses to almost nothing as ``PLAIN``, which is the fastest encoding."""
+    if len(sample) < _MAX_SAMPLE_VALUES or np.count_nonzero(sample == sample[0]) < _MIN_VALUES_TO_SAMPLE:
+        return False
+    return _bytes_per_value(sample, PLAIN) < _MAX_TRIVIAL_BYTES_PER_VALUE
 
 
 def writer_options(encodings: Mapping[str, str], strings: Iterable[str] = ()) -> dict[str, Any]:

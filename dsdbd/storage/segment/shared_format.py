@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 import numpy as np
+from isal import isal_zlib
 
 from dsdbd.decoding import decode_json, decode_msgpack
 from dsdbd.errors import CorruptData
@@ -121,7 +122,7 @@ def encode_columns(names: ColumnNames, bounds: ColumnBounds) -> bytes:
     texts, places = names[:3], [array.astype("<i4").tobytes() for array in names[3:]]
     packed = msgspec.msgpack.encode(_Names(*texts, places))
     numbers = np.stack(bounds).astype("<i8").tobytes()
-    return msgspec.msgpack.encode(_Table(zlib.compress(packed, 1), zlib.compress(numbers, 1)))
+    return msgspec.msgpack.encode(_Table(isal_zlib.compress(packed, 1), isal_zlib.compress(numbers, 1)))
 
 
 class ColumnTable:

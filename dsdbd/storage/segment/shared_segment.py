@@ -106,9 +106,11 @@ def _options(values: ValueTable) -> dict[str, Any]:
     """Return the Parquet options for a file that starts with ``values``. They apply to all row groups."""
     encodings = time_and_version_encodings(values.time_ns, values.version)
     starts = values.starts()
-    kinds = type_codes(fields_of(values.column[starts])).astype(np.int8).repeat(np.diff(starts, append=len(values)))
+    kinds, counts = type_codes(fields_of(values.column[starts])), np.diff(starts, append=len(values))
     for kind, dtype in ((FieldType.FLOAT, np.float64), (FieldType.INTEGER, np.int64)):
-        encodings[kind.value] = choose_encoding(values.words[kinds == TYPES.index(kind)].view(dtype))
+        mine = kinds == TYPES.index(kind)
+        words = values.words if mine.all() else values.words[expand(starts[mine], (starts + counts)[mine])]
+        encodings[kind.value] = choose_encoding(words.view(dtype))
     # Statistics for series and fields are slow to compute, and those for measurements exclude the same row groups.
     statistics = [name for name in _SCHEMA.names if name not in ("series", "field")]
     return writer_options(encodings, _STRING_COLUMNS) | {
@@ -434,8 +436,9 @@ class SharedSegment:
         table = reader.read_row_group(group, names, use_threads=False)
         if len(table) != stop - start:
             raise CorruptData("the row count of a row group does not match the footer")
-        nanos = table.column(NANOS).to_numpy().astype(np.int64)
-        times: Int64s = table.column(TIME).cast(pa.int64()).to_numpy() * 1000 + nanos
+        times: Int64s = table.column(TIME).to_numpy().view(np.int64) * 1000
+        if (nanos := table.column(NANOS).to_numpy()).any():
+            times += nanos
         words: Int64s = np.zeros(len(table), np.int64)
         texts: Any = pa.array([], pa.string())
         for code, kind in held:

@@ -230,7 +230,8 @@ class SegmentWriter:
     def _write_group(self, rows: Rows) -> None:
         starts = series_starts(rows.series)
         lengths = np.diff(np.append(starts, len(rows)))
-        arrays = [texts.array(rows.series[starts], lengths) for texts in self._tags.values()]
+        series = rows.series[starts]
+        arrays = [texts.column(series, lengths, len(rows)) for texts in self._tags.values()]
         arrays += self._time_arrays(rows.time_ns)
         first_value = len(arrays)
         for key, field_type in self._types.items():
@@ -285,6 +286,16 @@ class _TagDictionary:
         self.is_partial = bool((self._codes < 0).any())
         self._values = StringDictionary.of(tag.values).take(kept)
         self._few = self._values.to_pylist() if len(kept) <= _MAX_LISTED_TAG_VALUES else None
+        self._constant: Any = ()
+
+    def column(self, series: Int64s, lengths: Int64s, rows: int) -> Any:
+        """Return the tag's column for a row group. All row groups share the array of a tag with only one value."""
+        if self.is_partial or len(self._values) > 1:
+            return self.array(series, lengths)
+        if len(self._constant) < rows:
+            texts = self.array(series[:1]).dictionary
+            self._constant = pa.DictionaryArray.from_arrays(np.zeros(rows, np.int32), texts, safe=False)
+        return self._constant.slice(0, rows)
 
     def array(self, series: Int64s, lengths: Int64s | None = None, *, large: bool = False) -> Any:
         """Return a dictionary array of the tag for the given series, each repeated ``lengths`` times.

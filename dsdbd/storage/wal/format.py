@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import enum
 import struct
-import zlib
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from isal.isal_zlib import crc32
 
 from dsdbd import limits
 from dsdbd.errors import CorruptData
@@ -91,7 +92,7 @@ def encode_record(record: Record) -> list[bytes | memoryview]:
     policy = record.key.policy.encode()
     head = _BODY.pack(_MARKER, record.kind, record.key.shard_id, len(database), len(policy)) + database + policy
     length = len(head) + len(record.payload)
-    check = zlib.crc32(record.payload, zlib.crc32(head, zlib.crc32(length.to_bytes(4, "little"))))
+    check = crc32(record.payload, crc32(head, crc32(length.to_bytes(4, "little"))))
     return [_FRAME.pack(length, check) + head, record.payload]
 
 
@@ -175,7 +176,7 @@ def _read_one(data: memoryview, at: int) -> tuple[Record | None, int | None]:
     if end > len(data) or not _BODY.size <= length <= limits.MAX_INTERNAL_BODY_BYTES:
         return None, end
     body = data[body_at:end]
-    if zlib.crc32(body, zlib.crc32(data[at : at + 4])) != check:
+    if crc32(body, crc32(data[at : at + 4])) != check:
         return None, end
     try:
         return decode_body(body), end
