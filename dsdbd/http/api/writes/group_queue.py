@@ -25,15 +25,18 @@ class _Queue(Generic[_Write]):
     The queue is bounded by the memory budget for request bodies.
     """
 
-    __slots__ = ("current", "timer", "writes")
+    __slots__ = ("current", "is_scheduled", "size_bytes", "timer", "writes")
 
     def __init__(self) -> None:
         self.writes: deque[tuple[_Write, int]] = deque()
         """The requests, each with its size in bytes."""
+        self.size_bytes = 0
+        self.is_scheduled = False
+        """Whether ``current`` has yet to take its requests from the queue."""
         self.current: asyncio.Task[None] | None = None
         """The task that stores the most recent group of coalesced write requests.
 
-        Storing two groups concurrently would halve their size and double the number of WAL syncs.
+        Storing two groups concurrently before they are full would halve their size and double the number of WAL syncs.
         """
         self.timer: asyncio.TimerHandle | None = None
 
@@ -58,7 +61,9 @@ class GroupQueue(Generic[_Write]):
         if queue is None:
             queue = self._queues[target] = _Queue()
         queue.writes.append((write, size_bytes))
-        if queue.current is None:
+        queue.size_bytes += size_bytes
+        # A full group gains nothing by waiting, and is prepared while the previous group waits for the disk.
+        if queue.current is None or (queue.size_bytes + size_bytes > self._max_bytes and not queue.is_scheduled):
             self._start(target, queue)
         elif queue.timer is None:
             queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._start, target, queue)
@@ -66,6 +71,7 @@ class GroupQueue(Generic[_Write]):
     def _start(self, target: Target, queue: _Queue[_Write]) -> None:
         """Schedule the queued write requests to be stored after this event loop iteration, so that more can join."""
         queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
+        queue.is_scheduled = True
         self._tasks.add(task)
 
     async def _store_group(self, target: Target, queue: _Queue[_Write]) -> None:
@@ -78,6 +84,8 @@ class GroupQueue(Generic[_Write]):
             write, size_bytes = queue.writes.popleft()
             group.append(write)
             free_bytes -= size_bytes
+        queue.size_bytes -= self._max_bytes - free_bytes
+        queue.is_scheduled = False
         if queue.writes:
             self._start(target, queue)
         try:

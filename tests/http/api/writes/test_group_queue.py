@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from dsdbd.http.api.writes.formats import Target
 from dsdbd.http.api.writes.group_queue import GroupQueue
 
@@ -43,3 +45,22 @@ def test_stalled_group_does_not_block_the_next_group() -> None:
         return await asyncio.wait_for(groups.get(), 20)
 
     assert asyncio.run(run()) == [2, 3]
+
+
+def test_only_a_full_group_starts_without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdbd.http.api.writes.group_queue._MAX_WAIT_S", 3_600)
+
+    async def run() -> list[list[int]]:
+        groups: list[list[int]] = []
+
+        async def store(_: Target, writes: list[int]) -> None:
+            groups.append(writes)
+            await asyncio.Event().wait()
+
+        queue: GroupQueue[int] = GroupQueue(store, 10)
+        for write in range(7):
+            queue.add(A, write, 3)
+            await asyncio.sleep(0)
+        return list(groups)
+
+    assert asyncio.run(run()) == [[0], [1, 2, 3], [4, 5, 6]]
