@@ -145,6 +145,9 @@ def _with_gaps(cells: list[tuple[int, Column]], rows: int) -> Iterator[Column]:
 
 def join_fields(parts: Iterable[Rows]) -> list[Rows]:
     """Combine single-field batches that have identical series, timestamps and versions into multi-field rows."""
+    parts = list(parts)
+    if len(parts) < 2:
+        return parts
     joined: dict[tuple[bytes, ...], tuple[Rows, dict[str, Column]]] = {}
     for part in parts:
         place = part.time_ns.tobytes(), part.series.tobytes(), part.version.tobytes()

@@ -65,7 +65,8 @@ class SharedRows:
 
     def series(self) -> Int64s:
         """Return the distinct IDs of the series that have rows."""
-        return np.unique(np.concatenate([series_of(self.file.columns[places]) for _, places in self._columns]))
+        found = np.concatenate([series_of(self.file.columns[places]) for _, places in self._columns])
+        return np.sort(found) if len(self._columns) == 1 else np.unique(found)
 
     def rows_of(self, fields: Container[str] | None = None, series: Int64s | None = None) -> list[Rows]:
         """Return one batch of rows per field, sorted by series and time. Raises CorruptData or OSError.
