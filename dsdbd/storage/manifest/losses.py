@@ -12,7 +12,7 @@ from dsdbd.storage.segment.file_name import parse_segment_name
 def unexplained_removals(old: Manifest, new: Manifest, deleted_from: Container[str]) -> Iterator[str]:
     """Yield the paths of the files of ``old`` that had rows which can have been neither moved nor deleted.
 
-    ``deleted_from`` must include every measurement that has had a tombstone since ``old`` was current.
+    ``deleted_from`` must include every measurement whose files have had deleted rows since ``old`` was current.
     """
     before, after = old.by_file(), {file.path for file in new.files}
     for file, parts in before.items():

@@ -74,9 +74,10 @@ class DiskFiles:
         # The tombstone file has its earlier contents again after a tombstone has expired.
         if _modified_ns(root / TOMBSTONES_FILE) >= (written_ns := _modified_ns(root / MANIFEST_FILE)):
             return set()
+        unpurged = {one.measurement for one in self.state.tombstones.all if one.files}
         return {
             path
-            for path in unexplained_removals(old, new, self.state.tombstones.measurements)
+            for path in unexplained_removals(old, new, unpurged)
             if _modified_ns((root / path).with_name(CORRUPT_DIR)) < written_ns
         }
 

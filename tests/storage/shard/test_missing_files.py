@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import random
 import shutil
 import threading
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
@@ -59,6 +61,18 @@ def test_loss_is_reported_until_the_operator_accepts_it(tmp_path: Path, names: s
     assert len(problems) == 2
 
 
+def test_purged_delete_does_not_hide_a_loss(tmp_path: Path) -> None:
+    shard, problems = restarted(tmp_path, "mn"), list[str]()
+    for name in "mn":
+        shard.delete(Tombstone(name, TagEquals("host", "absent"), 0, MAX_NS, 100))
+    shard.purge(MAX_NS)
+    os.utime(tmp_path / "tombstones.json", (1, 1))  # Otherwise, it can have the manifest's modification time.
+    (file,) = shard.manifest.current().files
+    (tmp_path / file.path).unlink()
+    make_shard(tmp_path, problems.append).manifest.current()
+    assert len(problems) == 1 and "has disappeared" in problems[0]
+
+
 def test_flush_succeeds_after_losing_the_file_that_it_would_merge(tmp_path: Path) -> None:
     shard = restarted(tmp_path, "mn")
     shard.load()
@@ -92,8 +106,9 @@ def test_no_earlier_manifest_causes_a_false_alarm(tmp_path: Path, seed: int) -> 
             shard.merge(full=True)
         else:
             shard.delete(Tombstone(chance.choice("abc"), None, 0, chance.choice([101, MAX_NS]), 100 * step))
-        if action == 4:
+        if chance.random() < 0.3 or action == 4:
             shard.purge(MAX_NS)
+        if action == 4:
             shard.expire_tombstones(MAX_NS)
         shard.manifest.current()
         shutil.copy2(home / MANIFEST_FILE, tmp_path / str(step))
