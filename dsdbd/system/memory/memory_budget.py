@@ -199,6 +199,7 @@ class MemoryBudget:
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(
-            f"{what}: this node is using {self.measured_bytes() >> 20} MiB of its {self}; retry later, and if "
+            f"{what}: this node is using {self.measured_bytes() >> 20} MiB of its {self}, and keeps "
+            f"{(self.total_bytes - self._threshold_bytes) >> 20} MiB free for running work; retry later, and if "
             f"this persists, {remedy} or give the node more memory"
         )
