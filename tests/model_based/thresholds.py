@@ -307,7 +307,6 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "shard.separation._MIN_GROWTH",
         "shard.shared_flush._FINAL_MERGE_GROWTH",
         "shard.shared_flush._MERGE_GROWTH",
-        "shard.shared_flush._NEAR_LIMIT_FACTOR",
         "scan.run_selection._BINARY_SEARCH_RUNS_PER_SERIES",
         "scan.scan._TIMESTAMPS_PER_VALUE_COST",
         "segment.column_cache._PROBATION_SIZE_DIVISOR",

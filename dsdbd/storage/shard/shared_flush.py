@@ -30,8 +30,6 @@ _MERGE_GROWTH, _FINAL_MERGE_GROWTH = 7, 3
 
 The second factor applies if the next flush would make the merge too large.
 """
-_NEAR_LIMIT_FACTOR = 3
-"""A measurement within this factor of the size limit for shared segments is expected to leave them soon."""
 
 
 class SharedFlusher:
@@ -152,20 +150,7 @@ class SharedFlusher:
             growth = _FINAL_MERGE_GROWTH if total > _MAX_COMPACTION_VALUES else _MERGE_GROWTH
             if is_next or total >= growth * largest or np.isin(files[at].fields, moved).any():
                 first = at
-        chosen = files[first:]
-        return chosen if moved or (not self._are_short_lived(chosen) and self._placement.can_merge(chosen)) else []
-
-    def _are_short_lived(self, files: Sequence[SharedSegment]) -> bool:
-        """Return whether compaction will soon move most values of ``files`` to dedicated segments.
-
-        Merging such files would be wasted work. A measurement far above the limit is one that cannot be moved.
-        """
-        total, limit = sum(file.values for file in files), self._state.directory.max_shared_values
-        if total <= _MAX_EAGER_MERGE_VALUES:
-            return False
-        counts = self._placement.counts(files)
-        is_near = (counts * _NEAR_LIMIT_FACTOR > limit) & (counts < limit * _NEAR_LIMIT_FACTOR)
-        return 2 * int(counts[is_near].sum()) >= total
+        return files[first:] if moved or self._placement.can_merge(files[first:]) else []
 
     def _write(self, merged: Sequence[SharedSegment], new: Sequence[ValueTable], without: Sequence[int] = ()) -> None:
         """Write one shared segment that replaces the ``merged`` segments and adds the ``new`` values.

@@ -185,13 +185,3 @@ def test_prometheus_metrics_have_a_separate_limit(tmp_path: Path, count: int, di
         metrics.shard.insert(Batch(1, Samples(keys, fields, index, index, times, times)), 1, 0.0)
         metrics.shard.flush()
     assert metrics.rows_on_disk().keys() == directories
-
-
-@pytest.mark.parametrize(("limit", "files"), [(100, 7), (1_000, 1)])
-def test_a_flush_does_not_merge_files_that_will_soon_be_separated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: int, files: int
-) -> None:
-    monkeypatch.setattr("dsdbd.storage.shard.shared_flush._MAX_EAGER_MERGE_VALUES", 1)
-    metrics = Metrics(tmp_path, shared_values=limit).scrape("abc", 7)
-    assert len(metrics.shard.state.shared) == files
-    metrics.check()
