@@ -134,9 +134,9 @@ def test_idle_workers_are_released(tmp_path):
         (pid,) = set(workers(os.getpid())) - before
         lease.release()
         await asyncio.to_thread(wait_until, lambda: process_fields(pid) is None, "the worker has exited")
-        return lease.worker.is_alive
+        await asyncio.to_thread(wait_until, lambda: not lease.worker.is_alive, "the pool has noticed the exit")
 
-    assert asyncio.run(use_once()) is False
+    asyncio.run(use_once())
 
 
 def test_the_daemon_does_not_load_duckdb(node):
