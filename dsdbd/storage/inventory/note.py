@@ -15,7 +15,7 @@ from dsdbd.storage.manifest.contents import Manifest
 
 
 class Packed(NamedTuple):
-    """A compressed NumPy array."""
+    """A compressed array of integers. Wide integers are often sequential, so their differences are stored."""
 
     dtype: str
     size_bytes: int
@@ -24,17 +24,20 @@ class Packed(NamedTuple):
     @staticmethod
     def of(array: Any) -> Packed:
         """Compress an array."""
+        if array.itemsize > 2:
+            array = np.diff(array.ravel(), prepend=array.dtype.type(0))
         return Packed(array.dtype.str, array.nbytes, pa.compress(array.tobytes(), "zstd", asbytes=True))
 
     def array(self) -> Any:
         """Return the array, with one dimension."""
-        return np.frombuffer(pa.decompress(self.data, self.size_bytes, "zstd"), self.dtype)
+        array = np.frombuffer(pa.decompress(self.data, self.size_bytes, "zstd"), self.dtype)
+        return array.cumsum(dtype=array.dtype) if array.itemsize > 2 else array
 
 
 class _PackedTag(NamedTuple):
-    """A ``Tag``. ``steps`` holds the differences between its rows, unless all rows have the tag."""
+    """A ``Tag``. ``rows`` is None if all rows have the tag."""
 
-    steps: Packed | None
+    rows: Packed | None
     codes: Packed
     lengths: Packed
     text: Packed
@@ -73,11 +76,11 @@ class InventoryNote(msgspec.Struct, array_like=True):
 
 
 def _pack(tag: Tag, count: int) -> _PackedTag:
-    steps = None if len(tag.codes) == count else Packed.of(np.diff(tag.row_numbers(), prepend=np.int32(0)))
+    rows = None if len(tag.codes) == count else Packed.of(tag.row_numbers())
     _, offsets, text = pa.concat_arrays([tag.values]).buffers()
     bounds = np.frombuffer(offsets, np.int64, len(tag.values) + 1)
     arrays = tag.codes, np.diff(bounds).astype(np.int32), np.frombuffer(text, np.uint8)[bounds[0] : bounds[-1]]
-    return _PackedTag(steps, *map(Packed.of, arrays))
+    return _PackedTag(rows, *map(Packed.of, arrays))
 
 
 class NoteTags(TagTable):
@@ -103,5 +106,5 @@ class NoteTags(TagTable):
     def _rows(self, key: str) -> list[Int32s | slice]:
         if key not in self._packed:
             return []
-        steps = self._packed[key].steps
-        return [slice(0, self.count) if steps is None else np.cumsum(steps.array(), dtype=np.int32)]
+        rows = self._packed[key].rows
+        return [slice(0, self.count) if rows is None else rows.array()]

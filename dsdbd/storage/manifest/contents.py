@@ -126,11 +126,16 @@ class Manifest:
     @staticmethod
     def decode(data: bytes) -> Manifest:
         """Decode the result of ``encode``. Raises ValueError or a msgspec error."""
-        return Manifest(decode_msgpack(data, _Stored))
+        stored = decode_msgpack(data, _Stored)
+        steps = np.frombuffer(stored.parts, np.uint8).reshape(8, -1).T.ravel().view("<i8")
+        stored.parts = steps.cumsum().astype("<i8", copy=False).tobytes()
+        return Manifest(stored)
 
     def encode(self) -> bytes:
         """Return the manifest as MessagePack."""
-        return msgspec.msgpack.encode(self._stored)
+        # Storing differences, with the bytes of equal significance together, makes the table compress much better.
+        steps = np.diff(self._table.ravel(), prepend=0).astype("<i8").view(np.uint8).reshape(-1, 8)
+        return msgspec.msgpack.encode(msgspec.structs.replace(self._stored, parts=steps.T.tobytes()))
 
     @property
     def memory_bytes(self) -> int:

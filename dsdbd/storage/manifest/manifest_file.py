@@ -22,7 +22,7 @@ from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 MANIFEST_FILE = ".manifest"
 """The leading dot is escaped in the name of a measurement's directory, so the names cannot collide."""
-_MAGIC = b"DSDBMAN1"
+_MAGIC = b"DSDBMAN2"
 _HEADER = struct.Struct("<8sIIII")
 """The magic bytes, followed by the size and the CRC-32 of the contents and of the index of notes."""
 _UNREADABLE = (OSError, ValueError, struct.error, msgspec.MsgspecError, pa.ArrowException)

@@ -102,7 +102,7 @@ class ShardManifest:
 
     def recheck_if_incomplete(self) -> None:
         """Call ``recheck`` if the stored manifest lists a file that does not exist."""
-        manifest = self._stored() if may_exist(self._root / MANIFEST_FILE) else self._cache.get(self._key)
+        manifest = self._cache.get(self._key) or (self._stored() if may_exist(self._root / MANIFEST_FILE) else None)
         if manifest is not None and not all(may_exist(self._root / file.path) for file in manifest.files):
             self.recheck()
 
