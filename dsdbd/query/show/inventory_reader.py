@@ -7,6 +7,7 @@ from functools import cached_property
 
 from dsdbd.influxql import ast
 from dsdbd.influxql import ast_show as show
+from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
@@ -14,6 +15,7 @@ from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.inventory_listing import Extract, Extracts, Question
 from dsdbd.storage import CatalogReader, inventory_of
 from dsdbd.storage.cold.cold_shard import ColdShard
+from dsdbd.storage.cold.tag_values import tag_values_in_files
 from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 
@@ -21,6 +23,8 @@ _MIN_LOADED_MEASUREMENTS = 64
 """The number of measurements from which a condition on loaded shards is evaluated on their inventory."""
 _MIN_METRICS, _SERIES_PER_METRIC, _SAMPLE_SIZE = 500, range(9, 1_000), 32
 """The number and the average size of the loaded measurements for which even unfiltered lists use the inventory."""
+_MAX_MEASUREMENTS_FROM_FILES = 4
+"""The number of measurements up to which tag values are read from their files instead of a cold shard's inventory."""
 _MAX_CACHED_BYTES = 128 << 10
 _ALL_TIMES = MIN_TIME_NS, MAX_TIME_NS
 
@@ -89,11 +93,15 @@ class InventoryReader:
             times_ns = None
         with shard.state.lock:
             # Further writes to unflushed rows do not change the version.
-            cache = self._cache if times_ns is None and not shard.state.heads() else None
+            is_flushed = not shard.state.heads()
+            cache = self._cache if times_ns is None and is_flushed else None
             key = shard.disk_files.version(), repr(self._statement), repr(question.condition)
         extract: Extract | None = None if cache is None else cache.get(key)
         if extract is None:
-            extract = self._extract(reader, self._select(names) if self._sources else None, times_ns)
+            if question.kind == "tag values" and times_ns is None and is_flushed:
+                extract = _values_in_files(reader, question, self._select(shard.manifest.current().names))
+            if extract is None:
+                extract = self._extract(reader, self._select(names) if self._sources else None, times_ns)
             size_bytes = 2 * len(key[1]) + (0 if extract is None else extract.size_bytes())
             if cache is not None and extract is not None and size_bytes <= _MAX_CACHED_BYTES:
                 cache.put(key, extract, size_bytes)
@@ -118,3 +126,13 @@ class InventoryReader:
         self._selected.update(select_measurements(self._sources, set(names) - self._tested))
         self._tested.update(names)
         return list(self._selected.intersection(names))
+
+
+def _values_in_files(reader: ColdShard, question: Question, names: Sequence[str]) -> Extract | None:
+    """List the tag values of a few large measurements, which must not wait for the shard's inventory to be built."""
+    if not 0 < len(names) <= _MAX_MEASUREMENTS_FROM_FILES:
+        return None
+    predicates = {name: predicate for predicate, some in question.predicates(names).items() for name in some}
+    values = tag_values_in_files(reader, predicates, question.accepts)
+    unfiltered = question._replace(predicates=lambda some: {EVERY_SERIES: some})
+    return None if values is None else unfiltered.extract(values, names, _ALL_TIMES)

@@ -82,7 +82,7 @@ class ColdShard:
         """Return False if none of the measurements has downsampling summaries."""
         if len(measurements) >= _MANY_MEASUREMENTS and self.version() is not None:
             return any(is_summary_field(key) for one in self.shard.manifest.current().schemas for key, _ in one.fields)
-        return any(is_summary_field(key) for name in measurements for key in self._snapshot(name).types)
+        return any(is_summary_field(key) for name in measurements for key in self.snapshot(name).types)
 
     def version(self) -> Hashable:
         """Return a value that identifies the shard's rows, or None if some of them have not been flushed."""
@@ -102,7 +102,7 @@ class ColdShard:
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimate and time range."""
-        snapshot = self._snapshot(measurement)
+        snapshot = self.snapshot(measurement)
         found = _stored_summary(snapshot)
         if snapshot.may_have_deleted_rows():
             found = self._summary_after_deletes(snapshot, found)
@@ -137,12 +137,12 @@ class ColdShard:
     def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
         """Return True if the shard may have more than ``most`` matching series."""
         del predicate
-        snapshot = self._snapshot(measurement)
+        snapshot = self.snapshot(measurement)
         return snapshot.unflushed is not None or sum(part.series for part in snapshot.parts) > most
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in batches, with one row per series and timestamp."""
-        name, types = request.measurement, self._snapshot(request.measurement).types
+        name, types = request.measurement, self.snapshot(request.measurement).types
         if not types:
             return
         changed = changed_types.summarize(types, frozenset(), ()).changed if has_changed_types(types) else {}
@@ -174,7 +174,8 @@ class ColdShard:
             else:
                 yield from small
 
-    def _snapshot(self, name: str) -> Snapshot:
+    def snapshot(self, name: str) -> Snapshot:
+        """Return the files, unflushed rows and tombstones of a measurement."""
         check_may_scan(SHARD_COST)
         return take_snapshot(self.shard, name, self._cache)
 
@@ -191,7 +192,7 @@ class ColdShard:
         check_may_scan(_SCAN_COST)
         while True:
             with contextlib.ExitStack() as cleanup:
-                snapshot = self._snapshot(name)
+                snapshot = self.snapshot(name)
                 parts = [part for part in snapshot.parts if part.min_ns <= max_ns and part.max_ns >= min_ns]
                 cleanup.enter_context(
                     shard.state.generations.keeping([shard.directory / one.file.path for one in parts])

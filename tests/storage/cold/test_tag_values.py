@@ -1,0 +1,69 @@
+"""Tag values that are read from the files of cold shards equal those from the series index."""
+
+from __future__ import annotations
+
+import random
+from contextlib import closing
+
+import pytest
+
+from dsdbd.model.predicate import TagEquals
+from dsdbd.storage import ShardSet
+from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from tests.promql.reading.test_listing import WIDTH_MS, cold_readers, samples, shown, spans
+from tests.storage.live_catalog.test_live_catalog import key_of
+from tests.storage.storage_model import open_store
+
+STATEMENTS = [
+    f"SHOW TAG VALUES {text.format(where)}"
+    for where in ("", "WHERE b = '1'", "WHERE b != '1'", "WHERE a = '' OR c =~ /2/", "WHERE _name = 'n' AND z = ''")
+    for text in (
+        "FROM m WITH KEY = a {}",
+        "WITH KEY = c {}",
+        "WITH KEY = z {}",
+        "WITH KEY =~ /./ {} LIMIT 3 OFFSET 1",
+        "CARDINALITY WITH KEY IN (a, c) {}",
+        "CARDINALITY WITH KEY = c {}",
+    )
+]
+
+
+def write(store, rng, shard_id):
+    rows = []
+    for name, keys in [("m", "abc"), ("n", "ab")] * 8:
+        tags = {key: rng.choice(["1", "x, y", str(rng.randrange(99))]) for key in keys if rng.random() < 0.7}
+        rows.append((name, tags, "value", shard_id * WIDTH_MS + rng.randrange(WIDTH_MS)))
+    store.submit(key_of(shard_id), samples(1, rows)).result(20)
+
+
+def check(store):
+    found = {text: shown(cold_readers(store), text) for text in STATEMENTS}
+    assert found == {text: shown([ShardSet([span]) for span in spans(store)], text) for text in STATEMENTS}
+    assert found[STATEMENTS[0]]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_tag_values_need_no_inventory(tmp_path, seed):
+    rng = random.Random(seed)
+    with closing(open_store(tmp_path, shared_values=0)) as store:
+        for shard_id in (1, 1, 2):
+            write(store, rng, shard_id)
+            store.flush()
+        check(store)
+        assert not any(shard.manifest.note("inventory.1", b"") for shard in store.shards())
+        write(store, rng, 2)
+        store.delete_all([(key_of(1), [Tombstone("m", TagEquals("b", "1"), MIN_NS, MAX_NS, 2)])])
+        check(store)
+
+
+def test_corrupt_file_is_quarantined(tmp_path):
+    with closing(open_store(tmp_path, shared_values=0)) as store:
+        write(store, random.Random(0), 1)
+        store.flush()
+        (shard,) = store.shards()
+        shown(cold_readers(store), STATEMENTS[0])
+        (path,) = shard.directory.glob("m/*.parquet")
+        path.write_bytes(bytes(path.stat().st_size))
+        assert not shown(cold_readers(store), STATEMENTS[0])
+        assert shard.damages
