@@ -103,9 +103,6 @@ def measure_disk(system: System, count: int, samples: int) -> None:
     """Print the disk space per sample for ``count`` samples, after a shutdown and again after compaction."""
     system.stop()
     flushed_bytes = system.data_bytes()
-    if isinstance(system, Dsdb):
-        # Storing statistics would keep changing the data directory.
-        system.daemon.monitored = False
     system.start()
     system.settle()
     print(

@@ -79,9 +79,8 @@ class Scenario(ABC):
     def measure(self, server: Server, age: int, column: Column) -> None:
         """Measure a server that has just started on a copy of the history."""
 
-    def configure(self, server: DsdbServer) -> None:
-        """Change DSDB's settings before it starts. Stored statistics are disabled, because they would add writes."""
-        server.daemon.monitored = False
+    def configure(self, server: DsdbServer) -> None:  # noqa: B027 - most scenarios use the defaults
+        """Change DSDB's settings before it starts."""
 
     def create_database(self, server: Server) -> None:
         """Create the database of the history."""

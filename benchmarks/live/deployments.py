@@ -103,7 +103,6 @@ class Deployment:
             daemon = self._daemons[index]
             self.servers[index].port = daemon.http_port = http_port
             daemon.meta_port = meta_port
-            daemon.monitored = False
             daemon.join = [self._daemons[0].meta_address] if index and self._is_loading else []
             daemon.settings = _SECURED_SETTINGS if self.layout.secured else {}
 

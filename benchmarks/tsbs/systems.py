@@ -262,18 +262,20 @@ class Dsdb(InfluxApi):
     """A DSDB server. It always syncs a write to disk before acknowledging it.
 
     The write timeout is raised to the same value as for InfluxDB, so that a write to many shards is measured instead of
-    timing out.
+    timing out. As in InfluxDB, statistics are not stored, because their writes would look like unfinished flushes.
     """
 
     name = "dsdb"
     program = DSDBD
+    quiet_s = 7.0
+    """Manifests are written a few seconds after the last flush, and count towards the disk usage."""
     flush_after = "2s"
     """The idle time after which a shard's rows are flushed."""
 
     def __init__(self, root: Path, database: str = "benchmark", host: str = HOST) -> None:
         super().__init__(root, database, host)
         compile_modules()
-        self.daemon = Daemon(root, host, self.port)
+        self.daemon = Daemon(root, host, self.port, monitored=False)
         """The addresses of the node, the nodes that it joins, and additional settings."""
 
     def _command(self) -> list[str]:
