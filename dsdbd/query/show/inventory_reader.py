@@ -23,8 +23,8 @@ _MIN_LOADED_MEASUREMENTS = 64
 """The number of measurements from which a condition on loaded shards is evaluated on their inventory."""
 _MIN_METRICS, _SERIES_PER_METRIC, _SAMPLE_SIZE = 500, range(9, 1_000), 32
 """The number and the average size of the loaded measurements for which even unfiltered lists use the inventory."""
-_MAX_MEASUREMENTS_FROM_FILES = 4
-"""The number of measurements up to which tag values are read from their files instead of a cold shard's inventory."""
+_MAX_MEASUREMENTS_FROM_FILES, _MAX_VALUES_FROM_FILES = 4, 200_000
+"""The limits up to which tag values are read from the files instead of a cold shard's inventory."""
 _MAX_CACHED_BYTES = 128 << 10
 _ALL_TIMES = MIN_TIME_NS, MAX_TIME_NS
 
@@ -133,6 +133,6 @@ def _values_in_files(reader: ColdShard, question: Question, names: Sequence[str]
     if not 0 < len(names) <= _MAX_MEASUREMENTS_FROM_FILES:
         return None
     predicates = {name: predicate for predicate, some in question.predicates(names).items() for name in some}
-    values = tag_values_in_files(reader, predicates, question.accepts)
+    values = tag_values_in_files(reader, predicates, question.accepts, _MAX_VALUES_FROM_FILES)
     unfiltered = question._replace(predicates=lambda some: {EVERY_SERIES: some})
     return None if values is None else unfiltered.extract(values, names, _ALL_TIMES)

@@ -21,12 +21,13 @@ from dsdbd.system.memory import query_memory
 
 
 def tag_values_in_files(
-    reader: ColdShard, predicates: Mapping[str, TagPredicate], accepts: Callable[[str], bool]
+    reader: ColdShard, predicates: Mapping[str, TagPredicate], accepts: Callable[[str], bool], most: int
 ) -> Inventory | None:
     """Return the accepted tags of the series that match the predicate of their measurement.
 
     Each row of the result has a single tag value, and no meaningful time bounds. Returns None unless intact dedicated
-    segments hold exactly the rows of the measurements. Raises the same errors as the reader.
+    segments hold exactly the rows of the measurements, or if the result would have more than ``most`` rows. Raises the
+    same errors as the reader.
     """
     snapshots = list(map(reader.snapshot, predicates))
     if any(one.unflushed or one.tombstones or any(part.file.is_shared for part in one.parts) for one in snapshots):
@@ -48,7 +49,7 @@ def tag_values_in_files(
                 column = TagColumn(np.arange(len(values), dtype=np.int32), StringDictionary(values))
                 table = table.plus_columns(len(values), {key: column})
                 counts[at] += len(values)
-            if query_memory.exceeds_maximum(table.size_bytes()):
+            if table.count > most or query_memory.exceeds_maximum(table.size_bytes()):
                 return None  # Each file repeats the values, which the stored inventory has only once.
             query_memory.reserve(table.size_bytes())
     measurements = np.repeat(np.arange(len(counts), dtype=np.int32), counts)

@@ -8,6 +8,7 @@ from contextlib import closing
 import pytest
 
 from dsdbd.model.predicate import TagEquals
+from dsdbd.query.show import inventory_reader
 from dsdbd.storage import ShardSet
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
@@ -55,6 +56,15 @@ def test_tag_values_need_no_inventory(tmp_path, seed):
         write(store, rng, 2)
         store.delete_all([(key_of(1), [Tombstone("m", TagEquals("b", "1"), MIN_NS, MAX_NS, 2)])])
         check(store)
+
+
+def test_many_values_are_read_from_the_inventory(tmp_path, monkeypatch):
+    monkeypatch.setattr(inventory_reader, "_MAX_VALUES_FROM_FILES", 3)
+    with closing(open_store(tmp_path, shared_values=0)) as store:
+        write(store, random.Random(0), 1)
+        store.flush()
+        check(store)
+        assert store.shards()[0].manifest.note("inventory.1", b"")
 
 
 def test_corrupt_file_is_quarantined(tmp_path):
