@@ -176,7 +176,9 @@ class Page:
             self.problems.append(details.get("exception", {}).get("description") or details["text"])
         elif method == "Log.entryAdded":
             entry = params["entry"]
-            if entry["level"] == "error" and entry["source"] != "network":
+            # Chromium may request a page's icon after the tab has left the page, and then blocks its own request.
+            is_late_icon = entry.get("url") == "about:blank" and "/icon.svg" in entry["text"]
+            if entry["level"] == "error" and entry["source"] != "network" and not is_late_icon:
                 self.problems.append(f"{entry['text']} {entry.get('url', '')}")
         elif method == "Runtime.consoleAPICalled" and params["type"] == "error":
             self.problems.append(" ".join(str(one.get("value", one)) for one in params["args"]))
