@@ -14,7 +14,7 @@ from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.tag_filter import keys_of, matching
 from dsdbd.storage.inventory.table import Inventory
-from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.inventory.tags import TagTable
 from dsdbd.storage.inventory.times import SeriesTimes
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.system.memory import query_memory
@@ -43,10 +43,9 @@ def tag_values_in_files(
                 return None
             chosen = matching(predicate, tags, count)
             for key in keys:
-                values = StringDictionary.of(tags[key].values).array
-                # The code of an absent tag is -1, which marks the extra element.
-                values = values.filter(marks(tags[key].codes[chosen], len(values) + 1)[:-1])
-                column = TagColumn(np.arange(len(values), dtype=np.int32), StringDictionary(values))
+                found = TagColumn(tags[key].codes[chosen], tags[key].values).distinct()
+                values = found if isinstance(found, list) else StringDictionary(found)
+                column = TagColumn(np.arange(len(values), dtype=np.int32), values)
                 table = table.plus_columns(len(values), {key: column})
                 counts[at] += len(values)
             if table.count > most or query_memory.exceeds_maximum(table.size_bytes()):

@@ -30,9 +30,9 @@ STATEMENTS = [
 ]
 
 
-def write(store, rng, shard_id):
+def write(store, rng, shard_id, count=8):
     rows = []
-    for name, keys in [("m", "abc"), ("n", "ab")] * 8:
+    for name, keys in [("m", "abc"), ("n", "ab")] * count:
         tags = {key: rng.choice(["1", "x, y", str(rng.randrange(99))]) for key in keys if rng.random() < 0.7}
         rows.append((name, tags, "value", shard_id * WIDTH_MS + rng.randrange(WIDTH_MS)))
     store.submit(key_of(shard_id), samples(1, rows)).result(20)
@@ -48,8 +48,8 @@ def check(store):
 def test_tag_values_need_no_inventory(tmp_path, seed):
     rng = random.Random(seed)
     with closing(open_store(tmp_path, shared_values=0)) as store:
-        for shard_id in (1, 1, 2):
-            write(store, rng, shard_id)
+        for shard_id, count in ((1, 8), (1, 8), (2, 8), (3, 2_000)):
+            write(store, rng, shard_id, count)
             store.flush()
         check(store)
         assert not any(shard.manifest.note("inventory.1", b"") for shard in store.shards())
