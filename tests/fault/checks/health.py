@@ -39,7 +39,7 @@ _MAX_OBSERVED_S = 20.0
 _PATH = re.compile(r"/\S+")
 
 # Parts of the product's messages. test_messages.py finds each in the source of dsdbd.
-NO_LEADER = "the meta nodes have no leader"
+NO_LEADER = ("the meta nodes have no leader", "no meta node reports a leader")
 COPY_BLOCKED = "cannot be copied to this node yet: "
 LINK_PROBLEMS = ("packet loss: ", "high latency: ", "the node is responding too slowly")
 WRITE_BACKLOG = ("of hints are queued for data node", "is missing writes for shards", "unverified since this node")
@@ -156,7 +156,7 @@ def _without_other_faults(fault: dict[str, Any], others: list[dict[str, Any]], s
         message
         for message in sample.messages
         # Another fault may have caused the loss of the leader.
-        if not _contains(message, ends) and not (recent and NO_LEADER in message)
+        if not _contains(message, ends) and not (recent and _contains(message, NO_LEADER))
     )
 
 
