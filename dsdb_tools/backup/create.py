@@ -21,10 +21,12 @@ from dsdb_tools.backup.files.destination import open_destination
 from dsdb_tools.backup.retention import BackupAge, expendable, newest_whole
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdb_tools.backup.verified_shards import VerifiedShards
+from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.coordinator.backup.manifest import (
     FORMAT,
     Contents,
+    DeleteEntry,
     FileRecord,
     History,
     Manifest,
@@ -32,6 +34,7 @@ from dsdbd.coordinator.backup.manifest import (
     RetiredRecord,
     ShardEntry,
     ShardRecord,
+    copy_fingerprint,
     differing,
     grid_digests,
 )
@@ -46,7 +49,7 @@ if TYPE_CHECKING:
 
     from dsdb_tools.backup.client import BackupClient
     from dsdb_tools.backup.flags import BackupOptions
-    from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile
+    from dsdbd.coordinator.backup.manifest import ListedFile
 
 _MAX_SHARD_ATTEMPTS = 3
 """The maximum number of attempts to back up a shard. Each attempt reopens the shard, possibly on a different owner."""
@@ -54,6 +57,7 @@ _MAX_PASSES = 10
 """The maximum number of passes over the shards. Each pass copies what was rewritten during the previous pass."""
 _SCHEMA_CHANGE_WAIT_S = 120.0
 _POLL_S = 0.5
+_SHARDS_PER_REQUEST = 128
 
 
 class _FileIdentity(NamedTuple):
@@ -352,7 +356,7 @@ class Backup:
 
     def _copy_shards(self, shards: list[ShardEntry]) -> list[ShardRecord]:
         records: list[ShardRecord] = []
-        policy = ""
+        policy, unchanged = "", self._unchanged(shards)
         for entry in shards:
             if entry.policy != policy:
                 policy = entry.policy
@@ -362,10 +366,36 @@ class Backup:
                 f"backing up db={entry.database} rp={policy} shard={entry.id} to {self._directory.files.shown(name)}"
                 f"{self._since()}"
             )
-            record = self._back_up_shard(entry, name)
-            if record is not None:
+            reused = self._reuse(entry, unchanged[entry.id]) if entry.id in unchanged else None
+            if (record := reused or self._back_up_shard(entry, name)) is not None:
                 records.append(record)
         return records
+
+    def _unchanged(self, shards: list[ShardEntry]) -> dict[int, list[DeleteEntry]]:
+        """Return the recorded deletes of the shards whose copies in an earlier backup are complete and current."""
+        fingerprints = [
+            (one.id, copy_fingerprint(one.uuid, one.files, bytes(one.tombstones), one.digests))
+            for one in (self._earlier.get(entry.id) for entry in shards if entry.id not in self._copied)
+            if one is not None
+            and one.digests is not None
+            and all(self._stored.get(_identity_of(one, file)) == file for file in one.files)
+        ]
+        found: dict[int, list[DeleteEntry]] = {}
+        with contextlib.suppress(RequestRejected):  # Releases before 0.4.0 have no such endpoint.
+            for some in in_groups(fingerprints, _SHARDS_PER_REQUEST):
+                body = msgspec.json.encode(dict(some))
+                found |= self._client.call("POST", "/cluster/backup/unchanged", dict[int, list[DeleteEntry]], body=body)
+        return found
+
+    def _reuse(self, entry: ShardEntry, deletes: list[DeleteEntry]) -> ShardRecord | None:
+        """Return the record of an unchanged shard, or None if its copy is damaged."""
+        record = replace(self._earlier[entry.id], **msgspec.structs.asdict(entry), clean=True)
+        try:
+            self._verify(record)
+        except CorruptData:
+            return None
+        self._deletes[entry.id] = deletes
+        return record
 
     def _since(self) -> str:
         if self._options.since_ns is None:

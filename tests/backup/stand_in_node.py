@@ -36,6 +36,8 @@ class Node:
         if (method, path) == ("POST", "/cluster/backup"):
             # Behave like a 0.1.0 node, which cannot record that a backup has finished.
             return 405, b"Method Not Allowed"
+        if path == "/cluster/backup/unchanged":
+            return 404, b"Not Found"
         place = {"database": "db", "policy": "autogen", "start_ns": 0, "end_ns": 1_000}
         if path == "/cluster/backup":
             shards = [{"id": number, **place} for number in (1, DROPPED)]

@@ -282,6 +282,16 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return [*self.shards, *(one.shard for one in self.past.retired)]
 
 
+def copy_fingerprint(
+    uuid: str, files: Iterable[ListedFile | FileRecord], tombstones: bytes, digests: Mapping[str, str]
+) -> str:
+    """Return a hash that is equal for a replica and for a current copy of it."""
+    listed = sorted((one.measurement, one.name, one.size_bytes, one.rows, one.modified_ns) for one in files)
+    # Tombstones that were read from a manifest are indented.
+    parts = uuid, listed, msgspec.json.format(tombstones, indent=-1), sorted(digests.items())
+    return hashlib.sha256(msgspec.msgpack.encode(parts)).hexdigest()
+
+
 def encode_manifest(manifest: Manifest) -> bytes:
     """Encode a backup manifest as JSON, including a checksum that is computed with the checksum field empty."""
     empty = msgspec.json.format(msgspec.json.encode(msgspec.structs.replace(manifest, sha256="")), indent=1) + b"\n"

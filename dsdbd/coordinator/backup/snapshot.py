@@ -26,7 +26,7 @@ from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -175,16 +175,7 @@ class BackupSource:
         if self._node.metadata.state.feature_level < 4:
             return []  # older nodes could not read the manifest
         answers = await asyncio.gather(*(self._deletes_at(owner, shard_id) for owner in owners))
-        witnesses = Counter(text for answer in answers for text in {one.tombstone for one in answer})
-        # Fewer than half of the owners may all have missed a write that a majority acknowledged.
-        entries = (
-            one
-            if 2 * witnesses[one.tombstone] >= len(owners)
-            else replace(one, written=((0, one.version),), values=None)
-            for answer in answers
-            for one in answer
-        )
-        return list(dict.fromkeys(entries))
+        return combine_deletes(answers, len(owners))
 
     async def _deletes_at(self, owner: int, shard_id: int) -> list[DeleteEntry]:
         body = encode(DeletesRequest(shard_id))
@@ -202,7 +193,7 @@ class BackupSource:
     async def serve_deletes(self, body: bytes) -> bytes:
         """Return the recorded deletes of a local replica, for ``POST /internal/backup/deletes``."""
         shard_id = decode_request(body, DeletesRequest).shard_id
-        return encode(DeletesResponse(await asyncio.to_thread(_recorded_deletes, self._storage.require(), shard_id)))
+        return encode(DeletesResponse(await asyncio.to_thread(recorded_deletes, self._storage.require(), shard_id)))
 
     # --- requests to the owners
 
@@ -266,7 +257,20 @@ class BackupSource:
         return found
 
 
-def _recorded_deletes(store: Store, shard_id: int) -> list[DeleteEntry]:
+def combine_deletes(answers: Sequence[list[DeleteEntry]], owners: int) -> list[DeleteEntry]:
+    """Combine the recorded deletes of some of a shard's ``owners``."""
+    witnesses = Counter(text for answer in answers for text in {one.tombstone for one in answer})
+    # Fewer than half of the owners may all have missed a write that a majority acknowledged.
+    entries = (
+        one if 2 * witnesses[one.tombstone] >= owners else replace(one, written=((0, one.version),), values=None)
+        for answer in answers
+        for one in answer
+    )
+    return list(dict.fromkeys(entries))
+
+
+def recorded_deletes(store: Store, shard_id: int) -> list[DeleteEntry]:
+    """Return what the deletes since startup have removed from a local replica."""
     return [
         DeleteEntry(shard_id, tombstone.version, encode_tombstones([tombstone]).decode(), written, values)
         for tombstone, written, values in store.delete_log.of(shard_id)

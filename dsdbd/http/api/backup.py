@@ -15,6 +15,7 @@ from dsdbd.coordinator.backup.manifest import Scope, describe
 from dsdbd.coordinator.backup.restore import Restore
 from dsdbd.coordinator.backup.restore_plan import Preparation
 from dsdbd.coordinator.backup.snapshot import BackupSource
+from dsdbd.coordinator.backup.unchanged import UnchangedShards
 from dsdbd.coordinator.writes.consistency import parse_consistency
 from dsdbd.decoding import decode_json
 from dsdbd.errors import RequestError
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 _MAX_DIGITS = 18
+_MAX_FINGERPRINTS_BYTES = 1 << 20
 
 
 class BackupRoutes:
@@ -43,6 +45,7 @@ class BackupRoutes:
         self._node = services.node
         self._auth = auth
         self._source = BackupSource(services.node, services.storage)
+        self._unchanged = UnchangedShards(services.node, services.storage)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
         self._bodies = ByteBudget(limits.MAX_RESTORE_BYTES_HELD, "points that are being restored")
         self._bodies.fit_into(services.node.memory, Share.REQUESTS)
@@ -58,6 +61,7 @@ class BackupRoutes:
         return [
             web.get("/cluster/backup", self._contents, allow_head=False),
             web.post("/cluster/backup", self._completed),
+            web.post("/cluster/backup/unchanged", self._find_unchanged),
             web.post(shard, self._open),
             web.get(shard + "/files/{index:[0-9]{1,9}}", self._file, allow_head=False),
             web.delete(shard, self._close),
@@ -79,6 +83,15 @@ class BackupRoutes:
         now_ns, state = self._node.clock.now_ns(), self._node.metadata.state
         self._listed[request.task] = None if query.get("stale") == "true" else state.index
         return json_response(await asyncio.to_thread(describe, state, scope, VERSION, now_ns))
+
+    async def _find_unchanged(self, request: web.Request) -> web.StreamResponse:
+        await self._auth.require_admin(request)
+        with self._bodies.held() as hold:
+            try:
+                fingerprints = decode_json(await read_body(request, _MAX_FINGERPRINTS_BYTES, hold), dict[int, str])
+            except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+                raise RequestError(f"the body must map shard IDs to fingerprints: {error}") from error
+        return json_response(await self._unchanged.among(fingerprints))
 
     async def _open(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)

@@ -8,6 +8,7 @@ from aiohttp import web
 
 from dsdbd.coordinator.backup.restore import Restore
 from dsdbd.coordinator.backup.snapshot import BackupSource
+from dsdbd.coordinator.backup.unchanged import UnchangedShards
 from dsdbd.http.server.responses import json_response
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ class BackupHandlers:
 
     def __init__(self, services: Services) -> None:
         self._source = BackupSource(services.node, services.storage)
+        self._unchanged = UnchangedShards(services.node, services.storage)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
 
     async def digests(self, _: web.Request, body: bytes) -> web.StreamResponse:
@@ -28,6 +30,10 @@ class BackupHandlers:
     async def deletes(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Return what recent deletes have removed from a local shard."""
         return web.Response(body=await self._source.serve_deletes(body))
+
+    async def summaries(self, _: web.Request, body: bytes) -> web.StreamResponse:
+        """Return the hashes that show whether local shards have changed since a backup."""
+        return web.Response(body=await self._unchanged.serve_summaries(body))
 
     async def compare(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Compare points from a backup with the points in a local shard."""

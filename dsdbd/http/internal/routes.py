@@ -13,6 +13,7 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
+from dsdbd.coordinator.backup.unchanged import PATH as BACKUP_SUMMARIES_PATH
 from dsdbd.coordinator.continuous import late_writes
 from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
@@ -117,6 +118,7 @@ class NodeApi:
             web.get(PROGRESS_PATH, signed(repair.progress)),
             web.post("/internal/backup/digests", signed(backup.digests)),
             web.post("/internal/backup/deletes", signed(backup.deletes)),
+            web.post(BACKUP_SUMMARIES_PATH, signed(backup.summaries)),
             web.post("/internal/backup/compare/{shard_id:[0-9]{1,18}}", signed(backup.compare)),
         ]
 

@@ -85,6 +85,7 @@ TABLE = {
     "POST /cluster/set-aside": Rule(ADMINS, 400),
     "GET /cluster/backup": Rule(ADMINS),
     "POST /cluster/backup": Rule(ADMINS, 204),
+    "POST /cluster/backup/unchanged": Rule(ADMINS, 400),
     "POST /cluster/backup/shards/{shard_id}": Rule(ADMINS),
     "GET /cluster/backup/shards/{shard_id}/files/{index}": Rule(ADMINS, 503),
     "DELETE /cluster/backup/shards/{shard_id}": Rule(ADMINS, 204),
