@@ -26,6 +26,8 @@ WHOLE_SHARD = escape_name("")
 """The scope of a gap that may affect any measurement. Shared segments are in the directory of this name."""
 PLACEHOLDER = "copied-from-a-corrupt-replica"
 """The name of an empty file in ``corrupt/`` that represents a quarantined file of the replica's source."""
+MISSING_SHARD = f"shard{MISSING_SUFFIX}"
+"""The name of an empty file in ``corrupt/`` that represents a shard directory which has disappeared."""
 
 
 class GapState(enum.StrEnum):

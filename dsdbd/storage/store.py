@@ -18,6 +18,7 @@ from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.manifests import ManifestUpdater
+from dsdbd.storage.background.returned_files import ReturnedFiles
 from dsdbd.storage.background.tombstone_gc import ShardsWithTombstones, TombstoneCollector
 from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
@@ -34,8 +35,10 @@ from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
-from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
+from dsdbd.storage.shard.directory import ShardResources, remove_empty_parents
+from dsdbd.storage.shard.discovery import find_shards
 from dsdbd.storage.shard.replica import Replica
+from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.store_index import StoreIndex
@@ -151,6 +154,7 @@ class Store:
             self.manifest_cache,
             self.changes,
             self.index.residency.catalog_if_small,
+            Roster(self._data_dir),
         )
 
     def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
@@ -172,7 +176,8 @@ class Store:
             on_failure=on_fatal,
         )
         self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.residency)
-        self._manifests = ManifestUpdater(self.shard, self.changes.subscribe())
+        self._returned = ReturnedFiles(self.shard, self._on_new_file)
+        self._manifests = ManifestUpdater(self.shard, self.changes.subscribe(), self._returned)
 
     # --- startup and shutdown
 
@@ -626,6 +631,8 @@ class Store:
     # --- status
 
     def _report(self, problem: str) -> None:
+        if isinstance(problem, Quarantined):
+            self._returned.watch(problem)
         if self._problems.add(problem):
             self._on_problem(problem)
 

@@ -262,6 +262,7 @@ def test_interrupted_removal_is_completed_at_startup(tmp_path: Path) -> None:
     put(store, 1, [("a", 1, {"i": 1})])
     store.flush()
     directory = store.shard(1).directory
+    store.shard(1).state.directory.unlist()
     store.close()
     directory.rename(directory.with_name("1.tmp"))
     shutil.rmtree(tmp_path / "wal")

@@ -173,7 +173,7 @@ class ReadOptions(msgspec.Struct):
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
         if not (self.unverified or self.missing or self.downsampled or self.schema_change):
             return self.warning
-        stale = self.unverified and f"{_stale_text(self.unverified)}; retry, or check the nodes with `dsdb status`"
+        stale = self.unverified and f"{_stale_text(self.unverified)}; check the nodes with `dsdb status`, then retry"
         return "; ".join(
             filter(None, (stale, self.schema_change, self._missing_text(), self.warning, self.downsampled))
         )

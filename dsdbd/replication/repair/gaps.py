@@ -13,7 +13,7 @@ from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.meta.refusals import named_shards
 from dsdbd.storage.problems import CORRUPT_DIR, MISSING_SUFFIX
-from dsdbd.storage.quarantine import PLACEHOLDER, GapState
+from dsdbd.storage.quarantine import MISSING_SHARD, PLACEHOLDER, GapState
 from dsdbd.storage.wal.log import shards_of_corrupt_file
 
 if TYPE_CHECKING:
@@ -75,6 +75,11 @@ class Gaps:
             subject = f"the corrupt file {path} was quarantined"
             if path.name == PLACEHOLDER:
                 subject = f"the file {path} marks a copy of a replica that had a corrupt file"
+            elif path.name == MISSING_SHARD:
+                subject = (
+                    f"the file {path} marks a shard directory that has disappeared (if you have a copy, use "
+                    "`dsdb import` instead of putting it back)"
+                )
             elif path.suffix == MISSING_SUFFIX:
                 subject = f"the file {path} marks a data file that has disappeared"
             elif path.parent.name != CORRUPT_DIR:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Container, Iterable
 
 from dsdbd.errors import DSDBError
+from dsdbd.storage.background.returned_files import ReturnedFiles
 from dsdbd.storage.inventory.stored import prepare_inventory
 from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
@@ -20,7 +21,8 @@ _INVENTORY_DELAY_S = 600.0
 class ManifestUpdater:
     """Updates a shard's manifest once the shard has no unflushed rows and has not changed for one interval."""
 
-    def __init__(self, find: Callable[[int], Shard | None], changes: Changes) -> None:
+    def __init__(self, find: Callable[[int], Shard | None], changes: Changes, returned: ReturnedFiles) -> None:
+        self._returned = returned
         self._find = find
         self._changes = changes
         self._waiting: set[int] = set()
@@ -34,6 +36,7 @@ class ManifestUpdater:
     def run(self) -> None:
         """Update manifests until ``stop`` is called."""
         while not self._closing.wait(_INTERVAL_S):
+            self._returned.adopt()
             changed = self._changes.take()
             self._waiting |= changed
             self._update(self._waiting - changed, self._closing.is_set)

@@ -2,28 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 
 from dsdbd.storage.manifest.contents import Manifest, Part
 from dsdbd.storage.manifest.listing import ListedFile
 from dsdbd.storage.segment.file_name import parse_segment_name
 
 
-def unexplained_removals(old: Manifest, new: Manifest, deleted_from: Container[str]) -> Iterator[str]:
-    """Yield the paths of the files of ``old`` that had rows which can have been neither moved nor deleted.
-
-    ``deleted_from`` must include every measurement whose files have had deleted rows since ``old`` was current.
-    """
+def unexplained_removals(old: Manifest, new: Manifest) -> Iterator[str]:
+    """Yield the paths of the files of ``old`` that had rows which cannot have been moved to a file of ``new``."""
     before, after = old.by_file(), {file.path for file in new.files}
     for file, parts in before.items():
         if file.path in after or _is_compacted(file, new):
             continue
         for name in parts.names:
-            if name not in deleted_from:
-                part = next(one for one in old.parts_of(name) if one.file == file)
-                if not any(_may_replace(one, part, is_new=one.file not in before) for one in new.parts_of(name)):
-                    yield file.path
-                    break
+            part = next(one for one in old.parts_of(name) if one.file == file)
+            if not any(_may_replace(one, part, is_new=one.file not in before) for one in new.parts_of(name)):
+                yield file.path
+                break
 
 
 def _is_compacted(file: ListedFile, new: Manifest) -> bool:

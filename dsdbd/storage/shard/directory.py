@@ -12,7 +12,6 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData
 from dsdbd.limits import MIN_RAFT_FREE_BYTES
 from dsdbd.model.columns import Int64s
@@ -28,7 +27,6 @@ from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.problems import (
     CORRUPT_DIR,
     MISSING_SUFFIX,
-    FileProblem,
     Quarantined,
     quarantine_path_for,
     quarantined_in,
@@ -44,6 +42,7 @@ from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.generations import FileRef
+from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
 from dsdbd.system.disk import durable_files
@@ -79,51 +78,6 @@ def _subdirectories(directory: Path) -> list[str]:
             return sorted(entry.name for entry in entries if entry.is_dir())
     except FileNotFoundError:
         return []
-
-
-def find_shards(
-    data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None]
-) -> Iterator[tuple[ShardKey, Path]]:
-    """Yield the key and directory of every shard under ``data_dir``. Raises OSError.
-
-    ``report`` is called with a message for each shard that cannot be served.
-    """
-    seen: set[int] = set()
-    for directory in sorted(path for path in data_dir.glob("*/*/*") if path.is_dir()):
-        if directory.name.endswith(durable_files.TEMPORARY_SUFFIX):
-            # A crash interrupted the removal of this directory.
-            durable_files.remove_tree(directory)
-        elif directory.name.isdecimal():
-            key = _read_info(directory, report)
-            if key is None:
-                continue
-            if key.shard_id in seen or directory_of(key) != directory:
-                message = (
-                    f"ignoring shard directory {directory}: its metadata identifies it as shard {key.shard_id} of "
-                    f"{key.database!r}"
-                )
-                report(FileProblem(message, directory))
-                continue
-            seen.add(key.shard_id)
-            yield key, directory
-
-
-def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | None:
-    path = directory / SHARD_INFO_FILE
-    try:
-        info = decode_json(path.read_bytes(), ShardInfo)
-    except FileNotFoundError:
-        # Empty directories are normal after a crash before the first segment was written.
-        if any(directory.rglob("*.parquet")):
-            message = f"shard directory {directory} is missing {SHARD_INFO_FILE}; its points are not served"
-            report(FileProblem(message, directory))
-        return None
-    except (msgspec.MsgspecError, UnicodeDecodeError, OSError) as error:
-        if isinstance(error, OSError) and not is_unreadable(error):
-            raise
-        report(FileProblem(f"{path} cannot be read: {error}; the points in {directory} are not served", directory))
-        return None
-    return ShardKey(info.database, info.policy, info.shard_id)
 
 
 def remove_empty_parents(directory: Path, root: Path) -> None:
@@ -190,6 +144,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     manifest_cache: SizedCache = msgspec.field(default_factory=SizedCache)
     changes: ChangeFeed = msgspec.field(default_factory=ChangeFeed)
     catalog_if_small: Callable[[int], SeriesCatalog | None] = lambda _: None
+    roster: Roster | None = None
 
 
 class CorruptionListener(Protocol):
@@ -281,7 +236,11 @@ class ShardDirectory:
         for numbers in superseded(segments):
             segment = segments.pop(numbers)
             segment.close()
-            segment.path.unlink(missing_ok=True)
+            # A file that the operator has put back was no input, although a compaction has covered its number.
+            if not any(
+                (directory / CORRUPT_DIR / f"{segment.path.name}{end}").exists() for end in ("", MISSING_SUFFIX)
+            ):
+                segment.path.unlink(missing_ok=True)
         return [segments[numbers] for numbers in sorted(segments)]
 
     def report_quarantined(self, directory: Path) -> None:
@@ -517,6 +476,12 @@ class ShardDirectory:
         self.create()
         durable_files.write_atomic(self.path / TOMBSTONES_FILE, encode_tombstones(tombstones))
 
+    def touch_tombstones(self) -> None:
+        """Durably update the modification time of the tombstone file. Raises OSError."""
+        with (self.path / TOMBSTONES_FILE).open("rb") as file:
+            os.utime(file.fileno())
+            os.fsync(file.fileno())
+
     def append_tombstones(self, tombstones: Sequence[Tombstone]) -> None:
         """Durably append tombstones to the existing tombstone file. Raises OSError.
 
@@ -534,3 +499,10 @@ class ShardDirectory:
         if not path.exists():
             info = ShardInfo(1, self._key.database, self._key.policy, self._key.shard_id)
             durable_files.write_atomic(path, msgspec.json.encode(info))
+            if self._resources.roster is not None:
+                self._resources.roster.add(self._key.shard_id, path)
+
+    def unlist(self) -> None:
+        """Durably record that the directory is about to be removed on purpose. Raises OSError."""
+        if self._resources.roster is not None:
+            self._resources.roster.remove(self._key.shard_id)

@@ -71,13 +71,12 @@ class DiskFiles:
         root = self.state.directory.path
         if shard_fingerprint(old.files, self.encoded_tombstones()) != old.fingerprint:
             return set()
-        # The tombstone file has its earlier contents again after a tombstone has expired.
+        # A purge, or a tombstone that has since expired, changes only the modification time.
         if _modified_ns(root / TOMBSTONES_FILE) >= (written_ns := _modified_ns(root / MANIFEST_FILE)):
             return set()
-        unpurged = {one.measurement for one in self.state.tombstones.all if one.files}
         return {
             path
-            for path in unexplained_removals(old, new, unpurged)
+            for path in unexplained_removals(old, new)
             if _modified_ns((root / path).with_name(CORRUPT_DIR)) < written_ns
         }
 

@@ -153,6 +153,27 @@ class FileExchange:
             self._adopt_shared(path)
             return
         checked = _check_file(path, measurement, ranges, sums if sums is not None and sums.ranges == ranges else None)
+        self._adopt_dedicated(measurement, path, ranges, checked)
+
+    def adopt_returned(self, path: Path) -> None:
+        """Add a segment that is in its place in the shard's directory, unless the shard knows it. Raises as ``adopt``.
+
+        The file gets a new number, because a compaction may have covered its old number.
+        """
+        is_shared = path.parent.name == SHARED_DIR
+        deque(verify_shared(path) if is_shared else verify_segment(path), maxlen=0)
+        with self._current_state().merge_lock, self._locked_state() as state:
+            if path in state.generations.withdrawn() or any(file.path == path for file in state.files()):
+                return
+            if is_shared:
+                self._adopt_shared(path)
+            else:
+                with contextlib.closing(Segment(path, 0, 0)) as segment:
+                    self._adopt_dedicated(segment.measurement, path, None, None)
+
+    def _adopt_dedicated(
+        self, measurement: str, path: Path, ranges: TimeRanges | None, checked: BlockSums | None
+    ) -> None:
         with self._locked_state() as state:
             with state.lock:
                 known = state.measurement(measurement)
@@ -175,7 +196,7 @@ class FileExchange:
                 known = state.measurement(measurement)
                 known.add(segment)
                 state.is_numbered = False
-                known.ranges = ranges
+                known.ranges = ranges or known.ranges
                 if checked is not None and known.is_fully_visible(segment, state.tombstones.of(measurement)):
                     known.sums[segment] = checked
                 state.mark_changed(known)

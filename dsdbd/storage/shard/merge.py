@@ -242,6 +242,7 @@ class SegmentMerger:
             if not state.dropped and merged is not None:
                 with removed_on_failure(merged.path):
                     state.tombstones.replace_files(applied, segments, merged)
+            state.tombstones.note_removal([segments[0].measurement])
             with state.lock:
                 if merged is not None and sums is not None:
                     measurement.sums[merged] = sums

@@ -444,6 +444,7 @@ class Shard:
         Raises OSError.
         """
         with self.state.files_lock:
+            self.state.directory.unlist()
             if move_to is not None and self.directory.exists():
                 durable_files.make_dirs(move_to.parent)
                 self.directory.rename(move_to)

@@ -107,6 +107,7 @@ class SharedFlusher:
         A crash before this leaves harmless duplicates.
         """
         state = self._state
+        state.tombstones.note_removal(moved)
         with state.lock:
             for name, segments in moved.items():
                 measurement = state.measurement(name)

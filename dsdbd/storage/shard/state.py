@@ -773,6 +773,8 @@ class ShardState:
                     deleted.append(segment)
             except CorruptData as error:
                 self.quarantine(measurement, CorruptBlock(error.message, segment))
+        if deleted and not self._is_retired:
+            self.tombstones.note_removal([name])
         with self.lock:
             for head in self.heads():
                 for table in head.tables(name, measurement.series):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, KeysView, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -186,6 +187,15 @@ class ShardTombstones:
         if self.all is not applied:
             files = frozenset((segment.low, segment.high) for segment in merged)
             self._store(after_merge(self.all, applied, files, (result.low, result.high)))
+
+    def note_removal(self, measurements: Iterable[str]) -> None:
+        """Record that files of these measurements are about to be removed, possibly because all rows are deleted.
+
+        Startup does not report the missing files of a manifest that is older than the tombstone file.
+        """
+        if any(map(self.of, measurements)):
+            with contextlib.suppress(OSError):
+                self._directory.touch_tombstones()
 
     def expire(self, limits: Mapping[str, tuple[int, set[tuple[int, int]]]], *, is_loaded: bool) -> bool:
         """Remove the tombstones that can no longer match any row, and return True if any changed. Raises OSError.

@@ -1,5 +1,7 @@
 """A data file that is missing or cannot be opened affects only its own replica, and a missing one is restored."""
 
+import shutil
+
 import pytest
 
 from tests.live.daemons import wait_until
@@ -56,3 +58,52 @@ def test_an_unreadable_file_excludes_only_its_shard(cluster, count):
     else:
         assert (found, error) == ([0, LATER_NS], "")
     assert not (path.parent / "corrupt").exists()
+
+
+@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_removed_shard_is_reported_and_restored(cluster, count, is_upgraded):
+    replicas = Replicas(cluster, count)
+    node = replicas.owners[-1]
+    assert node.stop() == 0
+    if is_upgraded:
+        shutil.rmtree(node.root / "data" / ".shards")
+        assert node.start().stop() == 0
+    shutil.rmtree(node.root / "data" / "d")
+    node.start()
+    found, warning = select(node)
+    assert (found, "points may be missing" in warning) == (([], True) if count == 1 else ([0], False))
+    expected = "there is no intact replica" if count == 1 else "repair has restored"
+    wait_until(lambda: expected in str(node.status()), "the report", 60, 0.5)
+    assert "marks a shard directory" in str(node.status())
+    assert count == 1 or replicas.stored(node) == [0]
+
+
+def test_a_dropped_shard_is_not_listed(cluster):
+    node = Replicas(cluster, 1).meta
+    flush(node)
+    entry = node.root / "data" / ".shards" / files(node)[0].parts[-3]
+    assert entry.exists()
+    node.rows("DROP DATABASE d NOW")
+    wait_until(lambda: not (node.root / "data" / "d").exists(), "the shard is removed", 60)
+    assert not entry.exists()
+
+
+@pytest.mark.parametrize("names", [("m",), ("m", "n")], ids=["dedicated", "shared"])
+def test_a_running_node_reads_a_file_that_is_put_back(cluster, tmp_path, names):
+    replicas = Replicas(cluster, 1)
+    node = replicas.meta
+    replicas.plant([node], 1, 2, names=names)
+    assert node.stop() == 0
+    (path,) = files(node)
+    path.rename(tmp_path / "away")
+    node.start()
+    replicas.plant([node], 3, names=names)
+    flush(node)
+    node.rows("DELETE FROM m WHERE time = 1", db="d")
+    assert select(node)[0] == [3]
+    (tmp_path / "away").rename(path)
+    shutil.rmtree(path.parent / "corrupt")
+    wait_until(lambda: select(node) == ([0, 2, 3], ""), "the file is read", 60, 0.1)
+    node.kill()
+    assert select(node.start()) == ([0, 2, 3], "")

@@ -116,4 +116,4 @@ def test_stored_sums_do_not_outlive_a_file(pair: tuple[Replica, Replica]) -> Non
     directory = pair[1].shard.directory
     assert "m" in pair[1].sums().sums
     shutil.rmtree(directory / "m")
-    assert opened(directory).sums().sums.keys() == set(NAMES[1:])
+    assert Replica(make_shard(directory, list[str]().append), 0, END_NS).sums().sums.keys() == set(NAMES[1:])

@@ -61,16 +61,42 @@ def test_loss_is_reported_until_the_operator_accepts_it(tmp_path: Path, names: s
     assert len(problems) == 2
 
 
-def test_purged_delete_does_not_hide_a_loss(tmp_path: Path) -> None:
-    shard, problems = restarted(tmp_path, "mn"), list[str]()
+@LAYOUTS
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_delete_does_not_hide_a_loss(tmp_path: Path, names: str, is_purged: bool) -> None:
+    shard, problems = restarted(tmp_path, names), list[str]()
     for name in "mn":
         shard.delete(Tombstone(name, TagEquals("host", "absent"), 0, MAX_NS, 100))
-    shard.purge(MAX_NS)
+    if is_purged:
+        shard.purge(MAX_NS)
     os.utime(tmp_path / "tombstones.json", (1, 1))  # Otherwise, it can have the manifest's modification time.
     (file,) = shard.manifest.current().files
     (tmp_path / file.path).unlink()
     make_shard(tmp_path, problems.append).manifest.current()
     assert len(problems) == 1 and "has disappeared" in problems[0]
+
+
+def test_crash_after_purging_a_whole_file_is_no_loss(tmp_path: Path) -> None:
+    shard, problems = restarted(tmp_path, "m"), list[str]()
+    shard.delete(Tombstone("m", TagEquals("host", "a"), 0, MAX_NS, 100))
+    os.utime(tmp_path / "tombstones.json", (1, 1))
+    assert shard.manifest.current().files
+    shard.purge(MAX_NS)
+    assert not make_shard(tmp_path, problems.append).manifest.current().files and not problems
+
+
+@LAYOUTS
+def test_returned_file_survives_a_compaction_that_covered_its_number(tmp_path: Path, names: str) -> None:
+    shard = restarted(tmp_path, names)
+    (path,) = tmp_path.rglob("*.parquet")
+    content = path.read_bytes()
+    path.unlink()
+    verify(shard)
+    write(shard, names, 2)
+    next(tmp_path.rglob("*.parquet")).rename(path.with_name("00000001-00000002.parquet"))
+    path.write_bytes(content)
+    make_shard(tmp_path, list[str]().append).files.adopt_returned(path)
+    assert cold_times(make_shard(tmp_path, list[str]().append)) == [1, 2]
 
 
 def test_flush_succeeds_after_losing_the_file_that_it_would_merge(tmp_path: Path) -> None:

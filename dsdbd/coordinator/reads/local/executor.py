@@ -262,8 +262,8 @@ class _CompletenessCheck:
         for place in self._shards.places:
             if self._store.quarantine.may_lack(place.shard.id, measurements):
                 raise ReplicaCorrupt(
-                    f"shard {place.shard.id} has a corrupt file on data node {self._node.data_id}, and its rows have "
-                    "not been restored from an intact replica"
+                    f"points may be missing: shard {place.shard.id} has a lost or corrupt file on data node "
+                    f"{self._node.data_id}, and its rows have not been restored from an intact replica"
                 )
 
 
