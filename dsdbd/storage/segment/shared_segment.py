@@ -159,7 +159,7 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
     columns = [
         _dictionary_array(names.measurements, names.field_measurement[fields], counts),
         _dictionary_array(names.series, series, counts),
-        _dictionary_array(names.fields, fields, counts),
+        _dictionary_array(names.fields, fields, counts, may_repeat=True),
         pa.array(micros).view(_SCHEMA.field(TIME).type),
         pa.array((values.time_ns - micros * 1000).astype(np.int32)),
         *(_of_type(values, kind, kinds == code, counts) for code, kind in enumerate(TYPES)),
@@ -168,7 +168,7 @@ def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: Value
     return pa.Table.from_arrays(columns, schema=_SCHEMA)
 
 
-def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
+def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int64s, *, may_repeat: bool = False) -> Any:
     steps = np.diff(places)
     if not (steps >> 1).any():  # the names are consecutive, which is usual
         used, codes = names[int(places[0]) : int(places[-1]) + 1], places - places[0]
@@ -176,6 +176,10 @@ def _dictionary_array(names: Sequence[str | bytes], places: Int64s, counts: Int6
         distinct, codes = np.unique(places, return_inverse=True)
         used = [names[place] for place in distinct.tolist()]
     texts = pa.array(used, pa.binary())
+    if may_repeat:
+        # With a duplicate in the dictionary, the Parquet writer would store a string for each row.
+        encoded = texts.dictionary_encode()
+        texts, codes = encoded.dictionary, encoded.indices.to_numpy()[codes]
     return pa.DictionaryArray.from_arrays(
         pa.array(codes.astype(np.int32).repeat(counts)), texts.cast(pa.string()), safe=False
     )
