@@ -71,16 +71,15 @@ class _Watched(msgspec.Struct):
 
 def active_shards(shards: Iterable[Shard], now_s: float) -> set[Shard]:
     """Return the resident shards that are actively receiving writes."""
-    by_policy: dict[tuple[str, str], list[Shard]] = {}
-    for shard in shards:
-        if shard.state.is_resident and now_s - shard.written_s < _INACTIVE_AFTER_S:
-            by_policy.setdefault(policy_of(shard.key), []).append(shard)
     active: set[Shard] = set()
-    for recent in by_policy.values():
-        newest = max(recent, key=lambda shard: shard.written_s)
-        since_s = newest.written_s - _SUPERSEDED_S
-        if newest.written_s > newest.created_s + 2 * _HANDOVER_S:
-            since_s = max(since_s, newest.created_s + _HANDOVER_S)
+    for recent in _by_policy(
+        one for one in shards if one.state.is_resident and now_s - one.written_s < _INACTIVE_AFTER_S
+    ):
+        written_s = max(shard.written_s for shard in recent)
+        newest_s = max(shard.created_s for shard in recent if shard.written_s == written_s)
+        # A fast import creates the next shard before the handover to the previous shard is complete.
+        handovers_s = (one.created_s for one in recent if one.created_s <= min(newest_s, written_s - 2 * _HANDOVER_S))
+        since_s = max(written_s - _SUPERSEDED_S, max(handovers_s, default=-math.inf) + _HANDOVER_S)
         active.update(shard for shard in recent if shard.written_s > since_s)
     return active
 
@@ -117,6 +116,8 @@ class IndexRelease:
         self._watched: dict[int, _Watched] = {}
         self._written: set[int] = set()
         """The shards that may be active. Inactive shards are removed when all catalogs are examined."""
+        self._crowded_s: dict[int, float] = {}
+        """The time of each active shard's last write before these shards first filled the index together."""
         self._deletes: WeakKeyDictionary[Shard, int] = WeakKeyDictionary()
         self._counts: WeakKeyDictionary[SeriesCatalog, _Count] = WeakKeyDictionary()
         self._collected_s, self._collect_interval_s = -math.inf, _COLLECT_INTERVAL_S
@@ -193,10 +194,29 @@ class IndexRelease:
         # Cold shards come first, because unloading them may make it unnecessary to rebuild a catalog.
         groups.sort(key=lambda group: group[0].state.is_resident)
         results = [self._attempt(partial(self._release_group, group, active), failures) for group in groups]
-        is_over = sum(map(_size_bytes, _by_catalog(list(active)))) >= self._memory.limit_bytes * FULL_FRACTION
-        self._memory.is_full = is_over and (all(results) or self._memory.is_full)
+        if self._would_fill(list(active)):
+            self._memory.is_full |= self._would_fill(self._still_written(active)) and all(results)
+        else:
+            self._memory.is_full, self._crowded_s = False, {}
         if not self._collect_garbage(shards) or not all(results):
             self.is_due = True
+
+    def _would_fill(self, shards: Sequence[Shard]) -> bool:
+        return sum(map(_size_bytes, _by_catalog(shards))) >= self._memory.limit_bytes * FULL_FRACTION
+
+    def _still_written(self, active: set[Shard]) -> list[Shard]:
+        """Return the active shards, except in retention policies whose writes may have moved on to another shard.
+
+        A full index rejects points permanently, which the shards that a backfill has just left must not cause.
+        """
+        found, before_s = [], self._crowded_s
+        self._crowded_s = {}
+        for shards in _by_policy(active):
+            is_known = all(shard.shard_id in before_s for shard in shards)
+            self._crowded_s |= {one.shard_id: before_s[one.shard_id] if is_known else one.written_s for one in shards}
+            if len(shards) == 1 or all(shard.written_s > self._crowded_s[shard.shard_id] for shard in shards):
+                found += shards
+        return found
 
     def _release_group(self, shards: Sequence[Shard], active: set[Shard]) -> bool:
         """Release the unused memory of shards that share a catalog. Return True if nothing is left to release."""
@@ -282,6 +302,13 @@ class IndexRelease:
 
 def _basis(shards: Sequence[Shard]) -> object:
     return {shard.shard_id: shard.deletes for shard in shards}
+
+
+def _by_policy(shards: Iterable[Shard]) -> list[list[Shard]]:
+    groups: dict[tuple[str, str], list[Shard]] = {}
+    for shard in shards:
+        groups.setdefault(policy_of(shard.key), []).append(shard)
+    return list(groups.values())
 
 
 def _by_catalog(shards: Sequence[Shard]) -> list[list[Shard]]:

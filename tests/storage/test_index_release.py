@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import threading
 import weakref
@@ -98,6 +99,27 @@ def test_index_is_full_when_the_written_shard_needs_all_of_it(store: Store) -> N
     assert store.index.memory.is_full
     keys = [series_of(host).key() for host, _, _ in (*pods("a", 1), *pods("b", 1))]
     assert store.indexed_series(KEY, {"m": keys}).tolist() == [True, False]
+
+
+def test_shards_that_a_backfill_has_left_do_not_make_the_index_full(store: Store) -> None:
+    def write(shard_id: int) -> bool:
+        put(store, shard_id, pods(f"s{shard_id}", 300), key_of(shard_id))
+        store.shard(shard_id).created_s = -math.inf
+        store.index.memory.limit_bytes = store.index.memory.used_bytes()
+        store.index.release.run_once()
+        return store.index.memory.is_full
+
+    for shard_id in (1, 2):
+        put(store, shard_id, pods(f"s{shard_id}", 300), key_of(shard_id))
+    assert not any(map(write, (2, 2, 3, 3)))
+    assert [write(1), write(2)] == [False, True]
+
+
+def test_only_the_last_shards_of_a_fast_backfill_are_active(store: Store) -> None:
+    for shard_id in range(1, 20):
+        put(store, shard_id, pods("a", 1), key_of(shard_id))
+        store.shard(shard_id).created_s, store.shard(shard_id).written_s = shard_id / 2, shard_id / 2 + 0.4
+    assert {shard.shard_id for shard in active_shards(store.shards(), 10.0)} == {17, 18, 19}
 
 
 def test_reads_cannot_load_more_than_twice_the_limit(store: Store) -> None:
