@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Literal, NamedTuple
@@ -104,7 +105,7 @@ def list_labels(
             versions = [version_if_covered(reader, *times_ns) for reader in readers]
             others = [reader for reader, version in zip(readers, versions, strict=True) if version is None]
             if len(others) < len(readers):
-                key = request.kind, request.label, selection.matchers, *filter(None, versions)
+                key = request.kind, request.label, selection.matchers, request.limit, *filter(None, versions)
                 if (encoded := cache.get(key)) is None:
                     history = Listed(set(), set())
                     _add_shards(history, request, compress(readers, versions), selection, cancelled)
@@ -133,6 +134,9 @@ def _add_shards(
             lister.add_measurements(None)
         else:
             lister.add_inventory(inventory)
+        if 0 < request.limit < len(listed.texts):
+            # The additional entry shows that the result is truncated.
+            listed.texts.intersection_update(heapq.nsmallest(request.limit + 1, listed.texts))
 
 
 class _Lister(NamedTuple):

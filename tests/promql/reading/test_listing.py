@@ -211,7 +211,11 @@ class ColdHistory(MetricHistory):
             self.store.flush()
         cold, plain = cold_readers(self.store), [ShardSet([span]) for span in spans(self.store)]
         request = self.random.choice([self.request(), self.request(), values_of(NAME_LABEL)])
-        assert listed(cold, request, self.store.manifest_cache) == listed(plain, request), request
+        expected = listed(plain, request)
+        if request.kind != "series":
+            limited = listed(cold, request._replace(limit=2), self.store.manifest_cache)
+            assert limited[:3] == expected[:3] and len(limited) <= 9, request
+        assert listed(cold, request, self.store.manifest_cache) == expected, request
         for text in self.random.sample(STATEMENTS, 3):
             assert shown(cold, text, self.store.manifest_cache) == shown(plain, text), text
         self.check_samples(cold[:1])
