@@ -20,6 +20,7 @@ from dsdbd.system.memory import query_memory
 
 _FOLD_ROWS = 1 << 20
 """The number of newly collected aggregate state rows that triggers a merge."""
+_MAX_UNCOUNTED_GROUPS = 64
 
 
 class TooManyRows(Exception):
@@ -66,6 +67,7 @@ class PartialCollector(msgspec.Struct):
     rows: int = 0
     state_bytes: int = 0
     table_bytes: int = 0
+    key_bytes: int = 0
 
     def __post_init__(self) -> None:
         self.tables = [[] for _ in range(max(len(self.plan.calls), 1))]
@@ -76,16 +78,18 @@ class PartialCollector(msgspec.Struct):
         Raises TooManyRows if the result is too large for one page, or RequestError or Overloaded at a memory limit.
         """
         if states is not None and len(states):
+            if not self.states or self.states[-1].groups is not states.groups:
+                self.key_bytes += _key_bytes(states)
             self.states.append(states)
             self.state_rows += len(states)
             self.state_bytes += states.size_bytes()
             new_rows = self.state_rows - self.folded_rows
-            is_large = new_rows > _FOLD_ROWS or self.state_bytes > query_memory.slice_bytes()
+            is_large = new_rows > _FOLD_ROWS or self.state_bytes + self.key_bytes > query_memory.slice_bytes()
             if len(self.states) > 1 and is_large and new_rows > self.folded_rows:
-                query_memory.reserve(self.state_bytes + self.table_bytes)
+                query_memory.reserve(self.state_bytes + self.table_bytes + self.key_bytes)
                 self.states = [self._fold_states()]
                 self.state_rows = self.folded_rows = len(self.states[0])
-                self.state_bytes = self.states[0].size_bytes()
+                self.state_bytes, self.key_bytes = self.states[0].size_bytes(), _key_bytes(self.states[0])
         for position, table in enumerate(tables):
             if table is not None and len(table):
                 self.tables[position].append(table)
@@ -95,7 +99,7 @@ class PartialCollector(msgspec.Struct):
         if self.most_rows and (rows > self.most_rows or size_bytes > query_memory.slice_bytes()):
             raise TooManyRows(f"a slice of the result is too large: {rows} rows, {size_bytes} bytes")
         _check_rows(rows)
-        query_memory.reserve(size_bytes)
+        query_memory.reserve(size_bytes + self.key_bytes)
 
     def _fold_states(self) -> AggregateStates:
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)
@@ -141,6 +145,11 @@ def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
     if states is not None and not state_names(plan.calls) <= set(states.columns):
         raise CorruptData("a partial query result is missing aggregate states that its plan requires")
     return PartialResult(states, tuple(tables))
+
+
+def _key_bytes(states: AggregateStates) -> int:
+    """Return the size to reserve for group keys, which are copied half as often as rows."""
+    return states.groups.size_bytes() // 2 if len(states.groups) > _MAX_UNCOUNTED_GROUPS else 0
 
 
 def _check_rows(rows: int) -> None:

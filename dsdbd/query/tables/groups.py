@@ -52,6 +52,11 @@ class GroupSet(msgspec.Struct, frozen=True):
     def __len__(self) -> int:
         return len(self.name_codes)
 
+    def size_bytes(self) -> int:
+        """Return the memory used by the keys, in bytes."""
+        text_bytes: int = sum(texts.nbytes for texts in self.texts)
+        return text_bytes + self.name_codes.nbytes * (1 + len(self.codes))
+
     def key(self, position: int) -> GroupKey:
         """Return the measurement and tag values of the group at the given index."""
         tags = tuple(texts[int(codes[position])].as_py() for texts, codes in zip(self.texts, self.codes, strict=True))

@@ -17,6 +17,7 @@ _SCAN_BYTES = 36 << 20
 """The memory that a scan of large files uses for footers and decoding, which is not reserved."""
 _UNCOUNTED_BYTES = 256 << 10
 """Results smaller than this need no reservation, so small queries and DELETE work when memory is exhausted."""
+_TRANSIENT_SHARES = (Share.ROWS, Share.REQUESTS, Share.COMPACTION, Share.QUERIES, Share.SQL)
 
 
 class QueryMemory:
@@ -52,20 +53,31 @@ class QueryMemory:
         unavailable.
         """
         thread = threading.get_ident()
-        if size_bytes <= self._reserved_bytes.get(thread, 0):
+        if size_bytes <= (granted_bytes := self._reserved_bytes.get(thread, 0)):
             return
         if size_bytes > self._limit_bytes:
-            raise RequestError(
-                f"the query needs more than {self._limit_bytes >> 20} MiB, the maximum allowed by this node's "
-                f"{self._budget}; select fewer series, a shorter time range or coarser groups, or give the node "
-                "more memory"
-            )
+            raise self._too_large(self._limit_bytes)
         self._reserved_bytes[thread] = size_bytes
         # Exclude one copy, because the results that the threads already hold are part of the measured memory.
         if not self._budget.has_room(self._total_bytes() * (_COPIES - 1) // _COPIES):
             del self._reserved_bytes[thread]
+            if self._is_alone_too_large(size_bytes):
+                raise self._too_large(max(granted_bytes, self._budget.limit_bytes(Share.QUERIES)))
             what = f"the query was cancelled because the {size_bytes >> 20} MiB that it needs are not available"
             raise self._budget.rejection(what, "select less data, run fewer queries concurrently,")
+
+    def _is_alone_too_large(self, size_bytes: int) -> bool:
+        """Return whether a reservation depends on memory that no running work is going to release."""
+        budget = self._budget
+        transient_bytes = sum(map(budget.used_bytes, _TRANSIENT_SHARES))
+        return size_bytes > budget.limit_bytes(Share.QUERIES) and transient_bytes < size_bytes // _COPIES
+
+    def _too_large(self, limit_bytes: int) -> RequestError:
+        return RequestError(
+            f"the query needs more than {limit_bytes >> 20} MiB, the maximum allowed by this node's "
+            f"{self._budget}; select fewer series, a shorter time range or coarser groups, or give the node "
+            "more memory"
+        )
 
     def _total_bytes(self) -> int:
         return sum(list(self._reserved_bytes.values()))

@@ -84,3 +84,14 @@ def test_queries_are_rejected_by_size():
     wait_until(lambda: not budget.is_exhausted(), "the budget has room")
     assert reserve(1 << 20) > 1 << 20
     assert budget.used_bytes(Share.QUERIES) == 0
+
+
+def test_a_large_query_is_told_to_retry_only_if_other_work_holds_memory():
+    budget = half_used_budget()
+    memory, size_bytes = query_memory.QueryMemory(budget), budget.limit_bytes(Share.QUERIES, 0.5)
+    with fill(budget, 0.75):
+        with pytest.raises(RequestError, match=r"the query needs more than .*max-memory"):
+            memory.run(lambda: query_memory.reserve(size_bytes))
+        budget.track(Share.COMPACTION, lambda: 2 * size_bytes)
+        with pytest.raises(Overloaded):
+            memory.run(lambda: query_memory.reserve(size_bytes))
