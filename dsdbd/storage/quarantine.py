@@ -88,7 +88,7 @@ class Quarantine:
             directory = directory.parent
             with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
                 states = decode_json(state_path(path).read_bytes(), dict[int, GapState])
-        is_segment = path.suffix in (".parquet", MISSING_SUFFIX) or path.name == PLACEHOLDER
+        is_segment = ".parquet" in path.suffixes or path.name == PLACEHOLDER
         scope = directory.name if is_segment else WHOLE_SHARD
         gaps = [Gap(path, shard_id, scope)] if states is None else [Gap(path, at, scope, states[at]) for at in states]
         self._publish(path, tuple(gaps))

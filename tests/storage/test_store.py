@@ -386,13 +386,14 @@ def test_torn_last_wal_record_is_discarded(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damaged", [b"{", b'{"database":"\x80"}'])
-def test_corrupt_shard_info_file_is_reported(tmp_path: Path, damaged: bytes) -> None:
+def test_corrupt_info_file_of_an_unlisted_shard_is_reported(tmp_path: Path, damaged: bytes) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
     store.flush()
     about = store.shard(1).directory / "shard.json"
     store.close()
     about.write_bytes(damaged)
+    shutil.rmtree(tmp_path / "data" / ".shards")
     for log in (tmp_path / "wal").glob("*.wal"):
         log.unlink()
     store = open_store(tmp_path)

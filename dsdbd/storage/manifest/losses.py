@@ -17,7 +17,8 @@ def unexplained_removals(old: Manifest, new: Manifest) -> Iterator[str]:
             continue
         for name in parts.names:
             part = next(one for one in old.parts_of(name) if one.file == file)
-            if not any(_may_replace(one, part, is_new=one.file not in before) for one in new.parts_of(name)):
+            found = [one for one in new.parts_of(name) if _may_replace(one, part, is_new=one.file not in before)]
+            if all(one.min_ns > part.min_ns for one in found) or all(one.max_ns < part.max_ns for one in found):
                 yield file.path
                 break
 

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import contextlib
+from collections.abc import Callable, Container, Iterator
 from pathlib import Path
+from urllib.parse import unquote
 
 import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.storage.bad_sectors import is_unreadable
+from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import CORRUPT_DIR, FileProblem
 from dsdbd.storage.quarantine import MISSING_SHARD, WHOLE_SHARD
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, ShardInfo
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.system.disk import durable_files
+
+_UNREADABLE = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 
 
 def find_shards(
@@ -27,7 +32,7 @@ def find_shards(
     """
     roster = Roster(data_dir)
     missing = roster.entries()
-    for key, directory in _existing_shards(data_dir, directory_of, report):
+    for key, directory in _existing_shards(data_dir, directory_of, report, set(missing)):
         if missing.pop(key.shard_id, None) is None and any(directory.glob("*/*.parquet")):
             roster.add(key.shard_id, directory / SHARD_INFO_FILE)
         yield key, directory
@@ -54,7 +59,7 @@ def _record_loss(directory: Path, entry: Path) -> None:
 
 
 def _existing_shards(
-    data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None]
+    data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None], listed: Container[int]
 ) -> Iterator[tuple[ShardKey, Path]]:
     seen: set[int] = set()
     for directory in sorted(path for path in data_dir.glob("*/*/*") if path.is_dir()):
@@ -62,7 +67,8 @@ def _existing_shards(
             # A crash interrupted the removal of this directory.
             durable_files.remove_tree(directory)
         elif directory.name.isdecimal():
-            key = _read_info(directory, report)
+            key = _read_or_rebuild(directory) if int(directory.name) in listed else None
+            key = key or _read_info(directory, report)
             if key is None:
                 continue
             if key.shard_id in seen or directory_of(key) != directory:
@@ -74,6 +80,26 @@ def _existing_shards(
                 continue
             seen.add(key.shard_id)
             yield key, directory
+
+
+def _read_or_rebuild(directory: Path) -> ShardKey | None:
+    """Return the key of a shard in the roster, rebuilding a lost shard.json from the directory names if possible."""
+    path = directory / SHARD_INFO_FILE
+    with contextlib.suppress(*_UNREADABLE):
+        return _read_key(path)
+    database, policy, number = directory.parts[-3:]
+    key, roster = ShardKey(unquote(database), unquote(policy), int(number)), Roster(directory.parents[2])
+    is_reversible = (escape_name(key.database), escape_name(key.policy)) == (database, policy)
+    if not is_reversible or not any(directory.glob("*/*.parquet")):
+        return None
+    with contextlib.suppress(*_UNREADABLE):
+        if _read_key(roster.entries()[key.shard_id]) != key:
+            return None  # The directory merely has the number of a shard.
+    with contextlib.suppress(OSError):
+        durable_files.write_atomic(path, msgspec.json.encode(ShardInfo(1, key.database, key.policy, key.shard_id)))
+        roster.remove(key.shard_id)
+        roster.add(key.shard_id, path)
+    return key
 
 
 def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | None:

@@ -11,7 +11,7 @@ from dsdbd.storage.manifest.listing import Listing, list_files
 from dsdbd.storage.manifest.losses import unexplained_removals
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.nonblocking import locked
-from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.problems import CORRUPT_DIR, may_exist
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.storage.shard.state import ShardState
 
@@ -57,6 +57,8 @@ class DiskFiles:
     def quarantine_lost(self, old: Manifest, new: Manifest, *, was_checked: bool) -> None:
         """Record the loss of files that only ``old`` has, if the shard has never been loaded. Raises OSError."""
         state = self.state
+        if not state.dropped and not may_exist(state.directory.path / TOMBSTONES_FILE):
+            self._check_tombstones(old)
         if state.generations.was_loaded or state.dropped:
             return
         # Only a loaded shard removes files.
@@ -65,6 +67,17 @@ class DiskFiles:
             gone = self._lost_before_startup(old, new)
         paths = {state.directory.path / path for path in gone}
         state.quarantine_missing(list(paths - state.generations.corrupt_paths))
+
+    def _check_tombstones(self, old: Manifest) -> None:
+        """Restore or report a missing tombstone file that existed for ``old``. Only quarantine removes that file."""
+        directory = self.state.directory
+        if shard_fingerprint(old.files, b"") == old.fingerprint or not may_exist(directory.path):
+            return
+        if known := self.state.tombstones.all:
+            directory.store_tombstones(known)
+        elif _modified_ns(directory.path / CORRUPT_DIR) < _modified_ns(directory.path / MANIFEST_FILE):
+            path = directory.path / TOMBSTONES_FILE
+            directory.quarantine(path, CorruptData(f"tombstone file {path} has disappeared"))
 
     def _lost_before_startup(self, old: Manifest, new: Manifest) -> set[str]:
         """Return the missing files that no delete, compaction or quarantine after ``old`` can explain."""

@@ -232,12 +232,14 @@ class Separator:
     def _undo(self, files: Sequence[SharedSegment], added: Sequence[Segment]) -> None:
         """Remove the segments of a failed compaction, so that retries do not fill the disk with duplicates."""
         state = self._state
-        with state.files_lock, state.lock:
-            for segment in added if set(files) <= set(state.shared) else ():
-                segments = state.measurement(segment.measurement).segments
-                if segment in segments:
-                    segments.remove(segment)
-                    state.discard([segment])
+        with state.files_lock:
+            state.tombstones.note_removal(segment.measurement for segment in added)
+            with state.lock:
+                for segment in added if set(files) <= set(state.shared) else ():
+                    segments = state.measurement(segment.measurement).segments
+                    if segment in segments:
+                        segments.remove(segment)
+                        state.discard([segment])
 
     def _rest(self, values: ValueTable) -> None:
         """Apply the rate limit, unless shared segments accumulate faster than it allows them to be compacted."""

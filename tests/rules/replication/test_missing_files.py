@@ -1,6 +1,7 @@
 """A data file that is missing or cannot be opened affects only its own replica, and a missing one is restored."""
 
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -77,6 +78,14 @@ def test_a_removed_shard_is_reported_and_restored(cluster, count, is_upgraded):
     wait_until(lambda: expected in str(node.status()), "the report", 60, 0.5)
     assert "marks a shard directory" in str(node.status())
     assert count == 1 or replicas.stored(node) == [0]
+
+
+def test_a_lost_shard_json_is_rebuilt(cluster):
+    node = Replicas(cluster, 1).meta
+    for damage in (Path.unlink, lambda path: path.write_bytes(b"")):
+        assert node.stop() == 0
+        damage(files(node)[0].parents[1] / "shard.json")
+        assert select(node.start()) == ([0], "")
 
 
 def test_a_dropped_shard_is_not_listed(cluster):

@@ -15,6 +15,7 @@ from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
+from dsdbd.storage.quarantine import Quarantine
 from dsdbd.storage.shard.replica import Replica
 from tests.storage.manifest import test_shard_manifest
 from tests.storage.shard.test_quarantine_caches import LAYOUTS, cold_times, restarted, sums, write
@@ -74,6 +75,33 @@ def test_delete_does_not_hide_a_loss(tmp_path: Path, names: str, is_purged: bool
     (tmp_path / file.path).unlink()
     make_shard(tmp_path, problems.append).manifest.current()
     assert len(problems) == 1 and "has disappeared" in problems[0]
+
+
+def test_late_write_does_not_hide_a_loss(tmp_path: Path) -> None:
+    shard, problems = make_shard(tmp_path, pytest.fail), list[str]()
+    for at in (1, 3):
+        write(shard, "m", at)
+    shard.merge(full=True)
+    (file,) = shard.manifest.current().files
+    write(shard, "m", 2)
+    (tmp_path / file.path).unlink()
+    make_shard(tmp_path, problems.append).manifest.current()
+    assert len(problems) == 1 and "has disappeared" in problems[0]
+
+
+def test_missing_tombstones_are_restored_from_memory_or_reported(tmp_path: Path) -> None:
+    shard, problems = restarted(tmp_path, "m"), list[str]()
+    shard.delete(Tombstone("m", TagEquals("host", "a"), 0, MAX_NS, 100))
+    shard.manifest.current()
+    (tmp_path / "tombstones.json").unlink()
+    verify(shard)
+    shard = make_shard(tmp_path, pytest.fail)
+    assert shard.manifest.current().files and cold_times(shard) == []
+    (tmp_path / "tombstones.json").unlink()
+    make_shard(tmp_path, problems.append).manifest.current()
+    assert len(problems) == 1 and "tombstones.json has disappeared" in problems[0]
+    (quarantine := Quarantine()).add(problems[0].path, 1)
+    assert quarantine.may_lack(1, ["m"])
 
 
 def test_crash_after_purging_a_whole_file_is_no_loss(tmp_path: Path) -> None:
