@@ -76,7 +76,7 @@ class LocalStore:
         for problem in [] if self.opened is None else self.opened.problems():
             # Repair reports quarantined files, because it knows whether their rows are still missing.
             if problem not in log and not isinstance(problem, Quarantined):
-                yield Check("storage", WARN, problem)
+                yield Check("storage", WARN, str(problem))  # A subclass of str cannot be encoded.
 
     def _loss_warnings(self) -> Iterator[str]:
         """Yield a warning for each data loss that no administrator has acknowledged, except in deleted shards."""

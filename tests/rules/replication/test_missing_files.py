@@ -88,6 +88,15 @@ def test_a_lost_shard_json_is_rebuilt(cluster):
         assert select(node.start()) == ([0], "")
 
 
+def test_a_node_with_a_stray_shard_directory_reports_its_health(cluster):
+    replicas = Replicas(cluster, 2)
+    node = replicas.owners[-1]
+    assert node.stop() == 0
+    shutil.copytree(directory := files(node)[0].parents[1], directory.with_name("999"))
+    assert "ignoring shard directory" in str(node.start().get("/health").json)
+    wait_until(lambda: "ignoring shard directory" in str(replicas.meta.status()), "the report", 60, 0.5)
+
+
 def test_a_dropped_shard_is_not_listed(cluster):
     node = Replicas(cluster, 1).meta
     flush(node)
