@@ -23,6 +23,7 @@ from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.manifest.listing import SHARED_DIR
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.problems import (
     CORRUPT_DIR,
@@ -476,10 +477,13 @@ class ShardDirectory:
         self.create()
         durable_files.write_atomic(self.path / TOMBSTONES_FILE, encode_tombstones(tombstones))
 
-    def touch_tombstones(self) -> None:
-        """Durably update the modification time of the tombstone file. Raises OSError."""
-        with (self.path / TOMBSTONES_FILE).open("rb") as file:
+    def outdate_manifest(self) -> None:
+        """Durably make shard.json at least as new as the manifest, even if the clock was set back. Raises OSError."""
+        written_ns = (self.path / MANIFEST_FILE).stat().st_mtime_ns
+        with (self.path / SHARD_INFO_FILE).open("rb") as file:
             os.utime(file.fileno())
+            if os.fstat(file.fileno()).st_mtime_ns < written_ns:
+                os.utime(file.fileno(), ns=(written_ns, written_ns))
             os.fsync(file.fileno())
 
     def append_tombstones(self, tombstones: Sequence[Tombstone]) -> None:
@@ -499,6 +503,9 @@ class ShardDirectory:
         if not path.exists():
             info = ShardInfo(1, self._key.database, self._key.policy, self._key.shard_id)
             durable_files.write_atomic(path, msgspec.json.encode(info))
+            with contextlib.suppress(OSError):
+                # File times are coarse, and the first manifest must be newer (see ``outdate_manifest``).
+                os.utime(path, (path.stat().st_ctime - 2,) * 2)
             if self._resources.roster is not None:
                 self._resources.roster.add(self._key.shard_id, path)
 

@@ -12,7 +12,7 @@ from dsdbd.storage.manifest.losses import unexplained_removals
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.nonblocking import locked
 from dsdbd.storage.problems import CORRUPT_DIR, may_exist
-from dsdbd.storage.shard.directory import TOMBSTONES_FILE
+from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE
 from dsdbd.storage.shard.state import ShardState
 
 
@@ -82,10 +82,7 @@ class DiskFiles:
     def _lost_before_startup(self, old: Manifest, new: Manifest) -> set[str]:
         """Return the missing files that no delete, compaction or quarantine after ``old`` can explain."""
         root = self.state.directory.path
-        if shard_fingerprint(old.files, self.encoded_tombstones()) != old.fingerprint:
-            return set()
-        # A purge, or a tombstone that has since expired, changes only the modification time.
-        if _modified_ns(root / TOMBSTONES_FILE) >= (written_ns := _modified_ns(root / MANIFEST_FILE)):
+        if _modified_ns(root / SHARD_INFO_FILE) >= (written_ns := _modified_ns(root / MANIFEST_FILE)):
             return set()
         return {
             path

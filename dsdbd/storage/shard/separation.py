@@ -222,6 +222,7 @@ class Separator:
         with state.directory.staged_shared(portions(), files[0].low, files[-1].high) as publish, state.files_lock:
             if state.dropped or not set(files) <= set(state.shared):
                 return
+            state.tombstones.note_removal(state.tombstones.measurements)
             added.clear()  # even a failed rename may survive a crash, so the dedicated segments must remain
             output = publish()
             with state.lock:

@@ -159,6 +159,8 @@ class SharedFlusher:
         The fields in ``without`` are omitted.
         """
         state = self._state
+        if merged:
+            state.tombstones.note_removal(state.tombstones.measurements)
         while merged or any(map(len, new)):
             high = state.next_shared_number()
             low = merged[0].low if merged else high

@@ -191,11 +191,11 @@ class ShardTombstones:
     def note_removal(self, measurements: Iterable[str]) -> None:
         """Record that files of these measurements are about to be removed, possibly because all rows are deleted.
 
-        Startup does not report the missing files of a manifest that is older than the tombstone file.
+        Startup does not report the missing files of a manifest that is not newer than shard.json.
         """
         if any(map(self.of, measurements)):
             with contextlib.suppress(OSError):
-                self._directory.touch_tombstones()
+                self._directory.outdate_manifest()
 
     def expire(self, limits: Mapping[str, tuple[int, set[tuple[int, int]]]], *, is_loaded: bool) -> bool:
         """Remove the tombstones that can no longer match any row, and return True if any changed. Raises OSError.

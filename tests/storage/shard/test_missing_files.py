@@ -70,17 +70,16 @@ def test_delete_does_not_hide_a_loss(tmp_path: Path, names: str, is_purged: bool
         shard.delete(Tombstone(name, TagEquals("host", "absent"), 0, MAX_NS, 100))
     if is_purged:
         shard.purge(MAX_NS)
-    os.utime(tmp_path / "tombstones.json", (1, 1))  # Otherwise, it can have the manifest's modification time.
-    (file,) = shard.manifest.current().files
-    (tmp_path / file.path).unlink()
+        os.utime(tmp_path / "shard.json", (1, 1))  # Otherwise, it can have the manifest's modification time.
+        shard.manifest.current()
+    next(tmp_path.rglob("*.parquet")).unlink()
     make_shard(tmp_path, problems.append).manifest.current()
     assert len(problems) == 1 and "has disappeared" in problems[0]
 
 
 def test_late_write_does_not_hide_a_loss(tmp_path: Path) -> None:
-    shard, problems = make_shard(tmp_path, pytest.fail), list[str]()
-    for at in (1, 3):
-        write(shard, "m", at)
+    shard, problems = restarted(tmp_path, "m"), list[str]()
+    write(shard, "m", 3)
     shard.merge(full=True)
     (file,) = shard.manifest.current().files
     write(shard, "m", 2)
@@ -107,7 +106,6 @@ def test_missing_tombstones_are_restored_from_memory_or_reported(tmp_path: Path)
 def test_crash_after_purging_a_whole_file_is_no_loss(tmp_path: Path) -> None:
     shard, problems = restarted(tmp_path, "m"), list[str]()
     shard.delete(Tombstone("m", TagEquals("host", "a"), 0, MAX_NS, 100))
-    os.utime(tmp_path / "tombstones.json", (1, 1))
     assert shard.manifest.current().files
     shard.purge(MAX_NS)
     assert not make_shard(tmp_path, problems.append).manifest.current().files and not problems
@@ -146,7 +144,7 @@ def test_nothing_is_recorded_while_the_whole_disk_is_missing(tmp_path: Path) -> 
     assert cold_times(shard) == [1] and not shard.damages
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(17))
 def test_no_earlier_manifest_causes_a_false_alarm(tmp_path: Path, seed: int) -> None:
     chance, home, problems = random.Random(seed), tmp_path / "shard", list[str]()
     for step in range(1, 11):
