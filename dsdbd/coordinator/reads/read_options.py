@@ -116,6 +116,8 @@ class ReadOptions(msgspec.Struct):
     """Whether any replica may be read as it is, without a repair or a warning."""
     replica_choice: int | None = None
     """The number that decides between equally suitable replicas. All reads of a request use the same replicas."""
+    lacks_lost_points: bool = False
+    """Whether the statement has read a replica with a lost or corrupt file, because no other replica was available."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
@@ -124,7 +126,7 @@ class ReadOptions(msgspec.Struct):
         self.first_index = 0
         self.repaired = {}
         self.unverified = ""
-        self.answer_begun = self.omits_stale = False
+        self.answer_begun = self.omits_stale = self.lacks_lost_points = False
         self.stores_result = stores_result
 
     def warn_of_downsampling(self, warning: str) -> None:
@@ -173,7 +175,8 @@ class ReadOptions(msgspec.Struct):
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
         if not (self.unverified or self.missing or self.downsampled or self.schema_change):
             return self.warning
-        stale = self.unverified and f"{_stale_text(self.unverified)}; check the nodes with `dsdb status`, then retry"
+        retry = "" if self.lacks_lost_points else "retry, or "
+        stale = self.unverified and f"{_stale_text(self.unverified)}; {retry}check the nodes with `dsdb status`"
         return "; ".join(
             filter(None, (stale, self.schema_change, self._missing_text(), self.warning, self.downsampled))
         )

@@ -356,6 +356,7 @@ class ScatterGather:
     ) -> OwnerResponse:
         """Read the remaining rows of corrupt replicas with a warning. Raises StaleRead if that is not allowed."""
         cancelled.options.accept_stale(places[0].policy, reason)
+        cancelled.options.lacks_lost_points = True
         return await self._read(owner, part, places, cancelled, WhenBehind.SALVAGE)
 
     async def _read(

@@ -113,6 +113,8 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     assert isinstance(statement, UNDROPS)
     node = context.node
     entry = _chosen(statement, node.metadata.state)
+    if entry.kind is DroppedKind.RAW_POINTS and not statement.target:
+        await _require_intact(entry, context)
     beside = "" if statement.target else f"{_restored_name(entry)}_since_{entry.id}"
     try:
         result = await node.metadata.propose(commands.Undrop(entry.id, statement.target or "", beside))
@@ -137,6 +139,19 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     if back.beside:
         notes.append(await _copy_back(entry, back, context))
     return [table_rows("", ("note",), [(text,) for text in notes])] if notes else []
+
+
+async def _require_intact(entry: DroppedObject, context: StatementContext) -> None:
+    """Raise RequestError if raw points that would replace their summaries are known to be incomplete."""
+    options = ReadOptions(allows_partial=True, allows_stale=True)
+    with context.cancelled.reading(options):
+        places = tuple(place for place in lookups.shards_of(entry.content) if place.shard.owners)
+        await context.services.reader.shard_schemas(places, None, context.cancelled)
+    if options.lacks_lost_points:
+        raise RequestError(
+            "nothing was restored: some of the raw points are in a lost or corrupt file, so their summaries may be "
+            f"the only copy; see `dsdb status`, or keep the summaries with UNDROP {entry.id} AS <new name>"
+        )
 
 
 def _restored_name(entry: DroppedObject) -> str:

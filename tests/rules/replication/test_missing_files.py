@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.live.daemons import wait_until
+from tests.rules.downsampling import history
 from tests.rules.replication.replicas import RARELY, Replicas, select
 from tests.rules.replication.test_scrub import flush
 
@@ -95,6 +96,20 @@ def test_a_node_with_a_stray_shard_directory_reports_its_health(cluster):
     shutil.copytree(directory := files(node)[0].parents[1], directory.with_name("999"))
     assert "ignoring shard directory" in str(node.start().get("/health").json)
     wait_until(lambda: "ignoring shard directory" in str(replicas.meta.status()), "the report", 60, 0.5)
+
+
+def test_undrop_keeps_the_summaries_of_lost_raw_points(cluster):
+    replicas = Replicas(cluster, 1, history.SETTINGS)
+    node = replicas.meta
+    replicas.plant([node], 1, 2)
+    node.rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 1d")
+    wait_until(lambda: node.rows("SHOW DROPPED"), "the shard is downsampled", 60, 0.1)
+    assert node.stop() == 0
+    files(node)[0].unlink()
+    undrop = f"UNDROP {node.start().rows('SHOW DROPPED')[0][0]}"
+    assert "nothing was restored" in str(node.query(undrop))
+    node.rows(f"{undrop} AS detail")
+    assert node.rows("SELECT count(v) FROM m", db="d")[0][1] == 3
 
 
 def test_a_dropped_shard_is_not_listed(cluster):
