@@ -18,6 +18,7 @@ def rows(root: Path) -> list[list[tuple]]:
 @pytest.mark.parametrize("scrapes", [2, 3])
 def test_a_separation_neither_loses_nor_resurrects_rows(disk, monkeypatch, scrapes):
     monkeypatch.setattr("dsdbd.storage.shard.placement._MAX_DEDICATED_FILES_PER_FLUSH", 1)
+    monkeypatch.setattr("dsdbd.storage.shard.separation._DUE_FACTOR", 1)
     metrics = Metrics(disk.root).scrape("ab", scrapes).scrape("abx")
     metrics.delete("a", "h1")
     expected = [metrics.models[name].rows() for name in "abx"]

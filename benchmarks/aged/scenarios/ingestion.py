@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from benchmarks.aged.servers import Server
 
 _TARGETS, _INTERVAL_S, _CONNECTIONS = 50, 15, 8
-_SCRAPES = 800
-"""The scrapes that a filled shard receives, during which DSDB separates its largest metrics four times.
+_SCRAPES = 1_300
+"""The scrapes that a filled shard receives, during which DSDB separates its largest metrics twice.
 
 A short measurement would pay for either none or all of a compaction of the history.
 """
@@ -118,7 +118,7 @@ class Ingestion(Scenario):
         }
         scrapes = age * _FILL_SCRAPES + 1 + measured
         query = "sum(count_over_time(node_metric_000_bytes_total[1d]))"
-        expect(server.instant(query, ACTIVE_S + 12 * HOUR_S), [_TARGETS * scrapes])
+        expect(server.instant(query, ACTIVE_S + 14 * HOUR_S), [_TARGETS * scrapes])
         if isinstance(server, DsdbServer):
             expect(server.count(), len(self._series) * scrapes)
         column.cells |= results

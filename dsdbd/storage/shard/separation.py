@@ -26,8 +26,10 @@ _INDEX_MEMORY_DIVISOR = 4
 """Shared segments are also compacted when their column tables use this fraction of the series index's memory."""
 _MIN_GROWTH = 3
 """A compaction that only reduces the number of files reads at least this many times the values of its largest input."""
-_MIN_VALUES_TO_SEPARATE = 32_768
+_MIN_VALUES_TO_SEPARATE = 98_304
 """The number of values from which a dedicated segment is cheaper than copying the values between shared segments."""
+_DUE_FACTOR = 3
+"""A measurement is due at this multiple of the size that makes it large, because much of the cost is per file."""
 _DECODED_VALUE_BYTES = 24
 
 
@@ -120,7 +122,7 @@ class Separator:
         placement = self._placement
         counts = placement.counts(files)
         is_large = placement.are_large(counts)
-        due = np.flatnonzero(is_large if full else counts > self._state.directory.max_shared_values)
+        due = np.flatnonzero(is_large if full else counts > _DUE_FACTOR * self._state.directory.max_shared_values)
         # The first test is cheap, and avoids examining each measurement after every flush.
         if self._inputs(files, due, full):
             is_moved = is_large if full else is_large & (counts >= _MIN_VALUES_TO_SEPARATE)

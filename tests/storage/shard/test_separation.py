@@ -26,6 +26,7 @@ from tests.storage.storage_model import MAX_NS, MIN_NS, Model, Row, make_points,
 @pytest.fixture(autouse=True)
 def few_files_per_flush(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.shard.placement._MAX_DEDICATED_FILES_PER_FLUSH", 2)
+    monkeypatch.setattr("dsdbd.storage.shard.separation._DUE_FACTOR", 1)
 
 
 class Metrics:
