@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import DataNode
     from dsdbd.storage import Store
+    from dsdbd.storage.shard.replica import Replica
 
 _TIMEOUT_S = 600.0
 """The timeout for requests to an owner, which sends nothing while it flushes a shard or computes digests."""
@@ -281,5 +282,9 @@ def _digests(store: Store, place: ShardPlace) -> dict[str, str]:
     """Return the digest of each measurement in a local shard. Blocks while reading files."""
     if store.shard(place.shard.id) is None:
         return {}
-    replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+    return replica_digests(store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns))
+
+
+def replica_digests(replica: Replica) -> dict[str, str]:
+    """Return the digests of a replica as a backup records them. Blocks while reading files."""
     return {name: digest_text(total) for name, total in replica.sums().sums.items()}

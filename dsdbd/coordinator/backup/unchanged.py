@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
-from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, copy_fingerprint, digest_text
-from dsdbd.coordinator.backup.snapshot import combine_deletes, recorded_deletes
+from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, copy_fingerprint
+from dsdbd.coordinator.backup.snapshot import combine_deletes, recorded_deletes, replica_digests
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
 from dsdbd.storage.blocks.tombstone import encode_tombstones
@@ -130,7 +130,7 @@ def _summary(store: Store, uuid: str, place: ShardPlace) -> Summary | None:
         if shard.oldest_wal() is not None:
             return None
         replica = Replica(shard, place.group.start_ns, place.group.end_ns)
-        digests = {name: digest_text(total) for name, total in replica.sums().sums.items()}
+        digests = replica_digests(replica)
         with replica.files() as pinned:
             tombstones = pinned.tombstones
             files = [
