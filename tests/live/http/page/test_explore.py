@@ -44,7 +44,11 @@ def test_click_shows_chart_and_drag_zooms_in(daemon: Daemon, page: Page) -> None
     page.open(daemon.url("/#explore?db=data"))
     page.click_text("load")
     page.wait_text("150 points · 3 series")
-    assert all(f"host=web{n}" in page.text() for n in range(3)) and "2.5" in page.text()
+    page.until(
+        "[...document.querySelectorAll('.legend .value')].map(one => one.innerText).join() === '0.5,1.5,2.5'",
+        "the chart has been painted, and its legend shows the latest values",
+    )
+    assert all(f"host=web{n}" in page.text() for n in range(3))
     left, top, width, height = page.js(
         f"(() => {{ const r = document.querySelector('{CHART}').getBoundingClientRect();"
         "return [r.x, r.y, r.width, r.height]; })()"
