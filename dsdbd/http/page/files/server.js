@@ -50,7 +50,9 @@ export async function send(path, options = {}) {
       if (response.ok) return response;
       throw await errorOf(response);
     }
-    await askLogin(login ? (await errorOf(response)).message : "", options.signal);
+    const reason = login ? (await errorOf(response)).message : "";
+    // The user may have logged in while this request was in flight.
+    if (login === authorization()) await askLogin(reason, options.signal);
   }
 }
 

@@ -56,6 +56,28 @@ def test_user_sees_only_readable_databases(daemon: Daemon, page: Page) -> None:
     page.until("document.querySelector('dialog[open]')", "the login dialog is shown")
 
 
+def test_late_rejection_does_not_ask_for_the_login_again(daemon: Daemon, page: Page) -> None:
+    hold_rejection = """{
+      const plain = fetch;
+      const login = new Promise((resolve) => document.addEventListener("login", resolve));
+      window.fetch = async (path, options) => {
+        const response = await plain(path, options);
+        if (response.status === 401 && path.startsWith("sql")) {
+          window.isHeld = true;
+          await login;
+          await new Promise((resolve) => setTimeout(resolve));
+        }
+        return response;
+      };
+    }"""
+    page.command("Page.addScriptToEvaluateOnNewDocument", source=hold_rejection)
+    page.open(daemon.url("/#explore?db=seen&lang=sql&q=SELECT+time,v+FROM+m"))
+    page.until("window.isHeld", "the query has been rejected")
+    log_in(page, *READER)
+    page.wait_text("1 series")
+    assert page.js("document.querySelectorAll('dialog').length") == 0
+
+
 @pytest.mark.parametrize("query", ["lang=promql&q=m_v", "lang=sql&q=SELECT+time,v+FROM+m"], ids=["promql", "sql"])
 def test_sql_and_promql_run_with_privileges_of_user(daemon: Daemon, page: Page, query: str) -> None:
     page.open(daemon.url(f"/#explore?db=seen&{query}"))
