@@ -10,15 +10,12 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.columns import Int64s
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import TagColumn
-from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.block import Runs
 from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.snapshot import Snapshot, Unflushed
-from dsdbd.storage.cold.tag_filter import keys_of, matching
+from dsdbd.storage.cold.tag_filter import keys_of, matching, take_series
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.manifest.contents import Part
@@ -164,7 +161,7 @@ class Selector:
         if self._wanted.is_sample:
             with_each_tag = np.array([column.codes.argmax() for column in table.tags.values()], np.int64)
             chosen = np.union1d(chosen[:: 1 + len(chosen) // _SAMPLE_SERIES], with_each_tag)
-        tags = table.tags if len(chosen) == count else {key: _take(one, chosen) for key, one in table.tags.items()}
+        tags = {key: one if len(chosen) == count else take_series(one, chosen) for key, one in table.tags.items()}
         numbers = []
         for step in self._found.index.steps_of_columns(segment.measurement, tags):
             numbers.append(step())
@@ -172,11 +169,3 @@ class Selector:
         lengths = table.lengths[chosen]
         starts = np.cumsum(table.lengths)[chosen] - lengths
         return Runs(np.concatenate(numbers), starts, lengths, table.first_ns[chosen], table.last_ns[chosen])
-
-
-def _take(column: TagColumn, chosen: Int64s) -> TagColumn:
-    """Return a tag column for some series, without the values of the other series."""
-    used, codes = np.unique(column.codes[chosen], return_inverse=True)
-    absent = int(used[0] < 0)
-    values = StringDictionary.of(column.values).take(used[absent:])
-    return TagColumn((codes - absent).astype(np.int32), StringDictionary(values))

@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import re2
 
-from dsdbd.model.columns import Bools
+from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate, required_values
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
@@ -39,9 +39,29 @@ def matching(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int)
             if (values := required_values(predicate, key)) is not None:
                 return _is_among(tags[key], values)
     mask = np.full(count, is_all)
-    for part in predicate.parts:
-        (np.logical_and if is_all else np.logical_or)(mask, matching(part, tags, count), out=mask)
+    for part in sorted(predicate.parts, key=lambda part: _value_count(part, tags)):
+        undecided = np.flatnonzero(mask == is_all)
+        if not len(undecided):
+            break
+        if 2 * len(undecided) < _value_count(part, tags):
+            some = {key: take_series(tags[key], undecided) for key in keys_of(part) & tags.keys()}
+            mask[undecided] = matching(part, some, len(undecided))
+        else:
+            mask[undecided] = matching(part, tags, count)[undecided]
     return mask
+
+
+def _value_count(predicate: TagPredicate, tags: Mapping[str, TagColumn]) -> int:
+    """Return the number of tag values that a predicate tests, which determines its cost."""
+    return sum(len(tags[key].values) for key in keys_of(predicate) & tags.keys())
+
+
+def take_series(column: TagColumn, chosen: Int64s) -> TagColumn:
+    """Return a tag column for some series, without the values of the other series."""
+    used, codes = np.unique(column.codes[chosen], return_inverse=True)
+    absent = int(used[0] < 0)
+    values = StringDictionary.of(column.values).take(used[absent:])
+    return TagColumn((codes - absent).astype(np.int32), StringDictionary(values))
 
 
 def _is_among(column: TagColumn, values: set[str]) -> Bools:
