@@ -93,9 +93,8 @@ class FinalSync:
         Raises ShardUnavailable if this node does not own the shard, or the error that made the sync fail.
         """
         request = decode_request(body, FinalSyncRequest)
-        metadata = self._node.metadata
         await reach_index(self._node, request.index, _METADATA_TIMEOUT_S)
-        place = lookups.find_shard(metadata.state, request.shard_id)
+        place = self._node.shards.get(request.shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
             raise ShardUnavailable(f"this node is not an owner of shard {request.shard_id}")
         task = self._pulls.get(request)
@@ -157,7 +156,7 @@ async def is_held_by_an_owner(
     before the call; the confirmation does not cover later changes. The ``earlier`` owners are asked last, because a new
     owner has already checked its files.
     """
-    place = lookups.find_shard(node.metadata.state, shard_id)
+    place = node.shards.get(shard_id)
     if place is None or node.data_id is None or node.data_id in lookups.write_targets(place.shard):
         return False
     down = detector.down()

@@ -53,6 +53,11 @@ _COMPARISON_RETRY_DELAY_S = 0.3
 """The delay before a shard transfer compares its new replica with the owners again while rows are missing."""
 _MAX_COMPARISONS = 20
 """How many comparisons of a new replica with the owners may fail before the shard transfer copies the files again."""
+_COMPLETION_S_PER_SHARD, _MAX_COMPLETION_PERIOD_S = 0.0005, 2.0
+"""Transfers complete together, at multiples of a period that grows with the number of shards in the cluster.
+
+Every node examines all shards when an owner changes, so completing each transfer separately would take quadratic time.
+"""
 _FREE_SPACE_CHECK_S = 1.0
 _MAX_FINISHED_TRANSFERS = 50
 """The number of finished shard transfers that remain in the progress report."""
@@ -219,7 +224,8 @@ class ShardReceiver:
             progress.enter(WAITING, self._now_s())
             try:
                 async with self._slots:
-                    await self._copy_shard(place, progress)
+                    owners = await self._copy_shard(place, progress)
+                await self._become_owner(place, owners, progress)
                 return
             except (DSDBError, OSError) as error:
                 reason, full = str(error), isinstance(error, DiskFull)
@@ -262,8 +268,8 @@ class ShardReceiver:
             # persists.
             one.error = ""
 
-    async def _copy_shard(self, place: ShardPlace, progress: MoveProgress) -> None:
-        """Copy a shard's files, pull the missing rows, and become an owner. Raises DSDBError or OSError."""
+    async def _copy_shard(self, place: ShardPlace, progress: MoveProgress) -> tuple[int, ...]:
+        """Copy a shard's files and missing rows, and return its owners. Raises DSDBError or OSError."""
         store = self._store()
         key = key_of(place)
         replica = await asyncio.to_thread(store.make_replica, key, place.group.start_ns, place.group.end_ns)
@@ -273,8 +279,16 @@ class ShardReceiver:
         await self._copy_files(store, key, replica, work, progress)
         progress.state, progress.error = COMPARING, ""
         progress.enter(COMPARING, self._now_s())
-        await self._compare(place, progress)
+        return await self._compare(place, progress)
+
+    async def _become_owner(self, place: ShardPlace, owners: tuple[int, ...], progress: MoveProgress) -> None:
+        """Complete a transfer that was verified while the shard had these owners. Raises DSDBError or OSError."""
         progress.enter("completing", self._now_s())
+        period_s = min(_COMPLETION_S_PER_SHARD * (1 + len(self._node.shards.all())), _MAX_COMPLETION_PERIOD_S)
+        if place.group.end_ns < self._node.clock.now_ns():  # A current shard would accumulate writes for the takeover.
+            await asyncio.sleep(-self._now_s() % period_s)
+        if self._place(place.shard.id).shard.owners != owners:
+            await self._compare(place, progress)
         # A crash before this command repeats the comparison. After a crash following it, startup removes the partial
         # files.
         await self._node.metadata.propose(CompleteMove(place.shard.id, progress.to_node))
@@ -362,11 +376,11 @@ class ShardReceiver:
 
     # --- missing rows
 
-    async def _compare(self, place: ShardPlace, progress: MoveProgress) -> None:
+    async def _compare(self, place: ShardPlace, progress: MoveProgress) -> tuple[int, ...]:
         """Fetch the rows that were not in a shard's copied files, until the replica is complete enough to serve.
 
         Older rows are first compared with all owners concurrently. The newest rows are fetched last, which is fast, so
-        few writes arrive between that step and the ownership change.
+        few writes arrive between that step and the ownership change. Return the shard's current owners.
         """
         bounds: dict[int, int] = {}
         failure: DSDBError | None = None
@@ -387,7 +401,7 @@ class ShardReceiver:
             if may_complete(place.shard, progress.replaces, compared, down, needed):
                 progress.error = ""
                 self._takeover.prepare(place.shard, progress.replaces, bounds)
-                return
+                return place.shard.owners
             await asyncio.sleep(_COMPARISON_RETRY_DELAY_S)
         raise failure or ShardUnavailable(too_few_compared(place.shard, compared, down, needed))
 

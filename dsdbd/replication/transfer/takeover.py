@@ -126,7 +126,7 @@ class TakeoverRunner:
     async def _sync_missing(self, shard_id: int, takeover: PendingTakeover) -> None:
         """Fetch a shard's last writes from each reachable previous owner that has not provided them yet."""
         state, down = self._node.metadata.state, self._detector.down()
-        place = lookups.find_shard(state, shard_id)
+        place = self._node.shards.get(shard_id)
         asked = [
             owner
             for owner in takeover.shard.owners

@@ -1,0 +1,43 @@
+"""Transfers of old shards complete together, because each change of owners makes every node examine all shards."""
+
+import pytest
+
+from dsdbd.meta.commands import BeginMoves, ShardMove
+from dsdbd.replication.transfer import receiver
+from tests.helpers.databases import data_id
+from tests.live.daemons import DATA_ONLY, wait_until
+from tests.live.digests import shards
+from tests.rules.replication.replicas import RARELY, Replicas, statistics
+
+
+def begin(node, moves):
+    node.call(lambda services: services.node.metadata.propose(BeginMoves(tuple(moves))))
+
+
+@pytest.mark.slow
+def test_transfers_share_metadata_changes(cluster, monkeypatch):
+    monkeypatch.setattr(receiver, "_COMPLETION_S_PER_SHARD", 1.0)  # the period of a cluster with thousands of shards
+    source = Replicas(cluster, 1).meta
+    assert source.write("\n".join(f"m v=1 {week * 168}" for week in range(40)), db="d", precision="h").status == 204
+    target = cluster.add(join=[source.meta_address], settings=RARELY | DATA_ONLY).start()
+    cluster.network.delay(target, source, 0.01, "/internal/")
+    states = []
+    target.call(lambda services: services.node.metadata.on_change(states.append))
+    begin(source, [ShardMove(one, int(data_id(target)), int(data_id(source))) for one in shards(source, "d")])
+    wait_until(lambda: statistics(target, "transfer")["shards"] == 40, "all shards have moved", 60, 0.5)
+    assert len({id(state.databases["d"]) for state in states}) <= 10
+    assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == 40
+
+
+def test_a_write_that_the_waiting_receiver_misses_is_fetched(cluster, monkeypatch):
+    monkeypatch.setattr(receiver, "_COMPLETION_S_PER_SHARD", 1.0)
+    replicas = Replicas(cluster, 1)
+    source = replicas.meta
+    target = cluster.add(join=[source.meta_address], settings=RARELY | DATA_ONLY).start()
+    cluster.advance(2.1 - cluster.now_s % 2)
+    begin(source, [ShardMove(replicas.shard, int(data_id(target)), int(data_id(source)))])
+    cluster.advance(1)
+    assert replicas.stored(target) == [0] and not statistics(target, "transfer")["shards"]
+    replicas.plant([source], 5)
+    wait_until(lambda: statistics(target, "transfer")["shards"], "the shard has moved")
+    assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == 2
