@@ -170,7 +170,11 @@ class Rewriter(NamedTuple):
         return False
 
     async def _groups(self, name: str) -> list[Group]:
-        return [Group(policy, group) for policy in await self._policies(name) for group in policy.shard_groups]
+        """Return the shard groups that may have rows of a measurement."""
+        groups = [Group(policy, group) for policy in await self._policies(name) for group in policy.shard_groups]
+        shards = [shard for one in groups for shard in one.group.shards]
+        skipped = await self.cancelled.guard(asyncio.create_task(self.rows.shards_without(name, shards)))
+        return [one for one in groups if any(shard.id not in skipped for shard in one.group.shards)]
 
     async def _policies(self, name: str) -> list[RetentionPolicy]:
         state = self.rows.node.metadata.state

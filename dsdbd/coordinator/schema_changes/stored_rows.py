@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.coordinator.writes.shard_mapper import split_by_shard
-from dsdbd.errors import NotOwner, OutcomeUnknown, ShardUnavailable, Unavailable
+from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.model.digest import CELLS
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.model.point_sets import batch_of
-from dsdbd.replication.repair.messages import EXPORT_PATH, ExportRequest
+from dsdbd.replication.repair.messages import ABSENCE_PATH, EXPORT_PATH, AbsenceRequest, ExportRequest
 from dsdbd.replication.repair.puller import frames
 
 if TYPE_CHECKING:
@@ -45,6 +45,27 @@ class StoredRows(NamedTuple):
     node: LocalNode
     repair: AntiEntropy
     replicas: ReplicaWriter
+
+    async def shards_without(self, measurement: str, shards: Sequence[Shard]) -> set[int]:
+        """Return the IDs of the shards for which every owner confirms that it has no rows of a measurement."""
+        by_owner: dict[int, list[int]] = {}
+        for shard in shards:
+            for owner in self._place(shard).shard.owners:
+                by_owner.setdefault(owner, []).append(shard.id)
+        doubtful = await asyncio.gather(*(self._may_have(owner, measurement, ids) for owner, ids in by_owner.items()))
+        return set[int]().union(*by_owner.values()).difference(*doubtful)
+
+    async def _may_have(self, owner: int, measurement: str, shards: list[int]) -> set[int]:
+        state, found = self.node.metadata.state, set(shards)
+        body, peer = encode(AbsenceRequest(state.index, measurement, shards)), lookups.data_node(state, owner)
+        if peer is not None and state.feature_level >= 4:
+            with contextlib.suppress(DSDBError):  # ``read`` reports an owner that remains unavailable.
+                if owner == self.node.data_id:
+                    raw = await self.repair.digest_server.absence(body)
+                else:
+                    raw = await self.node.peers.call(peer.tcp_addr, "POST", ABSENCE_PATH, body, timeout_s=_TIMEOUT_S)
+                found.difference_update(decode_response(raw, list[int], peer.tcp_addr))
+        return found
 
     async def read(
         self,

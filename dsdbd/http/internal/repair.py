@@ -38,6 +38,10 @@ class RepairHandlers:
         """Return digests, by time and series, of the measurements in which a peer's replica of a shard differs."""
         return await respond_when_done(request, self._repair().digest_server.digests(body))
 
+    async def absence(self, request: web.Request, body: bytes) -> web.StreamResponse:
+        """Return the shards that a schema change can skip, because the local replicas lack its measurement."""
+        return await respond_when_done(request, self._repair().digest_server.absence(body))
+
     async def export(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Stream the rows that another owner requests to repair its replica of a shard, after comparing digests."""
         async with contextlib.aclosing(self._repair().digest_server.export(body)) as frames:

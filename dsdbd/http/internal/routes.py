@@ -32,6 +32,7 @@ from dsdbd.http.internal.points import PointHandlers
 from dsdbd.http.internal.repair import RepairHandlers
 from dsdbd.http.internal.transfer import TransferHandlers
 from dsdbd.replication.repair.messages import (
+    ABSENCE_PATH,
     COMPLETE_PATH,
     DIGESTS_PATH,
     EXPORT_PATH,
@@ -111,6 +112,7 @@ class NodeApi:
             web.post("/internal/acknowledge-loss", signed(self._losses.acknowledge)),
             web.post("/internal/set-aside", signed(self._losses.set_aside)),
             web.post(SUMMARIES_PATH, signed(repair.summaries)),
+            web.post(ABSENCE_PATH, signed(repair.absence)),
             web.post(DIGESTS_PATH, signed(repair.digests)),
             web.post(EXPORT_PATH, signed(repair.export)),
             web.post(COMPLETE_PATH, signed(repair.complete)),

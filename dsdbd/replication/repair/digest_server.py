@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,7 @@ import structlog
 
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.client import ErrorBody
-from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.columns import Batch
@@ -26,6 +27,7 @@ from dsdbd.replication.repair.messages import (
     FRAME_END,
     FRAME_ERROR,
     FRAME_ROWS,
+    AbsenceRequest,
     DigestsRequest,
     DigestsResponse,
     ExportRequest,
@@ -254,6 +256,24 @@ class DigestServer:
         tombstones = b"" if same else encode_tombstones(content.tombstones)
         scopes = _scopes(self._gaps(request.shard_id))
         return encode(DigestsResponse(grids, tombstones, more=len(names) > len(grids), gaps=scopes))
+
+    async def absence(self, body: bytes) -> bytes:
+        """Return the shards of an AbsenceRequest whose local replicas are intact and lack the measurement."""
+        request, found = decode_request(body, AbsenceRequest), []
+        await reach_index(self._node, request.metadata_index, _METADATA_TIMEOUT_S)
+        part = Range(measurements=[request.measurement])
+        for shard_id in request.shards:
+            with contextlib.suppress(ShardUnavailable):
+                if (place := self._served(shard_id)) and not (await self.content(place, part)).totals:
+                    self._require_intact(shard_id, request.measurement)
+                    if self._served(shard_id):  # A replica that has just moved away also appears to be empty.
+                        found.append(shard_id)
+        return encode(found)
+
+    def _served(self, shard_id: int) -> ShardPlace | None:
+        place = self._node.shards.get(shard_id)
+        is_owner = place is not None and self._node.data_id in place.shard.owners
+        return place if is_owner and not self._takeovers.is_pending(shard_id) else None
 
     def _gaps(self, shard_id: int) -> list[Gap]:
         store = self._storage.opened

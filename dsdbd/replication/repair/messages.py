@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 SUMMARIES_PATH = "/internal/repair/summaries"
 DIGESTS_PATH = "/internal/repair/digests"
 EXPORT_PATH = "/internal/repair/export"
+ABSENCE_PATH = "/internal/repair/absence"
 COMPLETE_PATH = "/internal/repair/complete"
 PROGRESS_PATH = "/internal/repair/progress"
 RECENT_WRITES_PATH = "/internal/repair/lately"
@@ -171,6 +172,14 @@ class ExportRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 FRAME_ALIVE, FRAME_ROWS, FRAME_END, FRAME_ERROR = 0, 1, 2, 3
+
+
+class AbsenceRequest(msgspec.Struct, frozen=True, array_like=True):
+    """A request for the IDs of those shards whose replicas certainly have no rows of a measurement. Added in 0.4.0."""
+
+    metadata_index: int
+    measurement: str
+    shards: list[int]
 
 
 class CompleteRequest(msgspec.Struct, frozen=True, array_like=True):
