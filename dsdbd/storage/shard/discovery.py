@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Callable, Container, Iterator
 from pathlib import Path
 from urllib.parse import unquote
@@ -92,11 +93,15 @@ def _read_or_rebuild(directory: Path) -> ShardKey | None:
     is_reversible = (escape_name(key.database), escape_name(key.policy)) == (database, policy)
     if not is_reversible or not any(directory.glob("*/*.parquet")):
         return None
+    modified_ns = 0
     with contextlib.suppress(*_UNREADABLE):
-        if _read_key(roster.entries()[key.shard_id]) != key:
+        if _read_key(entry := roster.entries()[key.shard_id]) != key:
             return None  # The directory merely has the number of a shard.
+        modified_ns = entry.stat().st_mtime_ns
     with contextlib.suppress(OSError):
         durable_files.write_atomic(path, msgspec.json.encode(ShardInfo(1, key.database, key.policy, key.shard_id)))
+        # A shard.json that is newer than the manifest would excuse missing files (see ``outdate_manifest``).
+        os.utime(path, ns=(modified_ns, modified_ns))
         roster.remove(key.shard_id)
         roster.add(key.shard_id, path)
     return key

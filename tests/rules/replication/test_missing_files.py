@@ -81,6 +81,21 @@ def test_a_removed_shard_is_reported_and_restored(cluster, count, is_upgraded):
     assert count == 1 or replicas.stored(node) == [0]
 
 
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("{")], ids=["removed", "damaged"])
+def test_a_file_that_is_lost_together_with_shard_json_is_reported(cluster, damage):
+    replicas = Replicas(cluster, 1)
+    node = replicas.meta
+    flush(node)
+    replicas.plant([node], *range(30_000), names=("large",))
+    assert node.stop() == 0
+    (lost,) = (path for path in files(node) if path.parent.name == "large")
+    lost.unlink()
+    damage(lost.parents[1] / "shard.json")
+    node.start()
+    wait_until(lambda: "has disappeared, and there is no intact replica" in str(node.status()), "the report", 60, 0.5)
+    assert select(node, "large")[1]
+
+
 def test_a_lost_shard_json_is_rebuilt(cluster):
     node = Replicas(cluster, 1).meta
     for damage in (Path.unlink, lambda path: path.write_bytes(b"")):
