@@ -16,6 +16,7 @@ first, and balancing never makes it less even. The replicas of anchors (see ``hi
 from __future__ import annotations
 
 import math
+from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -37,6 +38,8 @@ TOLERANCE = 0.05
 """The deviation from the target load (5%) within which a node is balanced. Closer balancing is not worthwhile."""
 _ANCHOR_TOLERANCE = 0.1
 """The deviation (10%) that a rebalance accepts rather than split a history."""
+_SHARE_PER_SEARCH = 1 / 8
+"""The part of an imbalance that one search of a node's replicas may move. A search per move takes quadratic time."""
 _MIN_GAIN = 1e-9
 """The minimum improvement in balance for a move, so that rounding errors cannot move a replica back and forth."""
 
@@ -433,7 +436,30 @@ def _balance(cluster: ClusterLoad, measure: int, *, anchors: bool) -> bool:
 
 
 def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int, *, anchors: bool) -> bool:
-    """Plan the replica move that best balances two nodes; return False if no move improves the balance."""
+    """Plan the replica move that best balances two nodes; return False if no move improves the balance.
+
+    If the nodes are far from their targets, the next best replicas of the same history also move.
+    """
+    ranks = partial(_ranks, cluster, measure, donor, receiver, anchors=anchors)
+    ordered = (cluster.shards[rank[-1]] for rank in sorted(ranks(cluster.copies_on[donor].values())))
+    movable = (shard for shard in ordered if cluster.can_move(shard, donor, receiver))
+    if (best := next(movable, None)) is None:
+        return False
+    room = _SHARE_PER_SEARCH * min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
+    room -= best.amounts[measure]
+    cluster.move(best, receiver, donor)
+    for shard in (one for one in movable if one.history == best.history):
+        room -= shard.amounts[measure]
+        if room < 0 or not shard.amounts[measure] or not any(ranks([shard])):
+            break
+        cluster.move(shard, receiver, donor)
+    return True
+
+
+def _ranks(
+    cluster: ClusterLoad, measure: int, donor: int, receiver: int, shards: Iterable[PlannedShard], *, anchors: bool
+) -> Iterator[tuple[float, bool, int, float, int, int]]:
+    """Yield a rank for each shard whose move would improve the balance. A rank ends with the ID; the lowest is best."""
     fitting = min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
     mean_bytes, mean_copies = cluster.mean
@@ -441,8 +467,7 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
     # If the receiver is below both its byte and replica targets, prefer the replica size that reaches both together.
     fair_bytes = missing_bytes / missing_copies if measure == BYTES and missing_copies >= 1 else None
     copies_gain = (apart_copies - 1) / mean_copies / mean_copies
-    best: tuple[float, bool, int, float, int, int] | None = None
-    for shard in cluster.copies_on[donor].values():
+    for shard in shards:
         if shard.active and cluster.active_copies(shard, donor) <= cluster.active_copies(shard, receiver):
             continue
         # The gain is half the amount by which the move lowers the sum of squared deviations.
@@ -457,7 +482,7 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
         wanted: float = -size_bytes if large else size_bytes
         if large and fair_bytes is not None:
             wanted = abs(size_bytes - fair_bytes)
-        rank = (
+        yield (
             shard.start_ns if is_anchor else -math.inf,
             not large,
             -cluster.in_history[shard.history][receiver],
@@ -465,12 +490,6 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
             cluster.in_group[receiver, shard.group_id],
             shard.id,
         )
-        if (best is None or rank < best) and cluster.can_move(shard, donor, receiver):
-            best = rank
-    if best is None:
-        return False
-    cluster.move(cluster.shards[best[-1]], receiver, donor)
-    return True
 
 
 def _cannot_receive(cluster: ClusterLoad, node_id: int) -> str:

@@ -215,16 +215,17 @@ class ShardOperations:
         """
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         stored = await self.stored_shards()
-        return self._document(request, self._plan(request, stored), stored)
+        places, plan = self._node.shards.all(), await self._plan(request, stored)
+        return self._document(request, plan, places, stored)
 
-    def _plan(self, request: OperationRequest, stored: StoredShards) -> move_plans.MovePlan:
+    async def _plan(self, request: OperationRequest, stored: StoredShards) -> move_plans.MovePlan:
         if request.op not in OPERATIONS:
             raise RequestError(f'unknown operation "{request.op}"; must be one of {", ".join(OPERATIONS)}')
         state, sizes, down = self._node.metadata.state, stored.shard_bytes(), stored.down
         closed = closed_nodes(self._node, self._detector)
         now_ns = self._node.clock.now_ns()
         if request.op == "rebalance":
-            return move_plans.plan_rebalance(state, sizes, down, closed=closed, now_ns=now_ns)
+            return await asyncio.to_thread(move_plans.plan_rebalance, state, sizes, down, closed=closed, now_ns=now_ns)
         registrations = self._registrations(request.node)
         refusals = tuple(self._quorum_blockers(registrations, down)) if request.op in ("remove", "replace") else ()
         if request.op in ("pause", "resume"):
@@ -237,13 +238,24 @@ class ShardOperations:
         data_id = registrations.data.id
         match request.op:
             case "add":
-                return _plan_add(_serving(state, data_id), sizes, down, data_id, closed, now_ns)
+                return await asyncio.to_thread(
+                    _plan_add, _serving(state, data_id), sizes, down, data_id, closed, now_ns
+                )
             case "replace":
-                plan = move_plans.plan_replace(
-                    state, sizes, down, data_id, self._data_id(request.to), closed=closed, now_ns=now_ns
+                plan = await asyncio.to_thread(
+                    move_plans.plan_replace,
+                    state,
+                    sizes,
+                    down,
+                    data_id,
+                    self._data_id(request.to),
+                    closed=closed,
+                    now_ns=now_ns,
                 )
             case "drain" | "remove":
-                plan = move_plans.plan_drain(state, sizes, down, data_id, closed=closed, now_ns=now_ns)
+                plan = await asyncio.to_thread(
+                    move_plans.plan_drain, state, sizes, down, data_id, closed=closed, now_ns=now_ns
+                )
                 if len(state.data_nodes) == 1:
                     refusals = (
                         f"data node {data_id} is the only data node, so its shards cannot be moved elsewhere",
@@ -253,8 +265,13 @@ class ShardOperations:
                 return move_plans.MovePlan()
         return plan._replace(refusals=(*plan.refusals, *refusals))
 
-    def _document(self, request: OperationRequest, plan: move_plans.MovePlan, stored: StoredShards) -> dict[str, Any]:
-        places = self._node.shards.all()
+    def _document(
+        self,
+        request: OperationRequest,
+        plan: move_plans.MovePlan,
+        places: Mapping[int, lookups.ShardPlace],
+        stored: StoredShards,
+    ) -> dict[str, Any]:
         per_node: dict[int, int] = {}
         moves = []
         for move, size in zip(plan.moves, plan.sizes, strict=True):
@@ -362,7 +379,8 @@ class ShardOperations:
     async def _apply(self, request: OperationRequest) -> dict[str, Any]:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         stored = await self.stored_shards()
-        state, plan = self._node.metadata.state, self._plan(request, stored)
+        state, places = self._node.metadata.state, self._node.shards.all()
+        plan = await self._plan(request, stored)
         if plan.refusals:
             raise MembershipRejected("; ".join(plan.refusals))
         await self._mark(request)
@@ -370,7 +388,7 @@ class ShardOperations:
             await self._node.metadata.propose(command)
         for shard_id, owner in move_plans.safe_removals(plan.removals, state, self._node.shards.get):
             await self._node.metadata.propose(RemoveShardOwner(shard_id, owner))
-        document = self._document(request, plan, stored)
+        document = self._document(request, plan, places, stored)
         done = not plan.moves and not plan.removals and await self._is_done(request, stored)
         return {**document, "done": done}
 

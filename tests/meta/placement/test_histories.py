@@ -1,6 +1,8 @@
 """Move plans keep a position's recent shards on one node, and distribute the active shard groups evenly."""
 
 import random
+from functools import partial
+from unittest.mock import patch
 
 import pytest
 
@@ -72,3 +74,25 @@ def test_next_group_with_equally_many_shards_inherits_the_moved_owners(nodes):
     carry_out(machine, move_plans.plan_add(machine.state, sizes, (), new, now_ns=NOW_NS))
     moved = owners(groups(machine)[-1])
     assert owners(create(machine, DAYS)) == moved
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("nodes", "spread"), [(2, 0), (3, 0.1), (5, 1.5)])
+@pytest.mark.parametrize("operation", ["add", "rebalance"])
+def test_several_moves_per_search_are_as_good_as_one(nodes, spread, operation, monkeypatch):
+    def run():
+        machine, rng = machine_of(nodes), random.Random(nodes)
+        shards = [shard for day in range(400) for shard in create(machine, day).shards]
+        sizes, new = {shard.id: int(MIB * rng.lognormvariate(0, spread)) for shard in shards}, join(machine, "new")
+        planner = partial(move_plans.plan_add, node_id=new) if operation == "add" else move_plans.plan_rebalance
+        with patch.object(move_plans, "_move_best_copy", wraps=move_plans._move_best_copy) as search:
+            plan = planner(machine.state, sizes, (), now_ns=398 * DAY_NS)
+        carry_out(machine, plan)
+        check_layout(machine)
+        check_even(machine.state, sizes)
+        return plan.size_bytes, search.call_count
+
+    size_bytes, searches = run()
+    monkeypatch.setattr(move_plans, "_SHARE_PER_SEARCH", 0)
+    plain_bytes, plain_searches = run()
+    assert size_bytes <= 1.05 * plain_bytes and searches < plain_searches / 2
