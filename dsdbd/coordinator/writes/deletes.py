@@ -35,6 +35,7 @@ from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_by_time
 from dsdbd.limits import MAX_TOMBSTONE_BYTES
 from dsdbd.meta.commands import DropMeasurementSchema
+from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
 from dsdbd.replication.handoff.messages import DeleteRequest
 from dsdbd.storage import RecordKind, ShardKey
@@ -301,9 +302,9 @@ class Deleter:
     async def _delete_locally(self, request: DeleteRequest) -> None:
         """Apply a delete to the local replicas.
 
-        Raises NotOwner if this node no longer owns one of the shards, even if the delete was applied. The new owner may
-        have synchronized its replica before the delete arrived here, so the coordinator must send the delete to the new
-        owner.
+        Raises NotOwner if this node no longer owns any of the shards, even if the delete was applied, so that a hint is
+        sent to the new owner. A coordinator finds new owners in the metadata. Its request must not fail because some
+        of the shards have moved, which happens all the time during a rebalance.
         """
         store = self._storage.require()
         # Include dropped shards, so that deleted points do not reappear after UNDROP.
@@ -311,13 +312,9 @@ class Deleter:
         decoded = [decode_tombstones(encoded) for encoded in request.tombstones]
         wanted: list[tuple[ShardKey, tuple[Tombstone, ...]]] = []
         for shard_id, at in request.shards:
-            place = places.get(shard_id)
-            if place is None:
-                # Skip a shard that is no longer in the metadata, because UNDROP cannot restore it.
-                continue
-            if self._node.data_id not in lookups.write_targets(place.shard):
-                raise self._node.shards.not_owner(shard_id)
-            wanted.append((key_of(place), decoded[at]))
+            # Skip a shard that is no longer in the metadata, because UNDROP cannot restore it.
+            if (place := places.get(shard_id)) and self._node.data_id in lookups.write_targets(place.shard):
+                wanted.append((key_of(place), decoded[at]))
         some = (wanted[at::_MAX_DELETE_THREADS] for at in range(min(_MAX_DELETE_THREADS, len(wanted))))
         results = await asyncio.gather(
             *(asyncio.to_thread(store.delete_all, part) for part in some), return_exceptions=True
@@ -328,10 +325,8 @@ class Deleter:
                 # Other owners may have applied the delete, and only the coordinator knows that this replica has not.
                 self._repair.suspect_after_failed_write(*shards)
                 raise result
-        elsewhere = self._node.shards.elsewhere()
-        for shard_id in shards:
-            if shard_id in elsewhere:
-                raise self._node.shards.not_owner(shard_id)
+        if self._node.shards.elsewhere().issuperset(shard_id for shard_id, _ in request.shards):
+            raise self._node.shards.not_owner(request.shards[0][0])
 
     def _plan_round(
         self, work: Mapping[int, Sequence[Tombstone]], version: int, level: Consistency | None
@@ -417,7 +412,7 @@ class Deleter:
     async def _send(self, found: DeletionRound) -> None:
         """Send a delete concurrently to every node in ``found.targets``, and record the failures."""
         results = await asyncio.gather(
-            *(self._delete_at_owner(owner, found.requests[owner]) for owner in found.targets), return_exceptions=True
+            *(self._delete_at_owner(owner, found.remainder(owner)) for owner in found.targets), return_exceptions=True
         )
         for owner, result in zip(found.targets, results, strict=True):
             if isinstance(result, DSDBError):
@@ -520,6 +515,13 @@ class DeletionRound(msgspec.Struct):
     may_have_deleted: bool = False
     required: dict[int, int] = msgspec.field(default_factory=dict)
     """The acknowledgements needed for each shard that has a consistency level. They take the place of a majority."""
+    confirmed: dict[int, set[int]] = msgspec.field(default_factory=dict)
+    """The shards for which each node has acknowledged the delete in an earlier round."""
+
+    def remainder(self, node_id: int) -> DeleteRequest:
+        """Return a node's request without its confirmed shards, so that few shards can move during a later round."""
+        request, confirmed = self.requests[node_id], self.confirmed.get(node_id, ())
+        return msgspec.structs.replace(request, shards=[one for one in request.shards if one[0] not in confirmed])
 
     def continue_from(self, earlier: DeletionRound) -> None:
         """Carry over the results of the previous attempt to send this delete.
@@ -534,6 +536,8 @@ class DeletionRound(msgspec.Struct):
             before = earlier.requests.get(node_id)
             same = before is not None and {one for one, _ in request.shards} <= {one for one, _ in before.shards}
             failure = earlier.failures.get(node_id)
+            if before is not None and failure is None:
+                self.confirmed[node_id] = {one for one, _ in before.shards}
             if not same or (isinstance(failure, NotOwner) and request.shards):
                 self.targets.append(node_id)
             elif failure is not None and request.shards:
@@ -615,9 +619,9 @@ def raise_failures(
             "the other owners have received the delete; it is safe to repeat the statement"
         )
     if not without_hint:
-        shards = ", ".join(map(str, sorted({shard for those in (below_majority or {}).values() for shard in those})))
+        shards = named_shards(sorted({shard for those in (below_majority or {}).values() for shard in those}))
         raise OutcomeUnknown(
-            f"the points were deleted, but fewer than a majority of the owners of shard {shards} confirmed: "
+            f"the points were deleted, but fewer than a majority of the owners of {shards} confirmed: "
             f"{reasons}; only this node has hints for the remaining owners; it is safe to repeat the statement"
         )
     raise OutcomeUnknown(

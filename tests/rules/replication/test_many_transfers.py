@@ -1,4 +1,6 @@
-"""Transfers of old shards complete together, because each change of owners makes every node examine all shards."""
+"""Transfers of many shards complete together, and lose neither writes nor deletes."""
+
+import time
 
 import pytest
 
@@ -41,3 +43,23 @@ def test_a_write_that_the_waiting_receiver_misses_is_fetched(cluster, monkeypatc
     replicas.plant([source], 5)
     wait_until(lambda: statistics(target, "transfer")["shards"], "the shard has moved")
     assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("statement", "coordinator"), [("DROP SERIES FROM m WHERE host = 'a'", 0), ("DROP MEASUREMENT n", 1)]
+)
+def test_a_delete_succeeds_while_its_shards_keep_moving(cluster, statement, coordinator):
+    source = Replicas(cluster, 1).meta
+    lines = [f"{series} v=1 {week * 168}" for week in range(60) for series in ("m", "m,host=a", "n")]
+    assert source.write("\n".join(lines), db="d", precision="h").status == 204
+    target = cluster.add(join=[source.meta_address], settings=RARELY | DATA_ONLY).start()
+    source.on_sync = lambda _: time.sleep(0.02)
+    cluster.network.delay(target, source, 0.03, "/internal/")
+    begin(source, [ShardMove(one, int(data_id(target)), int(data_id(source))) for one in shards(source, "d")])
+    wait_until(lambda: statistics(target, "transfer")["shards"], "the first shard has moved")
+    (source, target)[coordinator].rows(statement, db="d")
+    assert statistics(target, "transfer")["shards"] < 60
+    assert sum(row[1] for row in target.rows("SELECT count(v) FROM m, n", db="d")) == 120
+    wait_until(lambda: statistics(target, "transfer")["shards"] == 60, "all shards have moved", 120, 0.5)
+    assert sum(row[1] for row in target.rows("SELECT count(v) FROM m, n", db="d")) == 120
