@@ -14,6 +14,7 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.meta.refusals import named_shards
 from dsdbd.storage.problems import CORRUPT_DIR, MISSING_SUFFIX
 from dsdbd.storage.quarantine import MISSING_SHARD, PLACEHOLDER, GapState
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 from dsdbd.storage.wal.log import shards_of_corrupt_file
 
 if TYPE_CHECKING:
@@ -92,10 +93,13 @@ class Gaps:
                 and (gap.state is GapState.LOST or place.shard.owners == (self._node.data_id,))
             )
             if lost:
+                effect, remedy = "points may be lost", "Restore a backup if you have one"
+                if path.name.startswith(TOMBSTONES_FILE):
+                    effect, remedy = "deleted points may have reappeared", "Check the results of recent deletes"
                 message = (
-                    f"{subject}, and there is no intact replica of {named_shards(lost)}, so points may be lost and "
-                    "reads warn or fail. Restore a backup if you have one. To accept the remaining data, move the "
-                    "file out of this node's directories and keep it"
+                    f"{subject}, and there is no intact replica of {named_shards(lost)}, so {effect} and reads warn "
+                    f"or fail. {remedy}. To accept the remaining data, move the file out of this node's directories "
+                    "and keep it"
                 )
                 yield Check("storage", WARN, message)
             elif any(gap.shard_id is None or gap.shard_id in places for gap in missing):

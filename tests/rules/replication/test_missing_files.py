@@ -96,6 +96,15 @@ def test_a_file_that_is_lost_together_with_shard_json_is_reported(cluster, damag
     assert select(node, "large")[1]
 
 
+def test_lost_tombstones_are_not_reported_as_lost_points(cluster):
+    node = Replicas(cluster, 1).meta
+    node.rows("DELETE FROM m WHERE time = 5", db="d")
+    assert node.stop() == 0
+    (files(node)[0].parents[1] / "tombstones.json").unlink()
+    node.start()
+    wait_until(lambda: "deleted points may have reappeared" in str(node.status()), "the report", 60, 0.5)
+
+
 def test_a_lost_shard_json_is_rebuilt(cluster):
     node = Replicas(cluster, 1).meta
     for damage in (Path.unlink, lambda path: path.write_bytes(b"")):
