@@ -45,6 +45,8 @@ _DEAD_S = 10.0
 """How long a node must be unreachable before its removal proceeds without it. One missed probe is not enough."""
 _ASSUMED_BYTES_PER_S = 50 << 20
 """The transfer rate that is assumed when estimating a plan's duration for a node without a rate limit."""
+_ASSUMED_S_PER_SHARD = 0.05
+"""The time that a plan's estimate adds for each transfer, whatever its size."""
 OPERATIONS = ("add", "drain", "cancel", "remove", "replace", "rebalance", "pause", "resume")
 
 
@@ -272,11 +274,11 @@ class ShardOperations:
         places: Mapping[int, lookups.ShardPlace],
         stored: StoredShards,
     ) -> dict[str, Any]:
-        per_node: dict[int, int] = {}
+        per_node: dict[int, float] = defaultdict(float)
         moves = []
         for move, size in zip(plan.moves, plan.sizes, strict=True):
             place = places[move.shard_id]
-            per_node[move.node_id] = per_node.get(move.node_id, 0) + size
+            per_node[move.node_id] += _ASSUMED_S_PER_SHARD + self._seconds(stored, move.node_id, size)
             moves.append(
                 {
                     "shard": move.shard_id,
@@ -292,7 +294,7 @@ class ShardOperations:
             "moves": moves,
             "removals": [{"shard": shard_id, "from": owner} for shard_id, owner in plan.removals],
             "bytes": plan.size_bytes,
-            "seconds": round(max((self._seconds(stored, *one) for one in per_node.items()), default=0.0), 1),
+            "seconds": round(max(per_node.values(), default=0.0), 1),
             "refusals": list(plan.refusals),
             "notes": self._notes(request, stored.down),
             "leaves": [{"role": role, "id": one.id} for one, role in self._leaving(request)],

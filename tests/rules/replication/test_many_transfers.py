@@ -1,5 +1,6 @@
 """Transfers of many shards complete together, and lose neither writes nor deletes."""
 
+import json
 import time
 
 import pytest
@@ -10,6 +11,7 @@ from tests.helpers.databases import data_id
 from tests.live.daemons import DATA_ONLY, wait_until
 from tests.live.digests import shards
 from tests.rules.replication.replicas import RARELY, Replicas, statistics
+from tests.rules.replication.test_add_node import done
 
 
 def begin(node, moves):
@@ -23,6 +25,7 @@ def test_transfers_share_metadata_changes(cluster, monkeypatch):
     assert source.write("\n".join(f"m v=1 {week * 168}" for week in range(40)), db="d", precision="h").status == 204
     target = cluster.add(join=[source.meta_address], settings=RARELY | DATA_ONLY).start()
     cluster.network.delay(target, source, 0.01, "/internal/")
+    assert json.loads(done(source, "drain", data_id(source), "-dry-run", "-format", "json"))["seconds"] >= 2
     states = []
     target.call(lambda services: services.node.metadata.on_change(states.append))
     begin(source, [ShardMove(one, int(data_id(target)), int(data_id(source))) for one in shards(source, "d")])
