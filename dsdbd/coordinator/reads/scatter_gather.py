@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import enum
+import math
 import random
 from collections import Counter
 from typing import TYPE_CHECKING, Protocol
@@ -24,6 +25,7 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 
 from dsdbd import query
+from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.outcomes import NoResult, UnknownReadKind, read_result
 from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
@@ -95,6 +97,7 @@ _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
 """How long queries skip read repair after a repair has timed out, to avoid adding load to a busy cluster."""
 _SLOW_REPAIR = "the replica comparison is taking too long"
+_PARTS_AFTER_MOVE = 4
 _MAX_MOVED_SHARD_RETRIES = 5
 """The maximum number of times to retry reading a shard because another shard in the same request had moved.
 
@@ -256,11 +259,14 @@ class ScatterGather:
                 return first + await self._gather(part, places[half:], failures, cancelled)
             failures.note(owner, places, error)
             if isinstance(error, NotOwner):
-                places = await self._current_places(owner, places)
-            else:
-                # A former owner that has stopped or left the cluster cannot report that its shards have moved.
-                current = {one.shard.id: one for one in lookups.current_places(self._node.metadata.state, places)}
-                places = [current.get(place.shard.id, place) for place in places]
+                # During a rebalance, another shard would move before an equally large request has finished.
+                size, responses = math.ceil(len(places) / _PARTS_AFTER_MOVE), []
+                for some in in_groups(await self._current_places(owner, places), size):
+                    responses += await self._gather(part, some, failures, cancelled)
+                return responses
+            # A former owner that has stopped or left the cluster cannot report that its shards have moved.
+            current = {one.shard.id: one for one in lookups.current_places(self._node.metadata.state, places)}
+            places = [current.get(place.shard.id, place) for place in places]
         return await self._gather(part, places, failures, cancelled)
 
     async def _current_places(self, owner: int, places: Sequence[ShardPlace]) -> list[ShardPlace]:

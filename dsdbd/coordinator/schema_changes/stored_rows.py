@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -78,9 +79,27 @@ class StoredRows(NamedTuple):
     ) -> None:
         """Pass every row that any owner has with a version lower than ``below`` to ``consume``, in batches.
 
-        Raises ShardUnavailable, or more specifically NotOwner if a shard has moved or was removed. With
-        ``must_be_intact``, a replica that is known to have lost rows counts as unavailable.
+        Rows are passed again if a shard moves meanwhile. Raises ShardUnavailable, or more specifically NotOwner if
+        shards keep moving or were removed. With ``must_be_intact``, a replica that is known to have lost rows counts as
+        unavailable.
         """
+        read = partial(self._read_once, group, measurement, below, consume, must_be_intact=must_be_intact)
+        for _ in range(sum(len(shard.owners) for shard in group.shards)):  # A rebalance moves a replica at most once.
+            try:
+                return await read()
+            except NotOwner:
+                await self.node.metadata.barrier(_TIMEOUT_S)
+        return await read()
+
+    async def _read_once(
+        self,
+        group: ShardGroup,
+        measurement: str,
+        below: int,
+        consume: Callable[[Points], Awaitable[None]],
+        *,
+        must_be_intact: bool,
+    ) -> None:
         sources = []
         for shard in group.shards:
             place = self._place(shard)

@@ -1,4 +1,4 @@
-"""Transfers of many shards complete together, and lose neither writes nor deletes."""
+"""Transfers of many shards complete together, and statements succeed while the shards move."""
 
 import json
 import time
@@ -6,11 +6,13 @@ import time
 import pytest
 
 from dsdbd.meta.commands import BeginMoves, ShardMove
+from dsdbd.replication.repair.messages import EXPORT_PATH
 from dsdbd.replication.transfer import receiver
 from tests.helpers.databases import data_id
 from tests.live.daemons import DATA_ONLY, wait_until
 from tests.live.digests import shards
-from tests.rules.replication.replicas import RARELY, Replicas, statistics
+from tests.rules.coordinator.test_deletes import HOUR_NS
+from tests.rules.replication.replicas import RARELY, READ_PATH, Replicas, select, statistics
 from tests.rules.replication.test_add_node import done
 
 
@@ -66,3 +68,27 @@ def test_a_delete_succeeds_while_its_shards_keep_moving(cluster, statement, coor
     assert sum(row[1] for row in target.rows("SELECT count(v) FROM m, n", db="d")) == 120
     wait_until(lambda: statistics(target, "transfer")["shards"] == 60, "all shards have moved", 120, 0.5)
     assert sum(row[1] for row in target.rows("SELECT count(v) FROM m, n", db="d")) == 120
+
+
+@pytest.mark.slow
+def test_a_query_succeeds_although_shards_move_during_each_request(cluster):
+    source = Replicas(cluster, 1).meta
+    assert source.write("\n".join(f"m v=1 {week * 168}" for week in range(40)), db="d", precision="h").status == 204
+    target = cluster.add(join=[source.meta_address], settings=RARELY | DATA_ONLY).start()
+    cluster.network.delay(target, source, 0.1, "/internal/files")
+    slow_reads = cluster.network.delay(target, source, 0.5, READ_PATH)
+    begin(source, [ShardMove(one, int(data_id(target)), int(data_id(source))) for one in shards(source, "d")])
+    assert select(target, timeout_s=60) == ([week * 168 * HOUR_NS for week in range(40)], "")
+    assert slow_reads.hits > 2
+
+
+def test_a_rename_reads_a_shard_again_if_it_has_moved(cluster):
+    replicas = Replicas(cluster, 1)
+    source = replicas.meta
+    target, coordinator = (cluster.add(join=[source.meta_address], settings=DATA_ONLY).start() for _ in range(2))
+    slow_export = cluster.network.delay(coordinator, source, 3, EXPORT_PATH)
+    rename = cluster.background(lambda: coordinator.rows("ALTER MEASUREMENT m RENAME TO n", db="d"))
+    wait_until(lambda: slow_export.hits, "the statement reads the shard")
+    begin(source, [ShardMove(replicas.shard, int(data_id(target)), int(data_id(source)))])
+    rename.result()
+    assert (replicas.stored(target, "m"), replicas.stored(target, "n")) == ([], [0])
