@@ -24,6 +24,7 @@ nav:
       - concepts/overview.md
       - concepts/schema-design.md
       - concepts/partitioning.md
+      - concepts/balancing.md
       - concepts/replication.md
       - concepts/guarantees.md
       - concepts/background-jobs.md

@@ -72,6 +72,7 @@ from dsdbd.services.downsampling import Downsampling
 from dsdbd.services.dropped_cleanup import DroppedCleanup
 from dsdbd.services.leader_job import transfer_leadership_on_shutdown
 from dsdbd.services.monitor import Monitor
+from dsdbd.services.placement.balancer import Balancer
 from dsdbd.services.placement.removals import Removals
 from dsdbd.services.placement.replication_factor import ReplicationFactor
 from dsdbd.services.placement.unknown_shards import UnknownShards
@@ -179,6 +180,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     config = node.config
     jobs: list[LeaderJob] = [
         ReplicationFactor(node, storage, detector, services.repair),
+        Balancer(services),
         DroppedCleanup(node, storage, detector),
         Downsampling(node, detector),
         Votes(node, detector, services.voters),

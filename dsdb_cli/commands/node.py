@@ -23,12 +23,13 @@ Post = Callable[[str], Any]
 USAGE = """\
 Usage of dsdb node:
   dsdb node list                    list the nodes with their shard counts, sizes and pending transfers
-  dsdb node add <node>              rebalance shards onto a node that has joined
+  dsdb node add <node>              give a node its share of the shards now, and include it in balancing
   dsdb node drain <node>            move all shards off a node; the node remains a member
   dsdb node cancel <node>           cancel a drain or an add; the node keeps its current shards
   dsdb node remove <node>           drain a node and remove it from the cluster
   dsdb node replace <old> <new>     move the shards of <old>, whether it is up or down, to <new> and remove <old>
   dsdb node rebalance               even out the shards across nodes, and spread replicas across zones
+  dsdb node balancing on|off        turn automatic balancing on or off for the whole cluster
   dsdb node pause <node> -for 4h    pause a node for maintenance; its shards are not re-replicated while it is down
   dsdb node resume <node>           end a pause early
   dsdb node invite                  print a command that joins a new node; it is valid once, for one hour
@@ -40,6 +41,7 @@ Usage of dsdb node:
 Flags, before or after the nodes:
   -dry-run                          print the planned moves and their estimated duration; change nothing
   -detach                           start the operation and do not wait for it to finish
+  -yes                              lower automatic replication factors without asking, if too few nodes remain
   -for <duration>                   duration of a pause, such as 30m or 4h (default 1h)
   -format 'text|json'               output format of list and -dry-run (default text)
   -host, -port, -username, -password, -ssl, -unsafeSsl    connection flags, as for the shell
@@ -58,7 +60,7 @@ _SINGLE_ROUND_COMMANDS = frozenset({"add", "rebalance"})
 
 A slight imbalance between the nodes afterwards does not justify a second plan.
 """
-_MOVE_NOTHING = frozenset({"cancel", "pause", "resume"})
+_MOVE_NOTHING = frozenset({"cancel", "pause", "resume", "balancing-on", "balancing-off"})
 _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING", "BYTES", "HANDOFF")
 _DONE = {
     "add": "node {node} has its share of the shards",
@@ -67,6 +69,8 @@ _DONE = {
     "remove": "node {node} was removed",
     "replace": "node {node} was replaced by node {to} and removed",
     "rebalance": "the shards are balanced",
+    "balancing-on": "automatic balancing is on",
+    "balancing-off": "automatic balancing is off; its pending transfers were cancelled",
     "pause": "node {node} is paused and can be stopped now; dsdb node resume {node} ends the pause",
     "resume": "node {node} is not paused",
 }
@@ -220,14 +224,23 @@ class PlacementChange:
     def run(self) -> int:
         """Plan and start the shard transfers, wait for them, and return the exit status. Raises ShellError."""
         plan = self._retry(lambda: self._post("/cluster/plan"))
+        if lowers := bool(plan.get("lowered") and (plan["refusals"] or self._options.is_confirmed)):
+            self._request["lower_replication"] = True
+            plan = self._retry(lambda: self._post("/cluster/plan"))
         if self._options.dry_run and self._options.output_format == "json":
             print(exact_json.encode(plan, "    "))
-        elif self._options.command not in _MOVE_NOTHING or self._options.dry_run or plan.get("notes"):
-            print("\n".join(plan_lines(shown_document(plan))))
+        elif (
+            self._options.command not in _MOVE_NOTHING or self._options.dry_run or plan.get("notes") or plan["refusals"]
+        ):
+            shown = shown_document(plan)
+            print("\n".join(plan_lines(shown) + (_lowered_lines(shown) if lowers and not plan["refusals"] else [])))
         if plan["refusals"]:
             return 1
         if self._options.dry_run:
             return 0
+        if lowers and not self._options.is_confirmed and not _confirms_lowering():
+            print("nothing was changed: add a node first, or pass -yes to lower the replication factors")
+            return 1
         applied = self._retry(lambda: self._post("/cluster/apply"))
         if self._options.detach and applied["done"] is not True:
             print("started: run 'dsdb node list' to see the progress")
@@ -327,6 +340,21 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
         shard = f"shard {move['shard']} of {move['database']}.{move['retention_policy']}"
         lines.append(f"  {shard} to data node {move['to']}{replaced}: {size_text(int(move['bytes']))}")
     return [*lines, *surplus]
+
+
+def _lowered_lines(plan: Mapping[str, Any]) -> list[str]:
+    return [
+        f"retention policy {one['database']}.{one['retention_policy']} would lose replicas: its automatic replication "
+        f"factor falls from {one['from']} to {one['to']}"
+        for one in plan["lowered"]
+    ]
+
+
+def _confirms_lowering() -> bool:
+    try:
+        return sys.stdin.isatty() and input("Lower these replication factors? [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:
+        return False
 
 
 def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:

@@ -11,7 +11,13 @@ from dsdb_cli.flags import parse_interspersed
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options, text_or_json
 from dsdbd.text.flags import Kind
 
-NODE_FLAGS: Mapping[str, Kind] = {**SERVER_FLAGS, "dry-run": Kind.SWITCH, "detach": Kind.SWITCH, "for": Kind.TEXT}
+NODE_FLAGS: Mapping[str, Kind] = {
+    **SERVER_FLAGS,
+    "dry-run": Kind.SWITCH,
+    "detach": Kind.SWITCH,
+    "for": Kind.TEXT,
+    "yes": Kind.SWITCH,
+}
 NODE_COMMANDS = {
     "list": 0,
     "add": 1,
@@ -20,6 +26,7 @@ NODE_COMMANDS = {
     "remove": 1,
     "replace": 2,
     "rebalance": 0,
+    "balancing": 0,
     "pause": 1,
     "resume": 1,
     "invite": 0,
@@ -45,6 +52,7 @@ class NodeOptions:
     """The duration of a pause as the user typed it, or an empty string for the cluster's default."""
     output_format: str
     show_help: bool
+    is_confirmed: bool = False
 
 
 def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
@@ -58,6 +66,11 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     if not show_help and command not in NODE_COMMANDS:
         wrong = f'unknown command "{command}" for dsdb node' if command else "dsdb node needs a command"
         raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
+    operation = command
+    if command == "balancing" and not show_help:
+        if texts not in (["on"], ["off"]):
+            raise UsageError("dsdb node balancing takes on or off; dsdb status shows the current state")
+        operation = f"balancing-{texts.pop()}"
     nodes = [] if show_help else [_id_or_name(text) for text in texts]
     if not show_help and len(nodes) != NODE_COMMANDS[command]:
         raise UsageError(
@@ -71,7 +84,7 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     node, to = (*nodes, 0, 0)[:2]
     return NodeOptions(
         server_options(parsed, environ),
-        command,
+        operation,
         node,
         to,
         parsed.switch("dry-run"),
@@ -79,6 +92,7 @@ def parse_node(args: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
         parsed.text("for"),
         output_format,
         show_help,
+        parsed.switch("yes"),
     )
 
 

@@ -138,6 +138,14 @@ def _tolerance_text(spare: int, end: str) -> str:
     return f"{end} can tolerate {spare} node {'failure' if spare == 1 else 'failures'}"
 
 
+def _balancing_text(balancing: Mapping[str, Any]) -> str:
+    details = balancing["message"]
+    if balancing["state"] == "moving":
+        total, left = counted(int(balancing["moves_total"]), "move"), size_text(int(balancing["bytes_left"]))
+        details = f"{balancing['moves_done']} of {total} complete, {left} left"
+    return f"{balancing['state']}: {details}" if details else str(balancing["state"])
+
+
 def _activity(document: Mapping[str, Any]) -> list[str]:
     """Return the status lines for shard transfers, hinted handoff and backups, omitting any with nothing to report."""
     moves, hint_bytes = document.get("moves") or {}, document.get("handoff_bytes")
@@ -153,6 +161,8 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
         parts.append(f"draining: data node {', '.join(map(str, draining))}")
     if parts:
         lines.append(f"moves      {'; '.join(parts)}")
+    if (balancing := document.get("balancing")) and balancing["state"] != "balanced":
+        lines.append(f"balancing  {_balancing_text(balancing)}")
     if hint_bytes is not None and int(hint_bytes):
         lines.append(f"handoff    {size_text(int(hint_bytes))} of hints queued for nodes that were unreachable")
     backup = document.get("backup")

@@ -11,7 +11,7 @@ import msgspec
 
 from dsdbd.cluster.health import FAIL, PASS, WARN
 from dsdbd.cluster.membership.closed_nodes import full_nodes
-from dsdbd.cluster.membership.messages import StatusResponse
+from dsdbd.cluster.membership.messages import BalancingStatus, StatusResponse
 from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
 from dsdbd.coordinator.open_access import notices
 from dsdbd.coordinator.zone_shortages import nodes_without_zone, shortages
@@ -58,6 +58,8 @@ class ClusterStatus:
         self._checks = checks
         self._activity = activity
         self._repair = repair
+        self.balancing: Callable[[], BalancingStatus | None] = lambda: None
+        """Returns the progress of automatic balancing. The job that performs it sets this attribute."""
 
     def own(self, *, with_activity: bool = False) -> StatusResponse:
         """Return this node's own status, for inclusion in the cluster status."""
@@ -81,6 +83,7 @@ class ClusterStatus:
             kept_for=self._handoff.queued(),
             encrypts=node.peers.security.is_wanted,
             voters=() if status is None else status.voters,
+            balancing=self.balancing(),
         )
 
     async def whole(self, *, with_activity: bool = False) -> dict[str, Any]:
@@ -114,6 +117,7 @@ class ClusterStatus:
             **shards.failures_tolerated(),
         }
         failed = leader is None or not node.metadata.has_leader() or bool(shards.unavailable)
+        balancing = (one.balancing for one in responses if isinstance(one, StatusResponse) and one.balancing)
         return {
             "cluster_id": node.cluster_id,
             "version": VERSION,
@@ -127,6 +131,7 @@ class ClusterStatus:
             "losses_borne": tolerated,  # legacy key name, used by version 0.2.0
             "shards": _shard_summary(shards),
             "moves": _moves(state, rows.values()),
+            "balancing": msgspec.to_builtins(next(balancing, None)),
             "handoff_bytes": sum(row["hint_bytes"] or 0 for row in rows.values()),
             "backup": None if (last := backups.last_backup(state, now_ns)) is None else last._asdict(),
             "downsampling": [one._asdict() for one in downsampling.progress(state, now_ns)],

@@ -135,6 +135,18 @@ class SetDraining(_Command, frozen=True):
     node_id: Int64
     draining: bool
     leaves: bool = False
+    lowers_replication: bool = False
+    """Whether automatic replication factors are lowered to the number of remaining nodes. Needs feature level 6."""
+
+
+class SetBalancing(_Command, frozen=True):
+    """Turn automatic balancing on or off for a data node, or for the cluster (0). Needs feature level 6.
+
+    Turning it off cancels the pending transfers of automatic balancing.
+    """
+
+    is_on: bool
+    node_id: Int64 = 0
 
 
 class SetZone(_Command, frozen=True):
@@ -245,6 +257,27 @@ class CreateShardGroups(_Command, frozen=True):
     until_ns: Int64 | None = None
 
 
+class HoldWrites(_Command, frozen=True):
+    """Hold back points from ``from_ns`` on until EndShardGroup, or release them (None). Needs feature level 6.
+
+    ``policies`` lists pairs of a database name and a retention policy name.
+    """
+
+    policies: tuple[tuple[str, str], ...]
+    from_ns: Int64 | None
+
+
+class EndShardGroup(_Command, frozen=True):
+    """End the group of ``shards`` at the only time of ``successor``, and create that group. Needs feature level 6.
+
+    The command is rejected unless the HoldWrites command at the Raft index ``held_index`` is still in effect.
+    """
+
+    held_index: Int64
+    shards: tuple[Shard, ...]
+    successor: CreateShardGroups
+
+
 class DeleteShardGroup(_Command, frozen=True):
     """Mark a shard group as deleted, so that its owners delete the shards. Idempotent."""
 
@@ -346,6 +379,8 @@ class BeginMoves(_Command, frozen=True):
     """
 
     moves: tuple[ShardMove, ...]
+    is_automatic: bool = False
+    """Whether automatic balancing starts the transfers, which requires that it is on. Needs feature level 6."""
 
 
 class CompleteMove(_ShardCopy, frozen=True):
@@ -364,6 +399,8 @@ class CancelMoves(_Command, frozen=True):
     node_id: Int64 = 0
     shard_id: Int64 = 0
     replaces: Int64 = 0
+    only_automatic: bool = False
+    """Whether only the transfers of automatic balancing match. Needs feature level 6."""
 
 
 # --- field types
@@ -515,6 +552,7 @@ Command = (
     | DropMetaNode
     | DropDataNode
     | SetDraining
+    | SetBalancing
     | SetZone
     | PauseNode
     | CreateQueryNode
@@ -526,6 +564,8 @@ Command = (
     | SetDefaultRetentionPolicy
     | DropRetentionPolicy
     | CreateShardGroups
+    | HoldWrites
+    | EndShardGroup
     | DeleteShardGroup
     | StartDownsampling
     | FinishDownsampling

@@ -52,6 +52,8 @@ class LeaderJob:
 
     name: ClassVar[str]
     _counters: ClassVar[tuple[str, ...]] = ()
+    _needs_barrier: ClassVar[bool] = True
+    """False for a job that runs in an idle cluster, where each barrier would be a write to the Raft log."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, interval_s: float) -> None:
         self._node = node
@@ -116,7 +118,8 @@ class LeaderJob:
             return True
         self.counters["checks"] += 1
         try:
-            await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+            if self._needs_barrier:
+                await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             await self.run_once()
         except DSDBError as error:
             # There is no leader or the outcome is unknown. The next leader will pick up the work.

@@ -20,13 +20,13 @@ _dsdb_describe() {
         values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-interval]='' [-n]='')
         ;;
     'dsdb node')
-        operands='list add drain cancel remove replace rebalance pause resume invite renew-secret acknowledge-loss set-aside'
-        switches='-ssl -unsafeSsl -h -help -dry-run -detach'
+        operands='list add drain cancel remove replace rebalance balancing pause resume invite renew-secret acknowledge-loss set-aside'
+        switches='-ssl -unsafeSsl -h -help -dry-run -detach -yes'
         values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-for]='')
         ;;
-    'dsdb node list' | 'dsdb node add' | 'dsdb node drain' | 'dsdb node cancel' | 'dsdb node remove' | 'dsdb node replace' | 'dsdb node rebalance' | 'dsdb node pause' | 'dsdb node resume' | 'dsdb node invite' | 'dsdb node renew-secret' | 'dsdb node acknowledge-loss' | 'dsdb node set-aside')
+    'dsdb node list' | 'dsdb node add' | 'dsdb node drain' | 'dsdb node cancel' | 'dsdb node remove' | 'dsdb node replace' | 'dsdb node rebalance' | 'dsdb node balancing' | 'dsdb node pause' | 'dsdb node resume' | 'dsdb node invite' | 'dsdb node renew-secret' | 'dsdb node acknowledge-loss' | 'dsdb node set-aside')
         operands=''
-        switches='-ssl -unsafeSsl -h -help -dry-run -detach'
+        switches='-ssl -unsafeSsl -h -help -dry-run -detach -yes'
         values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='text json' [-for]='')
         ;;
     'dsdb import')

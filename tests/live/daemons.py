@@ -169,6 +169,8 @@ class Daemon:
     """A command that runs the installed program, such as ``ControlGroup.prefix``."""
     installed: bool = field(default_factory=lambda: "PYTEST_VERSION" not in os.environ)
     monitored: bool = field(default_factory=lambda: "PYTEST_VERSION" not in os.environ)
+    balanced: bool = field(default_factory=lambda: "PYTEST_VERSION" not in os.environ)
+    """Whether automatic balancing runs. It would move shards at times that depend on the speed of the host."""
     process: subprocess.Popen[bytes] | ForkedProcess | None = None
 
     def __post_init__(self) -> None:
@@ -209,6 +211,8 @@ class Daemon:
         if "PYTHONPATH" in self.environ:
             # The first release (tests.live.released) rejects unknown sections.
             del sections["sql"]
+        elif not self.balanced:
+            sections["cluster"] = ['balancing-delay = "87600h"']
         top: list[str] = []
         for section, lines in self.settings.items():
             if section:

@@ -200,6 +200,16 @@ class NodeActivity(msgspec.Struct, frozen=True):
     """The slowest queries that finished within the last hour, slowest first."""
 
 
+class BalancingStatus(msgspec.Struct, frozen=True):
+    """The progress of automatic balancing. ``state`` is balanced, planning, moving, limited, paused or off."""
+
+    state: str
+    message: str = ""
+    moves_done: int = 0
+    moves_total: int = 0
+    bytes_left: int = 0
+
+
 class StatusResponse(msgspec.Struct, frozen=True):
     """The response to ``GET /cluster/state``: the parts of ``/cluster/status`` that are local to one node."""
 
@@ -226,6 +236,8 @@ class StatusResponse(msgspec.Struct, frozen=True):
     """Whether the node encrypts connections to other nodes; None from version 0.1.0, which cannot."""
     voters: tuple[str, ...] = ()
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
+    balancing: BalancingStatus | None = None
+    """Only the leader reports the progress of balancing."""
 
 
 class ProbeResponse(msgspec.Struct, frozen=True):

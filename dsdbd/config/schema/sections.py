@@ -121,6 +121,15 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         ),
         RELOADED,
     ]
+    balancing_delay_s: Annotated[
+        float,
+        duration(
+            "balancing-delay",
+            "10s",
+            "How long automatic balancing waits after a node has joined or an outage has ended.",
+            least="0s",
+        ),
+    ]
     restore_grace_s: Annotated[
         float,
         duration(

@@ -264,7 +264,7 @@ class Restore:
         if store.shard(place.shard.id) is None:
             return Compared(sum(map(len, parts)))
         key = key_of(place)
-        replica = store.make_replica(key, place.group.start_ns, place.group.end_ns)
+        replica = store.make_replica(key, *place.group.digest_range)
         missing = [replica.missing(part) for part in parts]
         tombstones = replica.tombstones()
         deleted = sum(_deleted(part, tombstones) for part in parts) if tombstones else 0

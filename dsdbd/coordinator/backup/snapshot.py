@@ -282,7 +282,7 @@ def _digests(store: Store, place: ShardPlace) -> dict[str, str]:
     """Return the digest of each measurement in a local shard. Blocks while reading files."""
     if store.shard(place.shard.id) is None:
         return {}
-    return replica_digests(store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns))
+    return replica_digests(store.make_replica(key_of(place), *place.group.digest_range))
 
 
 def replica_digests(replica: Replica) -> dict[str, str]:

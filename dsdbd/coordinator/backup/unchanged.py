@@ -129,7 +129,7 @@ def _summary(store: Store, uuid: str, place: ShardPlace) -> Summary | None:
     if (shard := store.shard(place.shard.id)) is not None:
         if shard.oldest_wal() is not None:
             return None
-        replica = Replica(shard, place.group.start_ns, place.group.end_ns)
+        replica = Replica(shard, *place.group.digest_range)
         digests = replica_digests(replica)
         with replica.files() as pinned:
             tombstones = pinned.tombstones

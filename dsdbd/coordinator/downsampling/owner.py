@@ -105,7 +105,7 @@ class _LocalStep:
         return False
 
     def _replica(self, place: ShardPlace) -> Replica:
-        return self._store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        return self._store.make_replica(key_of(place), *place.group.digest_range)
 
     def _summarizers(self, interval_ns: int) -> Iterator[Summarizer]:
         reader, schema = _reader(self._replica(self._source)), self._source.policy.schema

@@ -62,6 +62,8 @@ def shards_between(
 
 def is_covered(policy: RetentionPolicy, min_ns: int, max_ns: int) -> bool:
     """Return whether the known shard groups leave no room for another group in an inclusive time range."""
+    if policy.pending_end is not None and max_ns >= policy.pending_end.from_ns:
+        return False
     for group in lookups.groups_overlapping(policy, min_ns, max_ns):
         if group.start_ns > min_ns:
             return False

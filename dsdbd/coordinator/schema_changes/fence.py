@@ -82,6 +82,11 @@ class WriteFence:
         await reach_index(self._node, request.metadata_index, _TIMEOUT_S)
         clock.observe(request.version)
         await clock.keep(request.version)
+        await self.drain()
+        return encode(clock.last)
+
+    async def drain(self) -> None:
+        """Wait for this node's current writes, deletes and hints. Raises Unavailable."""
         try:
             async with asyncio.timeout(_TIMEOUT_S):
                 if earlier := self._writer.in_flight | self._deleter.in_flight:
@@ -92,4 +97,3 @@ class WriteFence:
                     await asyncio.sleep(_HINT_POLL_S)
         except TimeoutError:
             raise Unavailable("earlier writes, deletes or hints are still pending") from None
-        return encode(clock.last)

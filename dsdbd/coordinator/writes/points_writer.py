@@ -23,6 +23,7 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, has_mixed_types
+from dsdbd.coordinator.writes.holds import WriteHolds
 from dsdbd.coordinator.writes.late_points import drop_late_points
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
@@ -132,6 +133,7 @@ class PointsWriter:
         self.recent = RecentPoints()
         self.in_flight: set[asyncio.Future[None]] = set()
         """One future for each write in progress, which completes when the write succeeds or fails."""
+        self.holds = WriteHolds(node)
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
         self.admission = SeriesAdmission(node, storage, detector)
@@ -243,6 +245,9 @@ class PointsWriter:
         """Run all steps of a write, and return the points that were dropped."""
         database, consistency, is_new = write.database, write.consistency, write.kind in _NEW_KINDS
         policy = self._policy(database, write.policy)
+        if policy.pending_end is not None or self._node.metadata.state.index < self.holds.min_index:
+            await self.holds.wait(database, policy.name, write.points)
+            policy = self._policy(database, policy.name)
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 from aiohttp import web
 
+from dsdbd.coordinator.balancing.survey import serve_survey
 from dsdbd.coordinator.downsampling.owner import serve_step
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
@@ -85,6 +86,10 @@ class PointHandlers:
             return b""
 
         return await respond_when_done(request, delete())
+
+    async def survey(self, request: web.Request, body: bytes) -> web.StreamResponse:
+        """Report the local disk and shards for automatic balancing."""
+        return await respond_when_done(request, serve_survey(self._services, body))
 
     async def downsample(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Run a step of downsampling on a local shard."""

@@ -14,6 +14,7 @@ from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
 from dsdbd.coordinator.backup.unchanged import PATH as BACKUP_SUMMARIES_PATH
+from dsdbd.coordinator.balancing.survey import PATH as SURVEY_PATH
 from dsdbd.coordinator.continuous import late_writes
 from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
@@ -95,6 +96,7 @@ class NodeApi:
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),
             web.post(BATCHES_PATH, signed(self._write_batches)),
             web.post("/internal/delete", signed(points.delete)),
+            web.post(SURVEY_PATH, signed(points.survey)),
             web.post(DOWNSAMPLE_PATH, signed(points.downsample)),
             web.post("/internal/read", signed(points.read)),
             web.post("/internal/read/small", signed(points.read_small)),

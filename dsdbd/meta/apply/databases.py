@@ -14,7 +14,7 @@ from dsdbd.meta.apply.raw_points import without_parts
 from dsdbd.meta.refusals import Refusal, policy_named_by_alias, refusal
 from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration
 from dsdbd.meta.state.changes import with_database, with_policy
-from dsdbd.meta.state.lookups import resolve_policy
+from dsdbd.meta.state.lookups import replica_hosts, resolve_policy
 from dsdbd.meta.state.shard_group_times import HOUR_NS, effective_shard_group_duration
 
 if TYPE_CHECKING:
@@ -148,6 +148,15 @@ def raise_replication(state: MetaState, command: RaiseReplication, _context: Con
     return state, None
 
 
+def with_lowered_replication(state: MetaState, copies: int) -> MetaState:
+    """Return the state with all automatic replication factors lowered to at most ``copies``."""
+    for name, database in state.databases.items():
+        for policy in database.policies.values():
+            if policy.replica_auto and policy.replica_n > copies:
+                state = with_database(state, with_policy(state.databases[name], replace(policy, replica_n=copies)))
+    return state
+
+
 def set_default_retention_policy(state: MetaState, command: SetDefaultRetentionPolicy, _context: Context) -> Applied:
     """Make a retention policy the default for its database."""
     database, policy = require_policy(state, command.database, command.name)
@@ -194,7 +203,7 @@ def _with_autogen(state: MetaState, command: CreateDatabase) -> Database:
 def _automatic_replication(state: MetaState, database_name: str, cap: int) -> int:
     if database_name == INTERNAL_DATABASE and state.feature_level < 1:
         return 1
-    copies = max(1, len(state.data_nodes))
+    copies = max(1, replica_hosts(state))
     return min(copies, cap) if cap > 0 else copies
 
 

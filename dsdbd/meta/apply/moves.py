@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.limits import MAX_MOVES_PER_COMMAND
 from dsdbd.meta.apply.handler import change_shard
+from dsdbd.meta.commands import CancelMoves
 from dsdbd.meta.refusals import move_impossible, move_not_found, shard_not_found, too_many_moves
 from dsdbd.meta.state import IncomingCopy, Shard
 from dsdbd.meta.state.changes import change_shards, with_copy_complete
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dsdbd.meta.apply.handler import Applied, Context
-    from dsdbd.meta.commands import BeginMoves, CancelMoves, CompleteMove, ShardMove
+    from dsdbd.meta.commands import BeginMoves, CompleteMove, SetBalancing, ShardMove
     from dsdbd.meta.state import MetaState
 
     Change = Callable[[Shard], Shard]
@@ -34,6 +35,7 @@ def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Appl
     for move in command.moves:
         moves.setdefault(move.shard_id, []).append(move)
     nodes = {node.id: node.draining for node in state.data_nodes}
+    excluded = {node.id for node in state.data_nodes if node.pinned or not state.balancing}
     found: set[int] = set()
 
     def begin(shard: Shard) -> Shard:
@@ -41,9 +43,10 @@ def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Appl
         for move in moves[shard.id]:
             if reason := _obstacle(shard, move, nodes):
                 raise move_impossible(shard.id, move.node_id, reason)
-            shard = replace(
-                shard, incoming=(*shard.incoming, IncomingCopy(move.node_id, move.replaces, context.now_ns))
-            )
+            if command.is_automatic and excluded & {move.node_id, move.replaces}:
+                raise move_impossible(shard.id, move.node_id, "automatic balancing was turned off")
+            copy = IncomingCopy(move.node_id, move.replaces, context.now_ns, command.is_automatic)
+            shard = replace(shard, incoming=(*shard.incoming, copy))
         return shard
 
     state = change_shards(state, moves.keys().__contains__, begin)
@@ -60,7 +63,11 @@ def complete_move(state: MetaState, command: CompleteMove, _context: Context) ->
             return shard
         if all(copy.node != command.node_id for copy in shard.incoming):
             raise move_not_found(shard.id, command.node_id)
-        return with_copy_complete(shard, command.node_id)
+        moved = with_copy_complete(shard, command.node_id)
+        if state.feature_level < 6:
+            return moved
+        former = {*shard.former_owners, *shard.owners}.difference(moved.owners)
+        return replace(moved, former_owners=tuple(node.id for node in state.data_nodes if node.id in former))
 
     return change_shard(state, command.shard_id, complete), None
 
@@ -69,6 +76,8 @@ def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> A
     """Cancel the matching shard transfers. Shard owners are unaffected, because they change only on completion."""
 
     def matches(shard: Shard, copy: IncomingCopy) -> bool:
+        if command.only_automatic and not copy.is_automatic:
+            return False
         wanted = (command.node_id, command.shard_id, command.replaces)
         actual = (copy.node, shard.id, copy.replaces)
         return all(number in (0, own) for number, own in zip(wanted, actual, strict=True))
@@ -78,6 +87,17 @@ def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> A
         return shard if len(left) == len(shard.incoming) else replace(shard, incoming=left)
 
     return change_shards(state, lambda shard_id: command.shard_id in (0, shard_id), cancel), None
+
+
+def set_balancing(state: MetaState, command: SetBalancing, context: Context) -> Applied:
+    """Turn automatic balancing on or off, for one data node or for the cluster."""
+    if command.node_id:
+        pinned = not command.is_on
+        nodes = tuple(replace(one, pinned=pinned) if one.id == command.node_id else one for one in state.data_nodes)
+        state = replace(state, data_nodes=nodes)
+    else:
+        state = replace(state, balancing=command.is_on)
+    return (state, None) if command.is_on else cancel_moves(state, CancelMoves(only_automatic=True), context)
 
 
 def _obstacle(shard: Shard, move: ShardMove, draining: dict[int, bool]) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.limits import MAX_REMOVED_NODES
+from dsdbd.meta.apply.databases import with_lowered_replication
 from dsdbd.meta.apply.dropped import sole_replica_shards, without_owner
 from dsdbd.meta.apply.moves import cancel_moves
 from dsdbd.meta.commands import CancelMoves
@@ -16,6 +17,7 @@ from dsdbd.meta.refusals import Refusal, refusal, shards_not_replicated
 from dsdbd.meta.results import ClusterInitialized, NodeRegistered, ShardsOrphaned
 from dsdbd.meta.state import ROLE_SWITCHED_OFF, DataNode, MetaNode, Node, QueryNode, Role, Tombstone
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_node
+from dsdbd.meta.state.lookups import replica_hosts
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -137,7 +139,10 @@ def set_draining(state: MetaState, command: SetDraining, context: Context) -> Ap
         for node in state.data_nodes
     )
     contrary = CancelMoves(node_id=command.node_id) if command.draining else CancelMoves(replaces=command.node_id)
-    return cancel_moves(replace(state, data_nodes=nodes), contrary, context)
+    state = replace(state, data_nodes=nodes)
+    if command.lowers_replication:
+        state = with_lowered_replication(state, replica_hosts(state))
+    return cancel_moves(state, contrary, context)
 
 
 def set_zone(state: MetaState, command: SetZone, _context: Context) -> Applied:

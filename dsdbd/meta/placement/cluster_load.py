@@ -55,6 +55,7 @@ class PlannedShard:
         self.replica_n = 1 if dropped else place.policy.replica_n
         self.size_bytes = size_bytes
         self.owners = shard.owners
+        self.former_owners = shard.former_owners
         self.staying = [owner for owner in shard.owners if owner not in replaced]
         """The owners that are not being replaced, whose replicas a plan may move."""
         self.arriving = [copy.node for copy in shard.incoming]
@@ -82,6 +83,9 @@ class ClusterLoad:
     holds the reachable data nodes that accept no replicas because they are paused or their disk is full. Shard groups
     that end after ``now_ns`` are active; without it, none is.
     """
+
+    inertia = 1.0
+    """The difference between two nodes' bytes, in multiples of a replica's size, from which its move is a gain."""
 
     def __init__(
         self,
@@ -123,17 +127,20 @@ class ClusterLoad:
                 self.copies_on[node_id][shard.id] = shard
             for node_id in (*shard.staying, *shard.arriving):
                 self._count(node_id, shard, 1)
-        serving = max(1, len(self.serving))
-        self.mean = tuple(max(1e-9, sum(load[node_id] for node_id in self.serving) / serving) for load in self.load)
         self._zones = zones.zones_of(state.data_nodes) if zones.are_set(state.data_nodes) else None
-        self.target = self._targets()
-        """The fair share of bytes and replicas for each node that is up and not draining.
-
-        The shares are equal unless the zones differ in size.
-        """
+        self.share_among(self.serving)
         self.moves: list[ShardMove] = []
         self.removals: list[tuple[int, int]] = []
         """The shard ID and owner of each replica that is removed without a replacement."""
+
+    def share_among(self, node_ids: Iterable[int]) -> None:
+        """Balance the load across the given nodes only."""
+        self.serving = sorted(node_ids)
+        self._relative.clear()
+        serving = max(1, len(self.serving))
+        self.mean = tuple(max(1e-9, sum(load[node_id] for node_id in self.serving) / serving) for load in self.load)
+        self.target = self._targets()
+        """The fair share of bytes and replicas for each node. The shares are equal unless the zones differ in size."""
 
     def _targets(self) -> tuple[dict[int, float], dict[int, float]]:
         if self._zones is None:

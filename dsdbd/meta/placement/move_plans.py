@@ -113,14 +113,14 @@ def plan_add(
     if refusal := _cannot_receive(cluster, node_id):
         return MovePlan(refusals=(refusal,))
     _spread(cluster, [node_id])
-    _even_active_groups(cluster, [node_id])
+    even_active_groups(cluster, [node_id])
     for measure in MEASURES:
         while cluster.excess(measure, node_id) < 0:
             donors = [other for other in cluster.serving if cluster.excess(measure, other) > 0]
             donors.sort(key=lambda other: -cluster.excess(measure, other))
             if not any(_move_best_copy(cluster, measure, donor, node_id, anchors=True) for donor in donors):
                 break
-    return _plan(cluster)
+    return plan_of(cluster)
 
 
 def plan_drain(
@@ -174,18 +174,29 @@ def plan_rebalance(
 ) -> MovePlan:
     """Plan moves that spread replicas across zones and then balance the load to within the tolerances."""
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
+    even_out(cluster, spreads=True)
+    return plan_of(cluster)
+
+
+def even_out(cluster: ClusterLoad, *, spreads: bool = False, merges_moves: bool = True) -> None:
+    """Add the moves that balance the load to within the tolerances. ``spreads`` first separates replicas by zone.
+
+    With ``merges_moves``, a replica can be planned to move again, and its moves become one.
+    """
     moves: list[ShardMove] = []
     while True:
-        _spread(cluster, cluster.receivers)
-        _even_active_groups(cluster, cluster.receivers)
+        count = len(cluster.moves) if not merges_moves else 0
+        if spreads:
+            _spread(cluster, cluster.receivers)
+        even_active_groups(cluster, cluster.receivers)
         for anchors, measure in product((False, True), MEASURES):
             if _balance(cluster, measure, anchors=anchors):
                 break
-        if not cluster.moves:
+        if len(cluster.moves) == count:
             break
-        moves += cluster.complete_moves()
-    cluster.moves = _direct_moves(moves)
-    return _plan(cluster)
+        if merges_moves:
+            moves += cluster.complete_moves()
+    cluster.moves += _direct_moves(moves)
 
 
 def plan_spread(
@@ -199,7 +210,7 @@ def plan_spread(
     """Plan moves that separate replicas of a shard that are unnecessarily in the same zone."""
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     _spread(cluster, cluster.receivers)
-    return _plan(cluster)
+    return plan_of(cluster)
 
 
 def plan_restore(
@@ -241,7 +252,7 @@ def plan_restore(
             for owner in bad:
                 if owner in cluster.draining and cluster.can_spare(shard, owner):
                     cluster.remove(shard, owner)
-    return _plan(cluster, [_all_owners_down(lost)] if lost else [])
+    return plan_of(cluster, [_all_owners_down(lost)] if lost else [])
 
 
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
@@ -274,7 +285,7 @@ def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[i
             cluster.remove(shard, owner)
         for owner, measure in product(shard.staying, MEASURES):
             kept[owner] += shard.amounts[measure] / cluster.target[measure].get(owner, 1.0)
-    return _plan(cluster)
+    return plan_of(cluster)
 
 
 def _direct_moves(moves: Iterable[ShardMove]) -> list[ShardMove]:
@@ -289,7 +300,8 @@ def _direct_moves(moves: Iterable[ShardMove]) -> list[ShardMove]:
     return [ShardMove(shard_id, *pair) for shard_id, donors in by_shard.items() for pair in donors.items()]
 
 
-def _plan(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
+def plan_of(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
+    """Return the moves and removals that were added to a load."""
     return MovePlan(
         tuple(cluster.moves),
         tuple(cluster.shards[move.shard_id].size_bytes for move in cluster.moves),
@@ -320,7 +332,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
         )
         refusals.append(_all_owners_down(lost) + given_up)
     refusals += [_no_receiver(cluster, policy, ids, receivers, node_id) for policy, ids in unplaced.items()]
-    return MovePlan(refusals=tuple(refusals)) if refusals else _plan(cluster)
+    return MovePlan(refusals=tuple(refusals)) if refusals else plan_of(cluster)
 
 
 def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receivers: list[int], donor: int) -> str:
@@ -369,7 +381,7 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
             cluster.move(shard, receiver, donor)
 
 
-def _even_active_groups(cluster: ClusterLoad, receivers: list[int]) -> None:
+def even_active_groups(cluster: ClusterLoad, receivers: list[int]) -> None:
     """Give ``receivers`` their share of each active shard group."""
     groups: dict[int, list[PlannedShard]] = {}
     for shard in cluster.shards.values():
@@ -472,7 +484,8 @@ def _ranks(
             continue
         # The gain is half the amount by which the move lowers the sum of squared deviations.
         size_bytes = shard.size_bytes
-        if size_bytes / mean_bytes * ((apart_bytes - size_bytes) / mean_bytes) + copies_gain < _MIN_GAIN:
+        bytes_gain = size_bytes / mean_bytes * ((apart_bytes - cluster.inertia * size_bytes) / mean_bytes)
+        if bytes_gain + copies_gain < _MIN_GAIN:
             continue
         if (is_anchor := cluster.is_anchor(shard, donor)) and not anchors:
             continue

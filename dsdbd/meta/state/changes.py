@@ -48,7 +48,7 @@ def with_copy_complete(shard: Shard, node_id: int) -> Shard:
         owners = tuple(node_id if owner == complete.replaces else owner for owner in shard.owners)
     else:
         owners = (*shard.owners, node_id)
-    return Shard(shard.id, owners, tuple(copy for copy in shard.incoming if copy is not complete))
+    return replace(shard, owners=owners, incoming=tuple(copy for copy in shard.incoming if copy is not complete))
 
 
 def without_node(shard: Shard, node_id: int) -> Shard:
@@ -66,6 +66,7 @@ def without_node(shard: Shard, node_id: int) -> Shard:
             for copy in shard.incoming
             if copy.node != node_id
         ),
+        shard.former_owners,
     )
 
 

@@ -297,6 +297,11 @@ def data_node(state: MetaState, node_id: int) -> DataNode | None:
     return nodes[position] if position < len(nodes) and nodes[position].id == node_id else None
 
 
+def replica_hosts(state: MetaState) -> int:
+    """Return the number of data nodes that automatic replication factors follow."""
+    return sum(not node.draining or state.feature_level < 6 for node in state.data_nodes)
+
+
 def paused_nodes(state: MetaState, now_ns: int) -> Iterator[Node]:
     """Return the registrations of the nodes that are paused for maintenance."""
     return (node for node in state.nodes if node.paused_until_ns > now_ns)

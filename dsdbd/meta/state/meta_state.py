@@ -17,7 +17,7 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 5
+FEATURE_LEVEL = 6
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -26,6 +26,7 @@ Level 3 adds downsampling, and guarantees support for calendar buckets and for c
 Level 4 adds the read consistency of retention policies and the history of rewrites, and purges retained raw points
 together with their database or retention policy.
 Level 5 adds partition tags and fixed shard counts, and keeps the owners of shards the same from group to group.
+Level 6 adds automatic balancing, and lets automatic replication factors follow a shrinking cluster.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -101,6 +102,8 @@ class DataNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
     paused_until_ns: int = 0
     leaves: bool = False
     """Whether the node is removed from the cluster, with all its roles, once it has been drained."""
+    pinned: bool = False
+    """Whether an operator has excluded the node from automatic balancing (``dsdb node cancel``)."""
 
 
 class QueryNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -134,12 +137,13 @@ class IncomingCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     The target node receives the shard's writes, but serves no reads and does not count towards quorums. ``replaces`` is
     the owner that loses the shard when the transfer completes, or 0 for an additional replica. ``begun_ns`` is the time
-    at which the transfer was assigned.
+    at which the transfer was assigned. ``is_automatic`` marks the transfers of automatic balancing.
     """
 
     node: int
     replaces: int = 0
     begun_ns: int = 0
+    is_automatic: bool = False
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -151,6 +155,8 @@ class Shard(msgspec.Struct, frozen=True, array_like=True, gc=False):
     id: int
     owners: tuple[int, ...]
     incoming: tuple[IncomingCopy, ...] = ()
+    former_owners: tuple[int, ...] = ()
+    """The nodes from which the shard has moved since feature level 6. Balancing does not move it back to them."""
 
 
 class Partition(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -180,6 +186,20 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     source_id: int = 0
     """The ID of the shard group that this group summarizes, or 0."""
     partition: Partition | None = None
+    original_end_ns: int | None = None
+    """The end with which the group was created, if it was ended early."""
+
+    @property
+    def digest_range(self) -> tuple[int, int]:
+        """The time range that the digests of the shards divide. It never changes, so that all replicas agree on it."""
+        return self.start_ns, self.end_ns if self.original_end_ns is None else self.original_end_ns
+
+
+class PendingEnd(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The announcement, at the Raft index ``index``, that a shard group may end as early as ``from_ns``."""
+
+    from_ns: int
+    index: int
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -239,6 +259,7 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     """The partition tag of new shard groups. True lets DSDB choose the tag, and False disables partitioning."""
     shard_count: int = 0
     """The number of shards in new shard groups, or 0 to derive it from the number of data nodes."""
+    pending_end: PendingEnd | None = None
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -472,6 +493,8 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """The rewrites since feature level 4, oldest first, by which a running copy or query notices them."""
     undrops: tuple[UndropMove, ...] = ()
     """The effects of UNDROP since feature level 4, oldest first; bounded by limits.MAX_UNDROP_MOVES."""
+    balancing: bool = True
+    """Whether automatic balancing is turned on."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:

@@ -148,7 +148,7 @@ class DigestServer:
             raise ShardUnavailable(self._storage.refusal)
         if store.shard(place.shard.id) is None:
             return None
-        return store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        return store.make_replica(key_of(place), *place.group.digest_range)
 
     async def content(self, place: ShardPlace, part: Range, *, background: bool = False) -> ReplicaContent:
         """Return the digests and tombstones for part of the local replica. Raises ShardUnavailable."""

@@ -173,7 +173,7 @@ class Puller:
 
     async def _inherit_gaps(self, place: ShardPlace, scopes: Sequence[str]) -> None:
         """Record a source's gaps in a new replica, which would otherwise count as intact."""
-        replica = self._storage.require().make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        replica = self._storage.require().make_replica(key_of(place), *place.group.digest_range)
         try:
             for scope in scopes:
                 await self._digest_server.run(replica.shard.state.directory.inherit_gap, scope)
@@ -221,7 +221,7 @@ class Puller:
         """Pull the measurements that differ, and return the CPU time spent computing their local grids."""
         store, took_s = self._storage.opened, 0.0
         assert store is not None, "the replica's content must be read first"
-        replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        replica = store.make_replica(key_of(place), *place.group.digest_range)
         while True:
             names = [wire.measurement for wire in response.grids if wire.places]
             page = await self._digest_server.with_grids(place, part, own, names)

@@ -32,30 +32,34 @@ class ShardSync:
         self._clock = clock
         self._puller = puller
 
-    async def pull(self, place: ShardPlace, from_node: int) -> None:
+    async def pull(self, place: ShardPlace, from_node: int, progress: RepairProgress | None = None) -> None:
         """Pull everything that another node had in a shard at the time of the request.
 
         Raises ShardUnavailable or another DSDBError on failure. Rows that were already received are retained.
         """
-        await self.pull_since(place, from_node, await self.pull_settled(place, from_node))
+        await self.pull_since(place, from_node, await self.pull_settled(place, from_node, progress), progress)
 
-    async def pull_settled(self, place: ShardPlace, from_node: int) -> int:
+    async def pull_settled(self, place: ShardPlace, from_node: int, progress: RepairProgress | None = None) -> int:
         """Fetch a shard's missing rows from another node, except for recent writes that may be in flight.
 
         Returns the write version below which all rows were fetched. Raises the same errors as ``pull``.
         """
         # Each node assigns versions above the highest it has seen, so one clock that runs ahead affects all nodes.
         bound = max(self._node.clock.now_ns(), self._clock.last) - _IN_FLIGHT_WINDOW_NS
-        await self._pull(place, from_node, Range(below=bound))
+        await self._pull(place, from_node, Range(below=bound), progress)
         return bound
 
-    async def pull_since(self, place: ShardPlace, from_node: int, since: int) -> None:
+    async def pull_since(
+        self, place: ShardPlace, from_node: int, since: int, progress: RepairProgress | None = None
+    ) -> None:
         """Fetch a shard's rows with write version ``since`` or higher from another node.
 
         Raises the same errors as ``pull``.
         """
-        await self._pull(place, from_node, Range(since=since))
+        await self._pull(place, from_node, Range(since=since), progress)
 
-    async def _pull(self, place: ShardPlace, from_node: int, part: Range) -> None:
-        progress = RepairProgress.begin(place, from_node, self._node.data_id or 0, self._node.clock.now_ns())
+    async def _pull(self, place: ShardPlace, from_node: int, part: Range, progress: RepairProgress | None) -> None:
+        progress = progress or RepairProgress.begin(
+            place, from_node, self._node.data_id or 0, self._node.clock.now_ns()
+        )
         await self._puller.pull(place, from_node, part, progress)

@@ -97,7 +97,7 @@ class FileServer:
         self._opening += 1
         try:
             found = await asyncio.get_running_loop().run_in_executor(
-                self._listing, _hold_files, store, key, place.group.start_ns, place.group.end_ns
+                self._listing, _hold_files, store, key, *place.group.digest_range
             )
         finally:
             self._opening -= 1
@@ -144,7 +144,7 @@ class FileServer:
         store = self._storage.require()
         wanted = [shard for shard in store.shards() if not shard_ids or shard.shard_id in shard_ids]
         return await asyncio.to_thread(
-            lambda: {one.shard_id: _tree_bytes(one.directory) + one.head_bytes for one in wanted}
+            lambda: {one.shard_id: tree_bytes(one.directory) + one.head_bytes for one in wanted}
         )
 
     def _stop_lease(self, found: _OpenListing) -> None:
@@ -251,7 +251,7 @@ async def file_chunks(
         _ = loop.run_in_executor(None, file.close)
 
 
-def _tree_bytes(directory: Path) -> int:
+def tree_bytes(directory: Path) -> int:
     """Return the total size of the files under a directory, ignoring files that are deleted concurrently."""
     total = 0
     for parent, _, names in os.walk(directory):

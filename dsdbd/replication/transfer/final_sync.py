@@ -119,7 +119,7 @@ class FinalSync:
         if store.shard(shard_id) is None:
             await self._sync.pull(place, peer)
             return
-        replica = store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
+        replica = store.make_replica(key_of(place), *place.group.digest_range)
         try:
             async with self._verifying:
                 before = await asyncio.to_thread(replica.sums)

@@ -19,9 +19,10 @@ from dsdbd.cluster.membership.closed_nodes import closed_nodes
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, RequestError
+from dsdbd.meta.apply.databases import with_lowered_replication
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.apply.moves import begin_moves, cancel_moves
-from dsdbd.meta.commands import CancelMoves, PauseNode, RemoveShardOwner, SetDraining
+from dsdbd.meta.commands import CancelMoves, PauseNode, RemoveShardOwner, SetBalancing, SetDraining
 from dsdbd.meta.placement import move_plans
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.meta_state import Role
@@ -47,7 +48,13 @@ _ASSUMED_BYTES_PER_S = 50 << 20
 """The transfer rate that is assumed when estimating a plan's duration for a node without a rate limit."""
 _ASSUMED_S_PER_SHARD = 0.05
 """The time that a plan's estimate adds for each transfer, whatever its size."""
-OPERATIONS = ("add", "drain", "cancel", "remove", "replace", "rebalance", "pause", "resume")
+_SWITCHES = ("balancing-on", "balancing-off")
+_NO_BALANCING = (
+    "some nodes run an earlier version, so automatic balancing is not active yet; to keep it from starting after the "
+    "upgrade, raise [cluster] balancing-delay on the meta nodes"
+)
+_DRAINS = ("drain", "remove", "replace")
+OPERATIONS = ("add", "drain", "cancel", "remove", "replace", "rebalance", "pause", "resume", *_SWITCHES)
 
 
 class OperationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -55,12 +62,14 @@ class OperationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     ``op`` is one of ``OPERATIONS``, and ``node`` is the ID of the node to operate on. For ``replace``, ``to`` is the
     data node that replaces ``node``. For ``pause``, ``duration`` is the length of the pause, such as ``4h``.
+    ``lower_replication`` confirms that ``drain`` or ``remove`` may lower automatic replication factors.
     """
 
     op: str
     node: int = 0
     to: int = 0
     duration: str = "1h"
+    lower_replication: bool = False
 
 
 class StoredShards(msgspec.Struct, frozen=True):
@@ -226,6 +235,12 @@ class ShardOperations:
         state, sizes, down = self._node.metadata.state, stored.shard_bytes(), stored.down
         closed = closed_nodes(self._node, self._detector)
         now_ns = self._node.clock.now_ns()
+        if request.op in _SWITCHES:
+            return move_plans.MovePlan(refusals=() if state.feature_level >= 6 else (_NO_BALANCING,))
+        if self._yields_to(request):
+            state = cancel_moves(state, CancelMoves(only_automatic=True), Context(0, 0))[0]
+        if request.lower_replication and (lowered := self._lowered(request, down)):
+            state = with_lowered_replication(state, lowered[0]["to"])
         if request.op == "rebalance":
             return await asyncio.to_thread(move_plans.plan_rebalance, state, sizes, down, closed=closed, now_ns=now_ns)
         registrations = self._registrations(request.node)
@@ -267,6 +282,28 @@ class ShardOperations:
                 return move_plans.MovePlan()
         return plan._replace(refusals=(*plan.refusals, *refusals))
 
+    def _yields_to(self, request: OperationRequest) -> bool:
+        """Return True if the transfers of automatic balancing are cancelled, because they could obstruct a drain."""
+        data = self._registrations(request.node).data if request.op in _DRAINS else None
+        return data is not None and not data.draining and self._node.metadata.state.feature_level >= 6
+
+    def _lowered(self, request: OperationRequest, down: frozenset[int]) -> list[dict[str, Any]]:
+        """Return the automatic replication factors that exceed the number of nodes that remain after a drain.
+
+        None is lowered while one of those nodes is down, because its replicas could not replace the removed replicas.
+        """
+        state = self._node.metadata.state
+        data = self._registrations(request.node).data if request.op in ("drain", "remove") else None
+        left = [one.id for one in state.data_nodes if one != data and not one.draining]
+        if data is None or not left or not down.isdisjoint(left) or state.feature_level < 6:
+            return []
+        return [
+            {"database": database.name, "retention_policy": policy.name, "from": policy.replica_n, "to": len(left)}
+            for database in state.databases.values()
+            for policy in database.policies.values()
+            if policy.replica_auto and policy.replica_n > len(left)
+        ]
+
     def _document(
         self,
         request: OperationRequest,
@@ -296,6 +333,7 @@ class ShardOperations:
             "bytes": plan.size_bytes,
             "seconds": round(max(per_node.values(), default=0.0), 1),
             "refusals": list(plan.refusals),
+            "lowered": self._lowered(request, stored.down),
             "notes": self._notes(request, stored.down),
             "leaves": [{"role": role, "id": one.id} for one, role in self._leaving(request)],
             "votes_left": self._votes_left(request),
@@ -385,7 +423,8 @@ class ShardOperations:
         plan = await self._plan(request, stored)
         if plan.refusals:
             raise MembershipRejected("; ".join(plan.refusals))
-        await self._mark(request)
+        await self._mark_balancing(request)
+        await self._mark(request, lowers=request.lower_replication and bool(self._lowered(request, stored.down)))
         for command in plan.commands():
             await self._node.metadata.propose(command)
         for shard_id, owner in move_plans.safe_removals(plan.removals, state, self._node.shards.get):
@@ -394,7 +433,19 @@ class ShardOperations:
         done = not plan.moves and not plan.removals and await self._is_done(request, stored)
         return {**document, "done": done}
 
-    async def _mark(self, request: OperationRequest) -> None:
+    async def _mark_balancing(self, request: OperationRequest) -> None:
+        """Record what an operation means for automatic balancing, which must not undo it."""
+        metadata = self._node.metadata
+        if request.op in _SWITCHES:
+            await metadata.propose(SetBalancing(request.op == "balancing-on"))
+        elif self._yields_to(request):
+            await metadata.propose(CancelMoves(only_automatic=True))
+        elif request.op in ("add", "cancel") and metadata.state.feature_level >= 6:
+            data = self._registrations(request.node).data
+            if data is not None and data.pinned != (request.op == "cancel" and not data.draining):
+                await metadata.propose(SetBalancing(data.pinned, data.id))
+
+    async def _mark(self, request: OperationRequest, *, lowers: bool) -> None:
         """Record a node's paused or draining state in the metadata, so that the state survives a crash.
 
         If the node stops draining, transfers of its shards to other nodes are cancelled. ``cancel`` also cancels
@@ -406,14 +457,14 @@ class ShardOperations:
             uuid = self._registrations(request.node).uuid
             await metadata.propose(PauseNode(uuid, until_ns if request.op == "pause" else 0))
             return
-        if request.op == "rebalance" or (data := self._registrations(request.node).data) is None:
+        if request.op in ("rebalance", *_SWITCHES) or (data := self._registrations(request.node).data) is None:
             return
-        drains, leaves = request.op in ("drain", "remove", "replace"), request.op in ("remove", "replace")
+        drains, leaves = request.op in _DRAINS, request.op in ("remove", "replace")
         # The leader removes a drained node (``dsdbd.services.placement.removals``), but older versions do not support
         # this.
         leaves = leaves and metadata.state.feature_level >= 2
-        if (data.draining, data.leaves) != (drains, leaves):
-            await metadata.propose(SetDraining(data.id, draining=drains, leaves=leaves))
+        if (data.draining, data.leaves) != (drains, leaves) or lowers:
+            await metadata.propose(SetDraining(data.id, draining=drains, leaves=leaves, lowers_replication=lowers))
         if request.op == "cancel" or (request.op == "add" and data.draining):
             await metadata.propose(CancelMoves(replaces=data.id))
         if request.op == "cancel":
@@ -425,9 +476,9 @@ class ShardOperations:
         incoming = [one for place in lookups.stored_shards(state) for one in place.shard.incoming]
         if request.op == "rebalance":
             return not incoming
-        registrations = self._registrations(request.node)
-        if request.op in ("cancel", "pause", "resume"):
+        if request.op in ("cancel", "pause", "resume", *_SWITCHES):
             return True
+        registrations = self._registrations(request.node)
         if registrations.data is not None:
             if any(registrations.data.id in (one.node, one.replaces) for one in incoming):
                 return False

@@ -13,13 +13,13 @@ confirms that it has all of them.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING, TypeVar
 
 import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
+from dsdbd.replication.repair.progress import RepairProgress
 from dsdbd.replication.takeovers import PendingTakeover
 from dsdbd.replication.transfer.completion import may_serve
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _Result = TypeVar("_Result")
 _PREVIOUS_OWNER_TIMEOUT_S = 10.0
-"""How long a shard's new owner waits for the last writes of a failing previous owner before serving the shard.
+"""How long a shard's new owner waits for a previous owner that delivers nothing before serving the shard.
 
 Rows that exist only on that owner are fetched when it recovers. The timeout does not apply to writes that a majority
 acknowledged.
@@ -85,31 +85,37 @@ class TakeoverRunner:
             if place is None or own not in lookups.write_targets(place.shard):
                 self._pending.finish(shard_id)
             elif own in place.shard.owners and takeover.task is None:
-                takeover.task = asyncio.create_task(self._run(shard_id, takeover))
+                takeover.task = asyncio.create_task(self._run(place, takeover))
 
-    async def _run(self, shard_id: int, takeover: PendingTakeover) -> None:
+    async def _run(self, place: ShardPlace, takeover: PendingTakeover) -> None:
+        """Synchronize, and abandon a pull only if it has stalled and the shard can be served without it."""
+        shard_id, received_bytes = place.shard.id, 0
+        progress = RepairProgress.begin(place, takeover.replaces, self._node.data_id or 0, self._node.clock.now_ns())
+        syncing = asyncio.create_task(self._sync_until_complete(shard_id, takeover, progress))
         try:
-            try:
-                async with asyncio.timeout(_PREVIOUS_OWNER_TIMEOUT_S):
-                    await self._sync_until_complete(shard_id, takeover)
-            except TimeoutError:
-                takeover.overdue = True
-                log.warning("former owner does not deliver its last writes", shard=shard_id)
-                while True:
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(_PREVIOUS_OWNER_TIMEOUT_S):
-                            await self._sync_until_complete(shard_id, takeover)
-                            return
+            while not (await asyncio.wait([syncing], timeout=_PREVIOUS_OWNER_TIMEOUT_S))[0]:
+                if progress.bytes <= received_bytes:
+                    if not takeover.overdue:
+                        log.warning("former owner does not deliver its last writes", shard=shard_id)
+                    takeover.overdue = True
+                    if self._is_complete(shard_id, takeover):
+                        return
+                received_bytes = progress.bytes
+            syncing.result()
         except Exception:
             log.exception("internal error in a shard takeover", shard=shard_id)
         finally:
+            syncing.cancel()
             self._pending.finish(shard_id)
+            await asyncio.gather(syncing, return_exceptions=True)
 
-    async def _sync_until_complete(self, shard_id: int, takeover: PendingTakeover) -> None:
+    async def _sync_until_complete(self, shard_id: int, takeover: PendingTakeover, progress: RepairProgress) -> None:
         while not self._is_complete(shard_id, takeover):
-            await self._sync_missing(shard_id, takeover)
+            received_bytes = progress.bytes
+            await self._sync_missing(shard_id, takeover, progress)
             if self._is_complete(shard_id, takeover):
                 return
+            progress.bytes = received_bytes  # A pull that fails each time after some bytes makes no progress.
             await asyncio.sleep(_OVERDUE_RETRY_S if takeover.overdue else _RETRY_S)
 
     def _is_complete(self, shard_id: int, takeover: PendingTakeover) -> bool:
@@ -123,7 +129,7 @@ class TakeoverRunner:
             takeover.shard, takeover.replaces, takeover.synced, unreachable, removed, overdue=takeover.overdue
         )
 
-    async def _sync_missing(self, shard_id: int, takeover: PendingTakeover) -> None:
+    async def _sync_missing(self, shard_id: int, takeover: PendingTakeover, progress: RepairProgress) -> None:
         """Fetch a shard's last writes from each reachable previous owner that has not provided them yet."""
         state, down = self._node.metadata.state, self._detector.down()
         place = self._node.shards.get(shard_id)
@@ -134,15 +140,19 @@ class TakeoverRunner:
         ]
         if place is None:
             return
-        _, failure = await gather_by_owner({owner: self._sync_from(place, owner, takeover) for owner in asked})
+        _, failure = await gather_by_owner(
+            {owner: self._sync_from(place, owner, takeover, progress) for owner in asked}
+        )
         if failure is not None:
             log.info("cannot pull from a former owner", shard=shard_id, reason=failure.message)
 
-    async def _sync_from(self, place: ShardPlace, owner: int, takeover: PendingTakeover) -> None:
+    async def _sync_from(
+        self, place: ShardPlace, owner: int, takeover: PendingTakeover, progress: RepairProgress
+    ) -> None:
         if owner in takeover.since_versions:
-            await self._sync.pull_since(place, owner, takeover.since_versions[owner])
+            await self._sync.pull_since(place, owner, takeover.since_versions[owner], progress)
         else:
-            await self._sync.pull(place, owner)
+            await self._sync.pull(place, owner, progress)
         takeover.synced.add(owner)
 
 

@@ -25,7 +25,8 @@ def replication_to_raise(state: MetaState, cap: int) -> RaiseReplication | None:
 
     ``cap`` is the maximum replication factor, or 0 for no limit.
     """
-    copies = min(len(state.data_nodes), cap) if cap else len(state.data_nodes)
+    hosts = lookups.replica_hosts(state)
+    copies = min(hosts, cap) if cap else hosts
     behind = any(
         policy.replica_auto and policy.replica_n < copies
         for database in state.databases.values()

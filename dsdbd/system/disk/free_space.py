@@ -75,16 +75,16 @@ class Disk(NamedTuple):
 
     def __str__(self) -> str:
         """Describe the free space for the operator."""
-        where, left = ", ".join(map(str, self.directories)), _size(self.space.free)
+        where, left = ", ".join(map(str, self.directories)), size_text(self.space.free)
         if self.is_short:
             return (
-                f"the disk that holds {where} has {left} left, and {_size(self.reserve)} are reserved for "
+                f"the disk that holds {where} has {left} left, and {size_text(self.reserve)} are reserved for "
                 "deletes: writes are rejected until space is freed; expand the disk, or drop or delete data that "
                 "is not needed"
             )
         return (
             f"the disk that holds {where} has {left} left; free up space, because writes are rejected below "
-            f"{_size(self.reserve)}"
+            f"{size_text(self.reserve)}"
         )
 
 
@@ -131,7 +131,9 @@ class Disks:
         self.refresh()
         if self._take(size_bytes, names):
             return ""
-        return "; ".join(self.problems(*names)) or f"there is not enough disk space for {_size(size_bytes)} of points"
+        return (
+            "; ".join(self.problems(*names)) or f"there is not enough disk space for {size_text(size_bytes)} of points"
+        )
 
     def _take(self, size_bytes: int, names: tuple[str, ...]) -> bool:
         # Writes are never rejected for a disk that has not been measured yet. The last write before the limit may use
@@ -164,5 +166,6 @@ def existing_parent(path: Path) -> Path:
     return path
 
 
-def _size(size_bytes: int) -> str:
+def size_text(size_bytes: int) -> str:
+    """Format an amount of disk space in GB, or in whole MB, rounded down."""
     return f"{size_bytes / 1e9:.1f} GB" if size_bytes >= 1e9 else f"{size_bytes // 1_000_000} MB"

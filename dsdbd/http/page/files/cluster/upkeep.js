@@ -14,6 +14,7 @@ export function upkeep(watch) {
   const failed = repairs.filter((one) => one.state === "failed" || one.state === "unknown");
   const done = repairs.filter((one) => one.state === "done" && one.rows);
   return [
+    ...(status.balancing && status.nodes.length > 1 ? [part("Balancing", balancing(status.balancing))] : []),
     part("Shard transfers", moves(watch)),
     part("Hinted handoff", waiting.length === 0 ? "No hints queued." : h("ul", {}, waiting.map((node) =>
       h("li", {"data-key": node.data_id}, `${bytes(node.waiting_bytes)} for ${nodeName(status, node.data_id)}: `,
@@ -34,6 +35,12 @@ function part(title, ...content) {
 
 function rowsOf(repairs) {
   return counted(repairs.reduce((sum, one) => sum + one.rows, 0), "row");
+}
+
+function balancing({state, message, moves_done: done, moves_total: total, bytes_left: left}) {
+  if (state !== "moving") return `${state[0].toUpperCase()}${state.slice(1)}${message ? `: ${message}` : ""}.`;
+  const text = `${done} of ${counted(total, "move")} complete, ${bytes(left)} left`;
+  return h("div", {class: "move"}, text, bar(done / total, text));
 }
 
 function moves({status, moves: all, progress}) {

@@ -15,7 +15,10 @@ const ORDERS = {
   rebalance: ["Rebalance", "Moves replicas from the fullest nodes to the emptiest."],
   pause: ["Pause a node", "For maintenance: downtime triggers no transfers or warnings, and it gets no new shards."],
   resume: ["Resume a node", "Ends the pause. Downtime of the node is treated as a failure again."],
+  "balancing-off": ["Turn balancing off", "Shards no longer move to new nodes or off disks that are filling up."],
+  "balancing-on": ["Turn balancing on", "Shards move to new nodes and off disks that are filling up."],
 };
+const CLUSTER_WIDE = new Set(["rebalance", "balancing-off", "balancing-on"]);
 
 /**
  * Returns the form as `{element, update(status), choose(op, node)}`. `refresh` is called after an operation makes a
@@ -43,7 +46,7 @@ export function orderForm(signal, refresh) {
     alone, fields, help, result, runs);
 
   function changed() {
-    node.required = op.value !== "rebalance";
+    node.required = !CLUSTER_WIDE.has(op.value);
     to.required = op.value === "replace";
     nodeLabel.hidden = !node.required;
     toLabel.hidden = !to.required;
@@ -54,7 +57,7 @@ export function orderForm(signal, refresh) {
 
   function order() {
     const found = {op: op.value};
-    if (op.value !== "rebalance") found.node = Number(node.value);
+    if (node.required) found.node = Number(node.value);
     if (op.value === "replace") found.to = Number(to.value);
     if (op.value === "pause") found.duration = time.value;
     return found;
@@ -65,7 +68,12 @@ export function orderForm(signal, refresh) {
     busy = true;
     const asked = order();
     try {
-      put(result, planned(asked, await postJson("cluster/plan", asked, signal), status, () => run(asked)));
+      let found = await postJson("cluster/plan", asked, signal);
+      if (found.refusals.length && found.lowered.length) {
+        asked.lower_replication = true;
+        found = await postJson("cluster/plan", asked, signal);
+      }
+      put(result, planned(asked, found, status, () => run(asked)));
     } catch (error) {
       if (!signal.aborted) put(result, notice("error", error.message));
     } finally {

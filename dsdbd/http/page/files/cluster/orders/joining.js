@@ -30,7 +30,6 @@ export function joining({status}) {
           "chown dsdb:dsdb /var/lib/dsdb/meta/cluster.secret && chmod 0600 /var/lib/dsdb/meta/cluster.secret",
           `echo 'DSDB_OPTS="-join ${join}"' >> /etc/default/dsdb`,
           "service dsdb start"].join("\n"), "commands that start the new node")),
-      h("li", {}, "The node appears above and receives new shards from then on. To move existing shards to it, "
-        + "choose the operation “Move shards to a new node”.")),
+      h("li", {}, "The node appears above. Unless balancing is off, it receives its share of the shards by itself.")),
   ];
 }

@@ -6,7 +6,7 @@ import {nodeName} from "../names.js";
 
 const LEAVES = new Set(["remove", "replace"]);
 /** Operations that have an effect even if no shard has to move. */
-const MARKS = new Set(["cancel", "drain", "pause", "resume"]);
+const MARKS = new Set(["cancel", "drain", "pause", "resume", "balancing-off", "balancing-on"]);
 const MOST = 30;
 
 /** Returns the preview. `plan` is the /cluster/plan response for `order`, and `run` starts the operation. */
@@ -31,10 +31,13 @@ function effect(plan, status, order) {
   // At most five meta nodes are voters.
   const votes = plan.leaves.some((one) => one.role === "meta") && Math.min(Math.floor((plan.votes_left - 1) / 2), 2);
   return [
+    (order.lower_replication ? plan.lowered : []).map((one) => h("p", {class: "state warn"},
+      `The replication factor of ${one.database} · ${one.retention_policy} would fall from ${one.from} to ${one.to}.`)),
     (plan.notes ?? []).map((sentence) => h("p", {class: "state warn"}, sentence)),
     plan.moves.length ? h("p", {}, h("strong", {}, `${counted(plan.moves.length, "replica")} would move, `
       + `${bytes(plan.bytes)}, in about ${duration(Math.max(plan.seconds, 1))}.`), " Reads and writes continue.")
-      : order.op !== "cancel" && h("p", {}, h("strong", {}, "No shards need to move.")),
+      : order.op !== "cancel" && !order.op.startsWith("balancing-")
+        && h("p", {}, h("strong", {}, "No shards need to move.")),
     plan.moves.length > 0 && h("details", {}, h("summary", {}, "Affected shards"), h("ul", {},
       plan.moves.slice(0, MOST).map((move) =>
         h("li", {}, `shard ${move.shard} of ${move.database} · ${move.retention_policy}, ${bytes(move.bytes)}, `

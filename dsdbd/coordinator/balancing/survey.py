@@ -1,0 +1,126 @@
+"""Both sides of the request with which the leader learns the state of the nodes' disks and shards."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from dsdbd.cluster.metadata_catch_up import reach_index
+from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
+from dsdbd.errors import DSDBError, ShardUnavailable, Unavailable
+from dsdbd.meta.placement.balancing import DiskRoom
+from dsdbd.replication.transfer.file_server import tree_bytes
+from dsdbd.system.disk.free_space import reserve_of, space_of, warn_below
+from dsdbd.version import VERSION
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.coordinator.services import Services
+    from dsdbd.meta.state import Node
+
+PATH = "/internal/balancing"
+_TIMEOUT_S = 10.0
+"""The maximum silence of a node, which sends keep-alive bytes while it works."""
+_DEADLINE_S = 300.0
+_HEAD_COMPRESSION = 8
+"""The assumed ratio of the size of rows in memory to their size on disk."""
+
+
+class SurveyRequest(msgspec.Struct, frozen=True):
+    """What a node does and reports in addition to its version, hints and disk space.
+
+    Attributes:
+        drains: Finish all writes that began before ``metadata_index``, and never again write with older metadata.
+        measures: Report the sizes of all shards.
+        flushes: First flush the shards of past groups, so that their sizes are exact.
+        searched: The shards to search for points at or after ``from_ns``.
+    """
+
+    metadata_index: int
+    drains: bool = False
+    measures: bool = False
+    flushes: bool = False
+    searched: tuple[int, ...] = ()
+    from_ns: int = 0
+
+
+class Survey(msgspec.Struct):
+    """A node's response. ``newest_ns`` has the last timestamp of each searched shard that has such points."""
+
+    version: str
+    has_hints: bool
+    disk: DiskRoom = DiskRoom(0, 0, 0)
+    sizes: dict[int, int] = {}
+    newest_ns: dict[int, int] = {}
+
+
+async def survey(node: LocalNode, members: Iterable[Node], request: SurveyRequest) -> dict[int, Survey]:
+    """Return the response of every member by ID, asking a node with two roles once. Raises Unavailable."""
+
+    async def ask(address: str) -> Survey:
+        try:
+            async with asyncio.timeout(_DEADLINE_S):
+                body = await node.peers.call(address, "POST", PATH, encode(request), timeout_s=_TIMEOUT_S)
+            return decode_response(body, Survey, address)
+        except (DSDBError, TimeoutError) as error:
+            raise Unavailable(f"{address} cannot report its shards: {str(error) or 'timeout'}") from error
+
+    ids = {member.tcp_addr: member.id for member in members}
+    return dict(zip(ids.values(), await asyncio.gather(*map(ask, ids)), strict=True))
+
+
+async def serve_survey(services: Services, body: bytes) -> bytes:
+    """Respond to a ``SurveyRequest``. Raises DSDBError."""
+    request, node = decode_request(body, SurveyRequest), services.node
+    await reach_index(node, request.metadata_index, _TIMEOUT_S / 2)
+    found = Survey(VERSION, bool(services.handoff.queued()))
+    try:
+        if request.drains:
+            await services.writer.holds.require_index(request.metadata_index)
+            await services.schema_changes.fence.drain()
+        elif node.data_id is not None:
+            await asyncio.to_thread(_inspect, services, request, found)
+    except OSError as error:
+        raise ShardUnavailable(str(error)) from error
+    return encode(found)
+
+
+def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
+    node, store = services.node, services.storage.require()
+    for shard_id in request.searched:
+        if (newest_ns := _newest_ns(services, shard_id, request.from_ns)) is not None:
+            found.newest_ns[shard_id] = newest_ns
+    for shard in store.unflushed_shards() if request.flushes else ():
+        place = node.shards.get(shard.shard_id)
+        if place is not None and place.group.end_ns < node.clock.now_ns() and not node.fatal.done():
+            with contextlib.suppress(OSError, DSDBError):  # The disk may be full.
+                store.flush(shard.shard_id)
+    leaving_bytes = 0
+    for shard in store.shards() if request.measures else ():
+        size_bytes = tree_bytes(shard.directory)
+        if shard.shard_id in node.shards.elsewhere():
+            leaving_bytes += size_bytes
+        else:
+            found.sizes[shard.shard_id] = size_bytes + shard.head_bytes // _HEAD_COMPRESSION
+    free, total = space_of(node.config.data.dir)
+    found.disk = DiskRoom(
+        free + leaving_bytes, total, warn_below(total, reserve_of(total, node.config.data.reserve_bytes))
+    )
+
+
+def _newest_ns(services: Services, shard_id: int, from_ns: int) -> int | None:
+    """Return a shard's last timestamp if it is at least ``from_ns``. The files of a former owner also count."""
+    place = services.node.shards.get(shard_id)
+    replica = None if place is None else services.repair.digest_server.replica(place)
+    if replica is None:
+        return None
+    newest_ns = None
+    for name in replica.measurements():
+        for points in replica.export(name, min_ns=from_ns):
+            newest_ns = from_ns = int(points.time_ns.max(initial=from_ns))
+    return newest_ns
