@@ -26,6 +26,7 @@ from dsdbd.replication.takeovers import PendingTakeovers
 from dsdbd.replication.transfer import takeover
 from dsdbd.replication.transfer.takeover import TakeoverRunner
 from tests.helpers.lone_node import lone_node, services_of, state_of
+from tests.inprocess.cluster import run_simulated
 from tests.storage.storage_model import open_store
 
 OTHERS = tuple(DataNode(number, str(number) * 32, "127.0.0.1:1", f"127.0.0.{number}:1") for number in (2, 3))
@@ -39,18 +40,20 @@ class Pulls:
 
     let: asyncio.Event
     failures: int = 0
+    trickle_bytes: int = 0
     hang: set[int] = field(default_factory=set)
     caught_up: list[tuple[int, int, int]] = field(default_factory=list)
     whole: list[int] = field(default_factory=list)
     index_of: Callable[[], int] = lambda: 0
 
-    async def pull_since(self, _place: Any, owner: int, since: int) -> None:
+    async def pull_since(self, _place: Any, owner: int, since: int, progress: Any) -> None:
         self.caught_up.append((owner, since, self.index_of()))
         while owner in self.hang:
+            progress.bytes += self.trickle_bytes
             await asyncio.sleep(0.01)
         await self._end()
 
-    async def pull(self, _place: Any, owner: int) -> None:
+    async def pull(self, _place: Any, owner: int, _progress: Any) -> None:
         self.whole.append(owner)
         await self._end()
 
@@ -84,7 +87,7 @@ class Moment:
         await self.pending.wait_for([place], 60)
 
 
-def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]]) -> None:
+def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]], run: Any = asyncio.run) -> None:
     async def all_of_it() -> None:
         node = lone_node(tmp_path, state_of(TAKING, data_nodes=OTHERS))
         store = open_store(tmp_path)
@@ -102,7 +105,7 @@ def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]]) -> None:
             await node.peers.close()
             await asyncio.to_thread(store.close)
 
-    asyncio.run(all_of_it())
+    run(all_of_it())
 
 
 async def read(services: Services) -> None:
@@ -208,6 +211,21 @@ def test_unresponsive_previous_owner_is_skipped_after_timeout(tmp_path: Path, mo
     during(tmp_path, act)
 
 
+def test_a_pull_that_makes_progress_outlasts_the_timeout(tmp_path: Path) -> None:
+    async def act(moment: Moment) -> None:
+        moment.pulls.let.set()
+        moment.pulls.hang, moment.pulls.trickle_bytes = {2}, 1
+        moment.takeover.prepare(TAKING, 2, SINCE)
+        await moment.now_by(Shard(7, (1, 3)))
+        await asyncio.sleep(25)
+        assert (moment.pending.is_pending(7), moment.pending.overdue()) == (True, [])
+        moment.pulls.hang = set()
+        await moment.ended()
+        assert len(moment.pulls.caught_up) == 2
+
+    during(tmp_path, act, run_simulated)
+
+
 def test_takeover_waits_for_possible_quorum_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A quorum write may be on only two of three owners, so a sync with one owner may miss it."""
     monkeypatch.setattr(takeover, "_PREVIOUS_OWNER_TIMEOUT_S", 0.05)
@@ -219,16 +237,14 @@ def test_takeover_waits_for_possible_quorum_writes(tmp_path: Path, monkeypatch: 
         moment.pulls.hang = {2, 3}
         moment.takeover.prepare(taking, 2, {2: 20, 3: 30, 4: 40})
         await moment.now_by(Shard(7, (1, 3, 4)), data_nodes=nodes)
-        looks = 0
-        while looks < 4:
-            looks = sum(owner == 3 for owner, *_ in moment.pulls.caught_up)
+        while not moment.pending.overdue():
             assert moment.pending.is_pending(7)
             await asyncio.sleep(0.01)
         assert "this node cannot serve shard 7 yet" in moment.services.transfer.problems()[0]
         moment.pulls.hang = {2}
         await moment.ended()
         assert not moment.services.transfer.problems()
-        assert sum(owner == 4 for owner, *_ in moment.pulls.caught_up) == 1
+        assert [owner for owner, *_ in moment.pulls.caught_up] == [2, 3, 4], "a needed pull is never restarted"
 
     during(tmp_path, act)
 
