@@ -3,12 +3,20 @@
 image:
   # Required. No image is published, so build the Dockerfile and push the image to your registry.
   repository: ""
-  # Defaults to the chart's appVersion.
+  # Defaults to the chart's appVersion. Quote a tag such as "1.10", which YAML would read as the number 1.1.
   tag: ""
+  # A digest such as sha256:0123..., which takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# These replace "dsdb" in the names of the objects, or the whole name. Do not change them after the installation,
+# because the names of the volumes depend on them.
+nameOverride: ""
+fullnameOverride: ""
+
 # Run `dsdb node remove` for the pods with the highest ordinals before you lower this number.
+# The exception is 0, which stops the cluster and keeps its volumes.
 replicas: 3
 
 # A Secret with the keys cluster-secret (at least 16 bytes) and admin-password. By default, the chart generates one.
@@ -73,7 +81,8 @@ serviceMonitor:
   tlsConfig: {}
 
 # With /ready?for=query, the Service keeps pods that can serve queries but not writes.
-readinessPath: /ready
+# The chart always adds restored=true, which keeps a replaced pod unready until the lost replicas are restored.
+readinessPath: /ready?restored=true
 # The pause between two pods of a rolling upgrade, in which cached DNS records expire and hints are delivered.
 minReadySeconds: 35
 # How long a terminating pod continues to serve requests while it is removed from the Service.

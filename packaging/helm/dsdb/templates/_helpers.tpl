@@ -1,7 +1,27 @@
 {{/* Kubernetes appends 11 characters to a StatefulSet's name in a label, which is limited to 63 characters. */}}
 {{- define "dsdb.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-dsdb" .Release.Name) (contains "dsdb" .Release.Name) -}}
-{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- $chart := .Values.nameOverride | default "dsdb" -}}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* Without toJson, a numeric tag such as 20260101 would be rendered with an exponent. */}}
+{{- define "dsdb.image" -}}
+{{- $image := .Values.image -}}
+{{- $repository := required "image.repository is required: build the Dockerfile and push the image to your registry" $image.repository -}}
+{{- if $image.digest -}}
+{{ $repository }}@{{ $image.digest }}
+{{- else if has (kindOf $image.tag) (list "string" "invalid") -}}
+{{ $repository }}:{{ $image.tag | default .Chart.AppVersion }}
+{{- else -}}
+{{ $repository }}:{{ toJson $image.tag }}
+{{- end -}}
+{{- end -}}
+
+{{/* The disruption budget depends on restored=true, so it is also added to a path that lacks it. */}}
+{{- define "dsdb.readinessPath" -}}
+{{- $path := .Values.readinessPath -}}
+{{ $path }}{{ if not (contains "restored=" $path) }}{{ ternary "&" "?" (contains "?" $path) }}restored=true{{ end }}
 {{- end -}}
 
 {{- define "dsdb.domain" -}}

@@ -11,5 +11,8 @@ metadata:
 {{- range until (int .Values.replicas) }}
 {{- $addresses = append $addresses (printf "%s-%d.%s:8091" (include "dsdb.name" $) . (include "dsdb.domain" $)) }}
 {{- end }}
+{{- /* With zero replicas, the key is omitted: a pod with an empty join list would bootstrap its own cluster. */}}
+{{- with $addresses }}
 data:
-  join: {{ join "," $addresses | quote }}
+  join: {{ join "," . | quote }}
+{{- end }}

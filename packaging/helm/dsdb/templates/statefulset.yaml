@@ -1,4 +1,3 @@
-{{- $repository := required "image.repository is required: build the Dockerfile and push the image to your registry" .Values.image.repository }}
 {{- $scheme := include "dsdb.scheme" . | upper }}
 {{- $backup := .Values.backup }}
 {{- if and (hasPrefix "/" $backup.destination) (not $backup.existingClaim) }}
@@ -79,7 +78,7 @@ spec:
         {{- end }}
       containers:
         - name: dsdb
-          image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "dsdb.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: {{ if .Values.maintenance }}[sleep, infinity]{{ else }}[dsdbd]{{ end }}
           env:
@@ -126,7 +125,7 @@ spec:
             failureThreshold: 6
           {{- end }}
           readinessProbe:
-            httpGet: {path: {{ .Values.readinessPath | quote }}, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: {{ include "dsdb.readinessPath" . | quote }}, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
