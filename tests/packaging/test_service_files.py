@@ -69,6 +69,10 @@ def test_systemd_does_not_restart_after_permanent_errors() -> None:
     assert {int(word) for word in line[1].split()} == final
 
 
+def test_oom_kill_of_a_worker_does_not_stop_the_service() -> None:
+    assert re.findall(r"^OOMPolicy=(.*)$", UNIT.read_text(), re.MULTILINE) == ["continue"]
+
+
 def test_systemd_has_no_start_rate_limit() -> None:
     assert re.search(r"^StartLimitIntervalSec=0$", UNIT.read_text(), re.MULTILINE)
     assert "RequiresMountsFor" not in re.sub(r"^#.*$", "", UNIT.read_text(), flags=re.MULTILINE)

@@ -77,4 +77,9 @@ def bind_error(address: str, port: int, error: OSError, kind: socket.SocketKind 
             f"cannot listen on {address}: the port is in use. Stop the process that is using it (ss {flags} "
             f"'sport = :{port}' shows it), or configure another port."
         )
+    if error.errno == errno.EACCES and port < socket.IPPORT_RESERVED:
+        return (
+            f"cannot listen on {address}: {error.strerror}. A port below 1024 requires CAP_NET_BIND_SERVICE: "
+            'see "Port 443" in docs/guides/security.md, or configure a higher port.'
+        )
     return f"cannot listen on {address}: {error.strerror}"

@@ -64,6 +64,22 @@ def test_sql_and_time_zones_work_in_the_sandbox_of_the_unit(cluster: list[Host])
         assert host.run(f"readlink /proc/{pid}/ns/user") != host.run("readlink /proc/1/ns/user")
 
 
+def test_port_443_needs_the_documented_override(fresh: Host) -> None:
+    config, directory = fresh.path("/etc/dsdb/dsdb.conf"), "/etc/systemd/system/dsdb.service.d"
+    original = config.read_text()
+    configure(fresh, '[http]\nbind-address = ":443"')
+    fresh.attempt("systemctl restart dsdb")
+    fresh.wait_for("cat /var/log/dsdb/dsdb.log", "requires CAP_NET_BIND_SERVICE")
+    fresh.run(f"mkdir -p {directory}; echo '{block('guides/security', 'AmbientCapabilities')}' >{directory}/port.conf")
+    fresh.run("systemctl daemon-reload; systemctl restart dsdb")
+    fresh.wait_for("curl -sSf localhost:443/sql --data-urlencode 'q=SELECT 6 * 7'", "42")
+    assert fresh.run("systemctl show --value -p OOMPolicy dsdb") == "continue\n"
+    assert "1000" in fresh.run("for pid in $(pgrep -u dsdb); do cat /proc/$pid/oom_score_adj; done").split()
+    config.write_text(original)
+    fresh.run(f"rm {directory}/port.conf; systemctl daemon-reload; systemctl restart dsdb")
+    fresh.wait_for(HEALTHY)
+
+
 def test_diagnostic_commands_find_the_service(cluster: list[Host]) -> None:
     host = cluster[1]
     assert "influx1:8091" in host.run("sudo dsdbd config")
