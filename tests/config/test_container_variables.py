@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.cluster.membership.advertised_addresses import advertise
-from dsdbd.cluster.rpc.secret import is_on_loopback, read_secret
+from dsdbd.cluster.rpc.secret import is_on_loopback, read_secret, resolve_secret
 from dsdbd.config import directories_of, load_config, render_config
 from dsdbd.config.initial_objects import read_initial_objects
 from dsdbd.errors import ConfigError, SecretError
@@ -118,3 +118,11 @@ def test_names_lose_the_quotes_of_an_env_file_but_passwords_keep_them():
 def test_user_with_two_passwords_is_rejected():
     with pytest.raises(ConfigError, match="defined twice"):
         read_initial_objects({"DSDB_ADMIN_PASSWORD": "a", "DSDB_USER": "admin", "DSDB_USER_PASSWORD": "b"})
+
+
+def test_joining_without_a_secret_names_the_invite_command(tmp_path):
+    config = load_config(
+        None, {"DSDB_STATE_DIR": str(tmp_path), "DSDB_JOIN": "db1:8091", "DSDB_BIND_ADDRESS": "0.0.0.0:8088"}
+    )
+    with pytest.raises(SecretError, match='Run "dsdb node invite" on a member, such as db1,'):
+        resolve_secret(config, founds=lambda: False)

@@ -149,7 +149,13 @@ def resolve_secret(config: Config, founds: Callable[[], bool]) -> bytes:
     if not on_loopback and not founds():
         cluster_file = None if config.cluster_file is None else config.cluster_file.path
         line = '"secret": "…"' if cluster_file and cluster_file.suffix == ".json" else 'secret = "…"'
-        first = f"Add {line} to {cluster_file}, with the same value on every host, or copy" if cluster_file else "Copy"
+        member = f"a member, such as {split_address(config.join[0])[0]}" if config.join else "a member"
+        first = (
+            f"Add {line} to {cluster_file}, with the same value on every host, or copy"
+            if cluster_file
+            else f'Run "dsdb node invite" on {member}, and start this node with the flags that the command prints. '
+            "Alternatively, copy"
+        )
         raise SecretError(
             f"this node communicates with other nodes over the network but has no cluster secret. {first} "
             f"{FILE_NAME} from the metadata directory of a member to {own} (mode 0600), or set its path in [meta] "
