@@ -91,6 +91,7 @@ from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
 from dsdbd.system.disk.temp_dir import ensure_temp_dir
 from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
+from dsdbd.system.tls.renewal import Certificates
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping
@@ -216,15 +217,10 @@ async def serve(
     on_created(services)
     intake = Intake(node, services.writer)
     inputs = Inputs(node, intake)
-    # Bind the input listeners first, so that an optional listener cannot take one of their ports.
-    inputs.bind()
-    network = Network(config, node.peers.security)
-    network.bind()
-    publish_address(config)
-    node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
+    network, certificates = _bind(node, inputs)
     # Touch the directories only after binding the ports, because another process may be using them.
     await _open_directories(services)
-    reloading = ConfigReloader(node, read_config, partial(_renew_certificates, network, inputs))
+    reloading = ConfigReloader(node, read_config, certificates.request_reload)
     _handle_signals(node, reloading)
     sql = SqlEngine(services)
     applications = Applications(services, intake, sql)
@@ -244,6 +240,7 @@ async def serve(
             "detector": services.detector.run(),
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
+            "certificates": certificates.run(),
         }
         tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in work.items()]
         await _wait_for_shutdown(node, tasks)
@@ -255,6 +252,19 @@ async def serve(
                 await asyncio.to_thread(marks.renew)
         sql.close()
         log.info("stopped")
+
+
+def _bind(node: LocalNode, inputs: Inputs) -> tuple[Network, Certificates]:
+    """Bind the addresses of the input listeners and the HTTP servers, which share their certificates."""
+    certificates = Certificates(node.peers.security)
+    # Bind the input listeners first, so that an optional listener cannot take one of their ports.
+    inputs.bind(certificates)
+    network = Network(node.config, node.peers.security, certificates)
+    network.bind()
+    publish_address(node.config)
+    node.statistics.register_tagged("certificate", certificates.statistics)
+    node.health.register_warnings("configuration", certificates.problems)
+    return network, certificates
 
 
 async def _open_directories(services: Services) -> None:
@@ -276,7 +286,11 @@ async def _open_directories(services: Services) -> None:
 
 
 def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
-    return [services.repair.run(), services.transfer.run(), Scrub(services.node, services.storage).run()]
+    return [
+        services.repair.run(),
+        services.transfer.run(),
+        Scrub(services.node, services.storage).run(),
+    ]
 
 
 async def _run_member(
@@ -370,11 +384,6 @@ def _primary_error(group: ExceptionGroup[Exception]) -> Exception:
             first = error
             break
     return _primary_error(first) if isinstance(first, ExceptionGroup) else first
-
-
-def _renew_certificates(network: Network, inputs: Inputs) -> None:
-    network.renew_certificates()
-    inputs.renew_certificates()
 
 
 def _handle_signals(node: LocalNode, reloading: ConfigReloader) -> None:

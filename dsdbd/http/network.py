@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import ipaddress
 from typing import TYPE_CHECKING, Any
@@ -22,21 +21,20 @@ from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
 from dsdbd.http.sockets.services import API, Service, listening_sockets, services_at
 from dsdbd.system.network.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.system.network.listening import IPV6_ERRORS, ListenAddress, bind_error, listen, resolve
-from dsdbd.system.tls.server_certificate import server_tls, valid_until_s
 
 if TYPE_CHECKING:
     import socket
     import ssl
     from collections.abc import Callable
-    from pathlib import Path
 
-    from dsdbd.cluster.statistics import TaggedCounters
     from dsdbd.config import Config
     from dsdbd.http.apps import Applications
     from dsdbd.http.fast_path.connection import FastPath
     from dsdbd.http.internal.node_connection import NodeConnections
     from dsdbd.meta.raft import RaftNode
     from dsdbd.system.tls.link_security import LinkSecurity
+    from dsdbd.system.tls.renewal import Certificates
+    from dsdbd.system.tls.server_certificate import ServerCertificate
 
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 3.0
@@ -46,7 +44,7 @@ _STOP_TIMEOUT_S = 3.0
 class Network:
     """The listening sockets of a node and its HTTP servers, one for each set of services that share an address."""
 
-    def __init__(self, config: Config, security: LinkSecurity) -> None:
+    def __init__(self, config: Config, security: LinkSecurity, certificates: Certificates) -> None:
         self._config = config
         self._security = security
         self._wanted: dict[ListenAddress, frozenset[Service]] = {}
@@ -58,7 +56,7 @@ class Network:
         self._servers: list[FastPath | web.Server] = []
         self._node_connections: NodeConnections | None = None
         self._accepting = AcceptThread()
-        self._certificate_expiry_s: dict[Path, int] = {}
+        self._certificates = certificates
 
     def bind(self) -> None:
         """Bind every address. Raises AddressError. Connections are accepted after ``start``."""
@@ -217,30 +215,10 @@ class Network:
             return make
         return limited(make, lambda: serving.connections, applications.max_connections, applications.signatures.is_node)
 
-    def renew_certificates(self) -> None:
-        """Reload the certificates for new connections. If a certificate cannot be read, the old one remains in use."""
-        for services, endpoint in self._endpoints.items():
-            if endpoint.tls is None:
-                continue
-            try:
-                endpoint.tls = self._tls(services)
-            except ConfigError as error:
-                log.error("certificate not renewed, the old one stays in use", reason=error.message)
-            else:
-                log.info("certificate renewed", services=_names(services))
-        try:
-            self._security.renew()
-        except ConfigError as error:
-            log.error("certificate not renewed, the old one stays in use", reason=error.message)
-
     def client_tls(self) -> ssl.SSLContext | None:
         """Return the API's current TLS context, or None if the API does not use TLS."""
         found = (one.tls for services, one in self._endpoints.items() if Service.PUBLIC in services)
-        return next((context for context in found if context is not None), None)
-
-    def certificates(self) -> TaggedCounters:
-        """Return the path and expiry time of each certificate in use, for the node's statistics."""
-        return [({"path": str(path)}, {"validUntil": end_s}) for path, end_s in self._certificate_expiry_s.items()]
+        return next((one.context for one in found if one is not None), None)
 
     def open_raft(self, raft: RaftNode) -> None:
         """Start passing Raft connections on the node-to-node address to ``raft``."""
@@ -272,8 +250,8 @@ class Network:
         for sock in self._sockets.values():
             sock.close()
 
-    def _tls(self, services: frozenset[Service]) -> ssl.SSLContext | None:
-        """Return the TLS context for an address with these services, or None for plaintext. Raises ConfigError."""
+    def _tls(self, services: frozenset[Service]) -> ServerCertificate | None:
+        """Return the certificate for an address with these services, or None for plaintext. Raises ConfigError."""
         http, meta, admin = self._config.http, self._config.meta, self._config.admin
         if Service.PUBLIC in services and http.https_enabled:
             certificate, key = http.https_certificate, http.https_private_key
@@ -288,10 +266,7 @@ class Network:
             raise ConfigError(
                 "https-enabled is true but no certificate is configured; set https-certificate to a PEM file"
             )
-        context = server_tls(certificate, key)
-        with contextlib.suppress(OSError, ValueError):
-            self._certificate_expiry_s[certificate] = valid_until_s(certificate)
-        return context
+        return self._certificates.serve(certificate, key)
 
 
 def _names(services: frozenset[Service]) -> str:

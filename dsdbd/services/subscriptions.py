@@ -97,6 +97,7 @@ class Subscriptions:
         self._queue_bytes = min(limits.MAX_SUBSCRIPTION_BYTES_HELD, node.memory.limit_bytes(Share.REQUESTS, 0.5))
         self._loop = asyncio.get_running_loop()
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="dsdb-subscriber")
+        self._tls: ssl.SSLContext | bool | None = None
         self._session: aiohttp.ClientSession | None = None
         self._databases: dict[str, Database] = {}
         self._routes: dict[_SubscriptionKey, list[_Route]] = {}
@@ -225,20 +226,21 @@ class Subscriptions:
         except TimeoutError:
             return f"no response within {self._settings.http_timeout_s:g}s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
+            if isinstance(error, aiohttp.ClientConnectorCertificateError) and self._settings.ca_certs is not None:
+                self._tls = None  # The file may have been renewed, so the next attempt reads it again.
             return str(error) or type(error).__name__
 
     async def _post(self, destination: _Destination, body: bytes) -> str | None:
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=self._settings.http_timeout_s)
+            self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), timeout=timeout)
+        if self._tls is None:
             # Loading the CA certificates takes about 100 ms.
-            tls = await asyncio.to_thread(_tls, self._settings)
-            if self._session is None:
-                connector = aiohttp.TCPConnector(limit=0, ssl=tls)
-                self._session = aiohttp.ClientSession(connector=connector, timeout=timeout)
+            self._tls = await asyncio.to_thread(_tls, self._settings)
         key = destination.key
         params = {"db": key.database, "rp": key.policy, "precision": "ns"}
         url = destination.url.rstrip("/") + "/write"
-        async with self._session.post(url, params=params, data=body, allow_redirects=False) as response:
+        async with self._session.post(url, params=params, data=body, allow_redirects=False, ssl=self._tls) as response:
             if response.status in (200, 204):
                 return None
             text = await response.content.read(200)

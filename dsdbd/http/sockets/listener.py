@@ -24,10 +24,10 @@ from dsdbd.system.network.idle_connections import IdleConnections, max_connectio
 from dsdbd.system.tls.dialing import HANDSHAKE_TIMEOUT_S, PREAMBLE_BYTES, Purpose
 
 if TYPE_CHECKING:
-    import ssl
     from collections.abc import Callable, Mapping, Sequence
 
     from dsdbd.system.tls.link_security import LinkSecurity
+    from dsdbd.system.tls.server_certificate import ServerCertificate
 
 log = structlog.get_logger("listener")
 _TLS_HANDSHAKE = b"\x16"
@@ -43,8 +43,7 @@ class Endpoint(msgspec.Struct):
 
     loop: asyncio.AbstractEventLoop
     factory: Callable[[], Any]
-    tls: ssl.SSLContext | None = None
-    """The TLS context, which is replaced when the certificate is reloaded."""
+    tls: ServerCertificate | None = None
     takes_raft: bool = False
     """Whether the listening addresses that this endpoint serves also accept Raft connections."""
     node_factory: Callable[[], Any] | None = None
@@ -211,7 +210,8 @@ class Listener(msgspec.Struct):
         """
 
         async def adopt() -> None:
-            factory, tls = endpoint.factory_for(head), endpoint.tls if head[:1] == _TLS_HANDSHAKE else None
+            factory = endpoint.factory_for(head)
+            tls = endpoint.tls.context if endpoint.tls and head[:1] == _TLS_HANDSHAKE else None
             timeout_s = None
             try:
                 if security is not None:

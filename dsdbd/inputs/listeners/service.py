@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 from functools import partial
 from typing import TYPE_CHECKING
@@ -11,14 +10,13 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.config import join_address, split_address
-from dsdbd.errors import AddressError, ConfigError
+from dsdbd.errors import AddressError
 from dsdbd.inputs.listeners.batcher import Batcher
 from dsdbd.inputs.listeners.datagrams import DatagramSocket
 from dsdbd.inputs.listeners.lines import LineConnection
 from dsdbd.inputs.listeners.opentsdb_connection import OpentsdbConnection
 from dsdbd.inputs.listeners.specs import ListenerSpec, listener_specs
 from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
-from dsdbd.system.tls.server_certificate import server_tls, valid_until_s
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -26,6 +24,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.statistics import TaggedCounters
     from dsdbd.inputs.intake import Destination, Intake
+    from dsdbd.system.tls.renewal import Certificates
 
     MakeHttp = Callable[[Destination], Awaitable[Callable[[], asyncio.Protocol]]]
 
@@ -37,11 +36,9 @@ _STOP_TIMEOUT_S = 3.0
 class _Listener:
     """One configured listener with its sockets."""
 
-    def __init__(self, spec: ListenerSpec) -> None:
+    def __init__(self, spec: ListenerSpec, certificates: Certificates) -> None:
         self.spec = spec
-        self._tls = None if spec.tls is None else server_tls(*spec.tls)
-        self.certificates = _certificates(spec)
-        """The certificate's path and expiry time, if the listener uses TLS."""
+        self._tls = None if spec.tls is None else certificates.serve(*spec.tls).following_context()
         self.sockets = _bind(spec)
         self._batcher: Batcher | None = None
         self._datagrams: list[DatagramSocket] = []
@@ -76,19 +73,6 @@ class _Listener:
             await self._batcher.stop(_STOP_TIMEOUT_S)
         self.close_sockets()
 
-    def renew_certificate(self) -> None:
-        """Reload the TLS certificate for new connections."""
-        if self._tls is None or self.spec.tls is None:
-            return
-        try:
-            server_tls(*self.spec.tls)  # validate first, because a failed load would corrupt the live context
-            self._tls.load_cert_chain(*self.spec.tls)
-            self.certificates = _certificates(self.spec)
-        except ConfigError as error:
-            log.error("certificate not renewed, the old one stays in use", reason=error.message)
-        else:
-            log.info("certificate renewed", services=self.spec.section)
-
     def close_sockets(self) -> None:
         for sock in self.sockets:
             sock.close()
@@ -111,11 +95,11 @@ class Inputs:
         self._intake = intake
         self._listeners: list[_Listener] = []
 
-    def bind(self) -> None:
+    def bind(self, certificates: Certificates) -> None:
         """Bind the addresses of all listeners. Raises AddressError or ConfigError."""
         try:
             for spec in listener_specs(self._node.config):
-                self._listeners.append(_Listener(spec))
+                self._listeners.append(_Listener(spec, certificates))
         except Exception:
             for listener in self._listeners:
                 listener.close_sockets()
@@ -131,26 +115,9 @@ class Inputs:
         for listener in self._listeners:
             await listener.start(self._node, self._intake, make_http)
 
-    def certificates(self) -> TaggedCounters:
-        """Return the path and expiry time of each listener's certificate, for the node's statistics."""
-        return [one for listener in self._listeners for one in listener.certificates]
-
-    def renew_certificates(self) -> None:
-        """Reload the certificates. If a certificate cannot be read, the old one remains in use."""
-        for listener in self._listeners:
-            listener.renew_certificate()
-
     async def stop(self) -> None:
         """Stop receiving, and store the data that has already arrived."""
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
-
-
-def _certificates(spec: ListenerSpec) -> TaggedCounters:
-    if spec.tls is not None:
-        path, _ = spec.tls
-        with contextlib.suppress(OSError, ValueError):
-            return [({"path": str(path)}, {"validUntil": valid_until_s(path)})]
-    return []
 
 
 def _bind(spec: ListenerSpec) -> list[socket.socket]:

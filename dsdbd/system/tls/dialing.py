@@ -119,7 +119,10 @@ async def _start_connection(
         certificate = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         if digest_of(certificate or b"") != contexts.wanted_digest:
             transport.abort()
-            raise SecretRejected(f"{host}:{port} is not the node that issued the invitation, or it has restarted since")
+            raise SecretRejected(
+                f"{host}:{port} is not the node that issued the invitation, or it has restarted "
+                "or renewed its certificate since"
+            )
     return protocol
 
 

@@ -47,7 +47,7 @@ class LinkSecurity:
         certificates. ``only_digest`` pins the certificate of the only peer to trust, for a node that has no secret yet.
         """
         self._only_digest = only_digest
-        self._files = files
+        self.files = files
         self.secrets = tuple(filter(None, secrets))
         self._wanted = mode is Mode.ALWAYS or (mode is Mode.AUTO and not on_loopback)
         self._never_plain = mode is Mode.ALWAYS
@@ -63,12 +63,12 @@ class LinkSecurity:
     @property
     def is_wanted(self) -> bool:
         """Whether this node encrypts outgoing connections to peers that support encryption."""
-        return self._wanted and bool(self.secrets or self._files or self._only_digest)
+        return self._wanted and bool(self.secrets or self.files or self._only_digest)
 
     @property
     def has_certificate_files(self) -> bool:
         """Whether the administrator supplied the certificates, in which case TLS errors are unrelated to the secret."""
-        return self._files is not None
+        return self.files is not None
 
     def follow(self, feature_level: int) -> None:
         """Disable the fallback to plaintext connections once every node of the cluster supports TLS.
@@ -92,8 +92,8 @@ class LinkSecurity:
     def _load(self) -> NodeContexts | None:
         if self._only_digest:
             return node_certificates.from_digest(self._only_digest)
-        if self._files is not None:
-            return node_certificates.from_files(self._files)
+        if self.files is not None:
+            return node_certificates.from_files(self.files)
         return node_certificates.from_secrets(self.secrets) if self.secrets else None
 
     async def contexts(self) -> NodeContexts | None:

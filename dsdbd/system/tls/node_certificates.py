@@ -79,17 +79,18 @@ def from_files(files: CertificateFiles) -> NodeContexts:
             client.load_default_certs()
         else:
             client.load_verify_locations(files.authority)
-    except ssl.SSLError as error:
+        digest = _first_digest(files.certificate)
+    except (ssl.SSLError, ValueError) as error:
         named = ", ".join(str(path) for path in files if path is not None)
         raise ConfigError(
             f"cannot use the certificates for connections between nodes: {named} must contain the node's "
             "certificate chain, its private key and the CA certificate in PEM format; OpenSSL reports "
-            f"{error.reason or error}"
+            f"{getattr(error, 'reason', None) or error}"
         ) from error
     except OSError as error:
         named = ", ".join(str(path) for path in files if path is not None and not os.access(path, os.R_OK))
         raise ConfigError(f"cannot read {named or 'the certificates between nodes'}: {error.strerror}") from error
-    return NodeContexts(server, client, _first_digest(files.certificate), checks_names=True)
+    return NodeContexts(server, client, digest, checks_names=True)
 
 
 def from_digest(digest: str) -> NodeContexts:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ssl
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,32 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
+class ServerCertificate:
+    """A listener's certificate. Read ``context`` for each connection, because a renewal replaces it."""
+
+    def __init__(self, certificate: Path, key: Path | None) -> None:
+        self._certificate, self._key = certificate, key
+        self.valid_until_s: int | None = None
+        self.renew()
+
+    def renew(self) -> None:
+        """Load the files. On ConfigError, the previous certificate remains in use."""
+        self.context = _server_tls(self._certificate, self._key)
+        with contextlib.suppress(OSError, ValueError):
+            self.valid_until_s = valid_until_s(self._certificate)
+
+    def following_context(self) -> ssl.SSLContext:
+        """Return a context that always presents the current certificate, for a server that cannot replace its own."""
+
+        def switch(connection: ssl.SSLSocket | ssl.SSLObject, _name: str | None, _context: object) -> None:
+            connection.context = self.context
+
+        context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        context.sni_callback = switch  # OpenSSL also calls this if the client sends no server name.
+        return context
+
+
+def _server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
     """Return a server TLS context for a certificate chain and its private key. Raises ConfigError.
 
     If ``key`` is None, the key is read from the certificate file.

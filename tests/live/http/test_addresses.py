@@ -118,8 +118,6 @@ def test_admin_address_has_separate_certificate(daemon: Daemon, tmp_path: Path) 
     assert daemon.get("/ping").status == 204
     assert str(pem) in daemon.get("/metrics").body.decode()
     renewed = make_certificate(pem)
-    assert daemon.process is not None
-    daemon.process.send_signal(signal.SIGHUP)
     wait_until(lambda: served(daemon, port) == renewed, "the new certificate is served")
 
 

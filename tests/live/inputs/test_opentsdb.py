@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
 import socket
 import ssl
 from pathlib import Path
@@ -72,7 +70,5 @@ def test_tls(cluster: Cluster, port: int, tmp_path: Path) -> None:
     assert answer(head + body).startswith(b"HTTP/1.1 204 ")
     assert stored(daemon) == {"cpu": 1}
     make_certificate(pem)
-    assert daemon.process is not None
-    os.kill(daemon.process.pid, signal.SIGHUP)
     wait_until(lambda: "certificate renewed" in daemon.log, "the new certificate is read")
     assert answer(b"version\n") == b"InfluxDB TSDB proxy"

@@ -73,7 +73,7 @@ def certificate_families(certificates: FiguresByTag) -> Iterator[Metric]:
     """Yield the expiry time of each TLS certificate that the node presents to clients."""
     yield gauges(
         "dsdb_certificate_expiry_timestamp_seconds",
-        "Expiry time of a certificate in use; a replaced certificate file takes effect after a reload.",
+        "Expiry time of a certificate in use.",
         "path",
         each(certificates, "validUntil"),
     )
