@@ -64,6 +64,7 @@ from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
 from dsdbd.replication.takeovers import PendingTakeovers
 from dsdbd.replication.transfer.older_copies import OlderCopies
 from dsdbd.replication.transfer.receiver import ShardReceiver
+from dsdbd.replication.transfer.restoration import LostReplicas
 from dsdbd.replication.transfer.shard_cleanup import ShardCleanup
 from dsdbd.services.auth_requirement import watch_authentication
 from dsdbd.services.backups import Backups
@@ -156,6 +157,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         handoff=handoff,
         repair=repair,
         transfer=transfer,
+        lost_replicas=LostReplicas(node, marks, takeovers),
         cluster_files=cluster_files,
         own_vote=OwnVote(node, marks),
         voters=voters,
@@ -289,6 +291,7 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
     return [
         services.repair.run(),
         services.transfer.run(),
+        services.lost_replicas.run(),
         Scrub(services.node, services.storage).run(),
     ]
 

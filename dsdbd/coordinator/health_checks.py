@@ -28,6 +28,8 @@ PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", 
 
 They are left out of each node's own status report, because ``dsdb status`` checks these conditions cluster-wide.
 """
+_REPORT_DELAY_S = 2.0
+"""How long a node must be down before the reports of the other nodes can be expected to mention it."""
 
 
 class ShardCounts(NamedTuple):
@@ -126,6 +128,13 @@ def _needed(consistency: str | None, owners: int) -> int:
     acknowledgement.
     """
     return {"all": owners, "quorum": owners // 2 + 1 if owners > 2 else 1}.get(consistency or "", 1)
+
+
+@cached_per_layout
+def _count_without_quorum(state: MetaState, down: Collection[int]) -> int:
+    """Count the replicated shards to which a quorum write fails if the given data nodes are unreachable."""
+    replicated = (place.shard.owners for place in lookups.all_shards(state) if len(place.shard.owners) > 1)
+    return sum(sum(one not in down for one in owners) < _needed("quorum", len(owners)) for owners in replicated)
 
 
 class HealthChecks:
@@ -227,7 +236,29 @@ class HealthChecks:
             if not self._detector.expects_leader():
                 return self.no_leader() if node.metadata.leader() else "no leader has been elected"
             store = self._storage.opened
-            return next(iter([] if store is None else store.log_problems()), "")
+            return next(iter([] if store is None else store.log_problems()), "") or self._why_not_replicating()
         if self._detector.is_cut_off() and count_shards(node.metadata.state, self._detector.down()).unavailable:
             return "this node cannot reach most other nodes, and some shards have no reachable owner"
         return ""
+
+    def _why_not_replicating(self) -> str:
+        """Return the reason why this node cannot replicate writes although other nodes can, or "".
+
+        Dead and hung nodes affect every node equally, so they must not take any node out of a load balancer.
+        """
+        detector, state = self._detector, self._node.metadata.state
+        down = {one for one in detector.down() if (detector.down_for_s(one) or 0) >= _REPORT_DELAY_S}
+        if not down:
+            return ""
+        has_no_data_node = len(down) == len(state.data_nodes)
+        has_no_peer = len(detector.silent_peers()) == len(self._node.members) - 1
+        is_isolated = has_no_data_node or has_no_peer or detector.is_cut_off()
+        if not (is_isolated and detector.one_way_peers()):
+            failing = _count_without_quorum(state, down)
+            if all(_count_without_quorum(state, theirs) >= failing for theirs in detector.unreachable_from_peers()):
+                return ""
+        addresses = ", ".join(one.tcp_addr for one in state.data_nodes if one.id in down)
+        return (
+            f"this node cannot replicate writes, because it cannot reach {addresses}, of which at least one is "
+            "running: check the firewall rules and the name resolution for this node's outgoing connections"
+        )

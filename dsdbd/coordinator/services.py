@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.service import AntiEntropy
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
     from dsdbd.replication.transfer.receiver import ShardReceiver
+    from dsdbd.replication.transfer.restoration import LostReplicas
 
 
 class Services(msgspec.Struct, frozen=True):
@@ -46,6 +47,7 @@ class Services(msgspec.Struct, frozen=True):
     handoff: HintedHandoff
     repair: AntiEntropy
     transfer: ShardReceiver
+    lost_replicas: LostReplicas
     own_vote: OwnVote
     voters: Voters
     cluster_files: ClusterFiles

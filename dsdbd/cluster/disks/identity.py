@@ -29,6 +29,7 @@ RECORD_FILE = "disks.json"
 
 Version 0.1.0 ignores both this file and the marker files.
 """
+_MAX_DISPLACED = 8
 FLAG = "-accept-lost-data"
 DETACH_ADVICE = 'To use a copy as an independent cluster, run "dsdbd detach" on the copy, never on the original'
 
@@ -52,6 +53,27 @@ class Mark(msgspec.Struct, frozen=True):
     directory: str
     number: int
     format: int = 1
+    displaced: tuple[Mark, ...] = ()
+    """The markers that were overwritten while the directory held no points, so that their nodes can return."""
+
+    def belongs_to(self, cluster_id: str, uuid: str) -> bool:
+        """Return True if the given node wrote this marker."""
+        return (self.cluster_id, self.uuid) == (cluster_id, uuid)
+
+    def displaced_by(self, cluster_id: str, uuid: str) -> tuple[Mark, ...]:
+        """Return ``displaced`` for the marker with which the given node overwrites this marker."""
+        if self.belongs_to(cluster_id, uuid):
+            return self.displaced
+        return (*self.displaced[: _MAX_DISPLACED - 1], msgspec.structs.replace(self, displaced=()))
+
+
+class Restoration(StrEnum):
+    """Whether a node is waiting for the replicas of a lost disk to be restored."""
+
+    DONE = "done"
+    PENDING = "pending"
+    IF_REPLACEMENT = "if-replacement"
+    """The node is new, and waits only if it has the address of a removed data node."""
 
 
 class RememberedPeer(msgspec.Struct, frozen=True):
@@ -94,6 +116,7 @@ class Record(msgspec.Struct, frozen=True):
     """The device and inode of the metadata directory at the last step, which change if its files are copied."""
     superseded: int = 0
     """The number for ``-accept-lost-data`` if the directories were rejected as a copy at another address, or 0."""
+    restoration: Restoration = Restoration.DONE
 
     @property
     def number(self) -> int:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from dsdbd.cluster.disks.contents import has_points, has_user_points, set_statistics_aside
 from dsdbd.cluster.disks.identity import (
     FLAG,
     MARK_FILE,
@@ -25,6 +26,7 @@ from dsdbd.cluster.disks.identity import (
     Mark,
     Record,
     RememberedPeer,
+    Restoration,
     Situation,
     classify_directory,
     foreign_data_message,
@@ -34,11 +36,10 @@ from dsdbd.cluster.disks.identity import (
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, IdentityError, StartError, StorageFull
 from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
+from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.state import lookups
 from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
-from dsdbd.storage.wal.format import HEADER_BYTES
-from dsdbd.storage.wal.log import log_files
 from dsdbd.system.disk import durable_files
 from dsdbd.system.disk.directories import is_locked, lock_until_exit, refusal
 from dsdbd.text.import_command import import_command
@@ -91,6 +92,7 @@ class DiskMarks:
         self.is_moving = False
         """Whether the node has a new address, and has not reached a leader from there yet."""
         self._seen_marks: set[Kind] = set()
+        self._displaced: dict[Kind, tuple[Mark, ...]] = {}
         self._holds_influxdb_files = False
 
     @property
@@ -107,6 +109,11 @@ class DiskMarks:
     def older(self) -> bool:
         """Whether the storage directories are an outdated copy, such as a restored snapshot."""
         return self._record is not None and self._record.older
+
+    @property
+    def restoration(self) -> Restoration:
+        """Whether this node is waiting for lost replicas. Does not block."""
+        return Restoration.DONE if self._record is None or Kind.DATA not in self._paths else self._record.restoration
 
     def reject_foreign_directories(self) -> None:
         """Raise IdentityError if a directory holds points although this node has no identity yet."""
@@ -136,7 +143,7 @@ class DiskMarks:
         if Kind.DATA not in self._taken and is_locked(data):
             return message
         with contextlib.suppress(OSError):
-            if not _has_shards(data) and not _has_records(wal):
+            if not has_points(Kind.DATA, data) and not has_points(Kind.WAL, wal):
                 return message
         return (
             f"{message.rstrip('.')}. Keep this node's directories. Even if you move them, their points can be "
@@ -187,12 +194,33 @@ class DiskMarks:
         The method can be called again to recheck unusable directories. Raises StartError.
         """
         with self._lock:
+            self._reclaim(identity)
             self._open(identity, remembered)
+
+    def _reclaim(self, identity: Identity) -> None:
+        """Take back the directories that a start without the metadata disk has marked, unless it stored points."""
+        found = [
+            (kind, path, mark, own)
+            for kind, path in self._paths.items()
+            if kind not in self._taken and (mark := _read_mark(path)) is not None
+            for own in mark.displaced
+            if own.belongs_to(identity.cluster_id, identity.uuid) and own.directory == mark.directory == kind
+        ]
+        try:
+            if any(is_locked(path) or has_user_points(kind, path) for kind, path, _, _ in found):
+                return
+            for kind, path, mark, own in found:
+                set_statistics_aside(kind, path, mark.cluster_id)
+                durable_files.write_atomic(path / MARK_FILE, msgspec.json.encode(own))
+                log.info("directory reclaimed after a start without the metadata disk", directory=str(path))
+        except OSError as error:
+            log.warning("directory cannot be marked", directory=error.filename, reason=error.strerror)
 
     def _open(self, identity: Identity, remembered: int) -> None:
         record = self._record
         had_points = record is None and self._owns_shards(identity)
-        record = record or Record(identity.cluster_id, identity.uuid)
+        restoration = Restoration.IF_REPLACEMENT if identity.phase is Phase.JOINING else Restoration.DONE
+        record = record or Record(identity.cluster_id, identity.uuid, restoration=restoration)
         record = msgspec.structs.replace(record, published=record.public_number, superseded=0)
         if not any(record.location):
             record = msgspec.structs.replace(record, location=self._location())
@@ -220,13 +248,13 @@ class DiskMarks:
                 refused.append(kind)
                 continue
             usable.append(kind)
-            if situation is Situation.OWN and seen[kind].mark is not None:
-                self._seen_marks.add(kind)
+            self._note_mark(kind, seen[kind].mark, situation, identity)
         old_metadata = record.old_metadata or Situation.NEWER in situations.values()
         old_metadata = old_metadata and (self._abstains or not self._accepted.intersection(numbers.values()))
         self._record_problems({kind: situations[kind] for kind in refused}, seen, numbers, identity.uuid)
+        restoration = Restoration.PENDING if refill else record.restoration
         self._record = msgspec.structs.replace(
-            record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata
+            record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata, restoration=restoration
         )
         if (refill, older) != (record.refill, record.older):
             # Save the record first, because a directory looks healthy as soon as its marker is rewritten.
@@ -236,6 +264,12 @@ class DiskMarks:
             self._taken.update(usable)
             for kind in {Kind.DATA, Kind.WAL}.intersection(usable):
                 lock_until_exit(self._paths[kind])
+
+    def _note_mark(self, kind: Kind, mark: Mark | None, situation: Situation, identity: Identity) -> None:
+        if mark is not None:
+            self._displaced[kind] = mark.displaced_by(identity.cluster_id, identity.uuid)
+            if situation is Situation.OWN:
+                self._seen_marks.add(kind)
 
     def _judge(
         self, seen: Mapping[Kind, DirectoryContent], record: Record, identity: Identity, *, had_points: bool
@@ -333,7 +367,18 @@ class DiskMarks:
                 return f"{SETTINGS[kind]} {path} disappeared while this node was running: mount its disk again"
         if self._seen_marks and not (self._meta_dir / IDENTITY_FILE).exists():
             return f"[meta] dir {self._meta_dir} disappeared while this node was running: mount its disk again"
+        with contextlib.suppress(StartError):
+            stored = load_identity(self._meta_dir)
+            if stored is not None and self._record is not None and stored.uuid != self._record.uuid:
+                return (
+                    f"[meta] dir {self._meta_dir} now holds another identity, probably because its disk was mounted "
+                    "after this node had started: start the node again"
+                )
         return ""
+
+    def restored(self) -> None:
+        """Record that no lost replica is missing anymore. Raises OSError."""
+        self._end(restoration=Restoration.DONE)
 
     def refilled(self) -> None:
         """Record that the replicas on the lost disk have been dropped. Raises OSError."""
@@ -426,7 +471,7 @@ class DiskMarks:
         if (record := self._load(former)) is not None:
             self._save(Record(identity.cluster_id, identity.uuid, record.numbers, record.refill, record.older))
 
-    def _end(self, **flags: bool) -> None:
+    def _end(self, **flags: bool | Restoration) -> None:
         with self._lock:
             assert self._record is not None
             record = msgspec.structs.replace(self._record, **flags)
@@ -440,7 +485,9 @@ class DiskMarks:
         for kind in kinds:
             # Increment this directory's own number; a larger step would make it look newer than the metadata directory.
             own = numbers[kind] + 1 if kind in numbers else number
-            mark = Mark(self._record.cluster_id, self._record.uuid, kind.value, own)
+            mark = Mark(
+                self._record.cluster_id, self._record.uuid, kind.value, own, displaced=self._displaced.get(kind, ())
+            )
             try:
                 durable_files.make_dirs(self._paths[kind])
                 durable_files.write_atomic(self._paths[kind] / MARK_FILE, msgspec.json.encode(mark))
@@ -497,7 +544,7 @@ def _inspect(kind: Kind, path: Path) -> DirectoryContent:
     """Return a directory's marker and whether the directory holds points. Raises StartError."""
     mark = _read_mark(path)
     try:
-        return DirectoryContent(mark, _HAS_POINTS[kind](path))
+        return DirectoryContent(mark, has_points(kind, path))
     except OSError as error:
         raise _unreadable(path, error) from error
 
@@ -517,21 +564,6 @@ def _read_mark(path: Path) -> Mark | None:
 
 def _unreadable(path: Path, error: OSError) -> StartError:
     return refusal(error, (path.parent,)) or StartError(f"cannot read {path}: {error.strerror}; check the disk")
-
-
-def _has_shards(path: Path) -> bool:
-    return any(shard.name.isdecimal() and any(shard.iterdir()) for shard in path.glob("*/*/*"))
-
-
-def _has_records(path: Path) -> bool:
-    return any(file.stat().st_size > HEADER_BYTES for _, file in log_files(path))
-
-
-def _has_hints(path: Path) -> bool:
-    return any(_has_records(owner) for owner in path.glob("*") if owner.name.isdecimal())
-
-
-_HAS_POINTS = {Kind.DATA: _has_shards, Kind.WAL: _has_records, Kind.HH: _has_hints}
 
 
 def parse_accepted(text: str) -> frozenset[int]:

@@ -261,6 +261,19 @@ class FailureDetector:
         """Return the UUIDs of the peers that this node cannot reach."""
         return self._silent
 
+    def one_way_peers(self) -> list[str]:
+        """Return the addresses of the data nodes that can reach this node, but that this node cannot reach."""
+        return sorted(one.address for one in self._by_data_id.values() if one.state.is_one_way(time.monotonic()))
+
+    def unreachable_from_peers(self) -> list[set[int]]:
+        """Return, for each responding peer with free disk space, the IDs of the data nodes that it cannot reach."""
+        peers = (one for one in self._watched.values() if one.uuid not in self._silent and not one.is_full)
+        return [
+            {one.id for one in self._node.metadata.state.data_nodes if one.uuid in uuids}
+            for peer in peers
+            if (uuids := self._links.unreachable_from(peer.uuid)) is not None
+        ]
+
     def counts_as_down(self, uuid: str) -> bool:
         """Return True if this node considers the peer ``uuid`` down and therefore sends it no writes."""
         watched = self._watched.get(uuid)
@@ -434,7 +447,7 @@ class FailureDetector:
         watched = self._watched.get(uuid)
         if watched is None:
             return
-        watched.state.heard(time.monotonic())
+        watched.state.requested(time.monotonic())
         if watched.state.is_down:
             watched.probe_now.set()
 

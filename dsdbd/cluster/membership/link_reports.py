@@ -123,6 +123,12 @@ class LinkReports:
         targets = (target for report in self._reports.values() for target in report.unreachable)
         return any(target in self._made_s and target not in silent for target in targets)
 
+    def unreachable_from(self, uuid: str) -> tuple[str, ...] | None:
+        """Return the nodes that a peer cannot reach, or None if that is unknown."""
+        if uuid not in self._made_s or self.is_older_release(uuid):
+            return None
+        return self._reports[uuid].unreachable if uuid in self._reports else ()
+
     def is_older_release(self, uuid: str) -> bool:
         """Return True if a peer is known to neither make nor read reports."""
         return uuid in self._reports and self._reports[uuid].is_unknown

@@ -26,6 +26,8 @@ HEARD_S = 1.0
 """How long after its last request a peer is assumed to be running. Every node probes twice a second."""
 WEDGED_S = 5.0
 """The time without a probe response after which a peer is considered down even though it still sends requests."""
+_CALLING_S = 2.0
+"""How long a peer must keep sending requests, and the longest gap between them, to prove that it is working."""
 MAX_REFUSED_CONNECTIONS = 2
 """The number of consecutive refused connections after which a peer is immediately considered down."""
 PAUSED_S = SILENT_S - PROBE_PERIOD_S
@@ -54,6 +56,8 @@ class PeerState(msgspec.Struct):
     reason: str = ""
     clock_ahead_s: float = 0.0
     """The peer's clock offset in seconds (positive if ahead), excluding the uncertainty due to round-trip time."""
+    first_request_s: float = float("-inf")
+    last_request_s: float = float("-inf")
 
     @classmethod
     def begin(cls, now_s: float) -> PeerState:
@@ -75,6 +79,18 @@ class PeerState(msgspec.Struct):
     def heard(self, now_s: float) -> None:
         """Record traffic from the peer that is not a probe response."""
         self.heard_s = max(self.heard_s, now_s)
+
+    def requested(self, now_s: float) -> None:
+        """Record a request from the peer."""
+        if now_s - self.last_request_s > _CALLING_S:
+            self.first_request_s = now_s
+        self.last_request_s = now_s
+        self.heard(now_s)
+
+    def is_one_way(self, now_s: float) -> bool:
+        """Return True if the peer is down but keeps sending requests, unlike a peer that hangs or is just starting."""
+        calling_s = self.last_request_s - max(self.first_request_s, self.since_s)
+        return self.is_down and now_s - self.last_request_s <= _CALLING_S <= calling_s
 
     def is_heard(self, now_s: float) -> bool:
         """Return True if the peer has sent traffic recently and is therefore likely to respond."""

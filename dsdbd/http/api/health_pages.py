@@ -101,12 +101,18 @@ class HealthPages:
     async def _ready(self, request: web.Request) -> web.StreamResponse:
         """Report whether a load balancer should route requests to this node.
 
-        With ``for=query``, the node can be ready even if the cluster has no leader.
+        With ``for=query``, the node can be ready even if the cluster has no leader. With ``restored=true``, a node
+        that replaces a lost disk is not ready until the lost replicas have been restored.
         """
         wanted = request.query.get("for", "write")
         if wanted not in ("write", "query"):
             raise RequestError('parameter "for" must be "write" or "query"')
+        restored = request.query.get("restored", "false")
+        if restored not in ("true", "false"):
+            raise RequestError('parameter "restored" must be "true" or "false"')
         reason = self._services.health.why_not_ready(wanted)
+        if not reason and restored == "true":
+            reason = self._services.lost_replicas.why_not_restored()
         page = {"status": "not ready" if reason else "ready", "message": reason}
         return json_response(page, status=503 if reason else 200)
 

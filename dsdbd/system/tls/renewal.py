@@ -17,7 +17,7 @@ from dsdbd.errors import ConfigError
 from dsdbd.system.tls.server_certificate import ServerCertificate
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
     from dsdbd.system.tls.link_security import LinkSecurity
@@ -75,7 +75,7 @@ class Certificates:
             self._watched.append(watched)
         return self._served[paths]
 
-    def statistics(self) -> list[tuple[dict[str, str], dict[str, int]]]:
+    def statistics(self) -> list[tuple[dict[str, str], Mapping[str, float]]]:
         """Return the path and expiry time of each certificate that a listener uses."""
         expiry_s = {path: one.valid_until_s for (path, _), one in self._served.items()}
         return [({"path": str(path)}, {"validUntil": end_s}) for path, end_s in expiry_s.items() if end_s is not None]

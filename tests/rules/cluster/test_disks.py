@@ -264,3 +264,61 @@ def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: InProce
     assert str(other.root / name) in said and "move the data, wal and hh directories elsewhere" in said
     assert before == {path: path.read_bytes() for path in (other.root / name).rglob("*") if path.is_file()}
     assert len(first.servers()["data_nodes"]) == 1
+
+
+def start_without(node: Node, names: list[str]) -> None:
+    """Start a member while the disk with the given directories is not mounted."""
+    assert node.stop() == 0
+    for name in names:
+        (node.root / name).rename(node.root / f"{name}-disk")
+    node.join = []
+    assert len(node.start().servers()["data_nodes"]) == 1
+
+
+def mount(node: Node, names: list[str]) -> None:
+    for name in names:
+        (node.root / name).rename(node.root / f"{name}-hidden")
+        (node.root / f"{name}-disk").rename(node.root / name)
+
+
+@pytest.mark.parametrize("names", [["meta"], ["meta", "data"]], ids="+".join)
+@pytest.mark.parametrize("ending", ["stop", "kill", "mount"])
+def test_member_returns_after_a_start_without_its_metadata(
+    cluster: InProcessCluster, names: list[str], ending: str
+) -> None:
+    first, _, node = cluster.grow(3)
+    first.rows("CREATE DATABASE d WITH REPLICATION 3")
+    before = 10 if "data" in names else 0
+    if before:
+        fill(first, before)
+    start_without(node, names)
+    node.rows("CREATE DATABASE _internal")
+    fill(node, 3, begin=100, database="_internal")
+    node.stop()
+    fill(node.start(), 3, begin=200, database="_internal")
+    if ending != "mount":
+        getattr(node, ending)()
+    mount(node, names)
+    if ending == "mount":
+        assert node.wait_exit() == 1
+    assert node.start().servers() == first.servers()
+    wait_until(lambda: first.status()["status"] == "pass", "the cluster is healthy", 60)
+    fill(first, 5, begin=before)
+    node.kill()
+    assert count(node.start()) == before + 5
+    assert not (node.root / "data/_internal").exists()
+
+
+@pytest.mark.parametrize("ending", ["stop", "kill"])
+def test_points_of_a_start_without_the_metadata_are_kept(cluster: InProcessCluster, ending: str) -> None:
+    node = cluster.grow(3)[2]
+    start_without(node, ["meta"])
+    node.rows("CREATE DATABASE d")
+    fill(node, 3)
+    getattr(node, ending)()
+    mount(node, ["meta"])
+    before = {
+        path: path.read_bytes() for name in ("data", "wal") for path in (node.root / name).rglob("*") if path.is_file()
+    }
+    assert "dsdb import" in started_without_disk(node)
+    assert before == {path: path.read_bytes() for path in before}
