@@ -99,7 +99,7 @@ class GroupEnds:
                 self._postpone(one, delay_s, "it has points with timestamps up to that time")
             else:
                 command = CreateShardGroups(one.database, one.policy, (end_ns,), avoid)
-                ready.append((one, await self._partitions.complete(command)))
+                ready.append((one, await self._partitions.complete(command, reshuffles=True)))
         if not ready:
             return 0.0
         lead_s = self._lead_s + 2 * search_s

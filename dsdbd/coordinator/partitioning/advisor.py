@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from dsdbd.cluster.rpc.message_codec import decode_response
-from dsdbd.coordinator.partitioning.choice import choose_partition
+from dsdbd.coordinator.partitioning.choice import choose_partition, with_even_salt
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
@@ -42,10 +42,13 @@ class PartitionAdvisor:
         self._surveys: dict[tuple[int, float], asyncio.Task[list[TagLoads] | None]] = {}
         """The running surveys by shard group ID and timeout. Concurrent writes share one survey."""
 
-    async def complete(self, command: CreateShardGroups, points: Sequence[Points] = ()) -> CreateShardGroups:
+    async def complete(
+        self, command: CreateShardGroups, points: Sequence[Points] = (), *, reshuffles: bool = False
+    ) -> CreateShardGroups:
         """Return the command with a partition. ``points`` is the write that waits for the groups, if there is one.
 
-        If the neighbouring group cannot be read in time, its partition is kept.
+        If the neighbouring group cannot be read in time, its partition is kept. With ``reshuffles``, tag values may
+        change their positions for the sake of an even load.
         """
         state, time_ns = self._node.metadata.state, command.times_ns[-1]
         policy = lookups.find_policy(state, command.database, command.policy)
@@ -60,7 +63,7 @@ class PartitionAdvisor:
         history = [] if neighbour is None else await self._shared_survey(command, neighbour, timeout_s)
         if history is None and previous is not None:
             return replace(command, partition=previous)
-        partition = await asyncio.to_thread(_choose, policy, shard_count, previous, history or [], points)
+        partition = await asyncio.to_thread(_choose, policy, shard_count, previous, history or [], points, reshuffles)
         start_ns, _ = shard_group_bounds(time_ns, policy.shard_group_duration_ns)
         is_first = not lookups.groups_overlapping(policy, start_ns - 1, time_ns)
         until_ns = _end_of_first_group(policy, self._node.clock.now_ns()) if is_first else None
@@ -96,12 +99,15 @@ def _choose(
     previous: Partition | None,
     history: list[TagLoads],
     points: Sequence[Points],
+    reshuffles: bool,
 ) -> Partition | None:
     counter = LoadCounter()
     for loads in (*history, loads_of_points(points)):
         counter.add(loads)
     named = policy.partition_by if isinstance(policy.partition_by, str) else ""
-    return choose_partition(counter.result(), shard_count, previous, named)
+    total = counter.result()
+    partition = choose_partition(total, shard_count, previous, named)
+    return with_even_salt(partition, total, shard_count) if reshuffles and partition is not None else partition
 
 
 def _end_of_first_group(policy: RetentionPolicy, now_ns: int) -> int:

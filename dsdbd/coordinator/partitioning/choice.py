@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.limits import MAX_NAME_BYTES, MAX_SPREAD_BYTES
 from dsdbd.meta.state import Partition
-from dsdbd.meta.state.partitions import value_hash
+from dsdbd.meta.state.partitions import salted, value_hash
 from dsdbd.model.metric_storage import NAME_LABEL
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ _NEVER = (NAME_LABEL, "le", "quantile")
 _VALUES_PER_SHARD = 4
 """A value with less than the inverse of this share of a shard's fair load is never spread."""
 _MAX_IMBALANCE = 1.25
+_MAX_SALTS, _GOOD_DEVIATION = 2000, 0.1
 _OUTLIER_FACTOR, _MANY_SERIES, _MANY_VALUES = 4, 200, 100_000
 
 
@@ -38,16 +39,35 @@ def choose_partition(
     """
     if not loads.total:
         return previous
+    salt = 0 if previous is None else previous.salt
     if named:
-        return Partition(named, _busy_values(loads, named, shard_count))
+        return Partition(named, _busy_values(loads, named, shard_count, salt), salt)
     tags = _suitable_tags(loads, shard_count, previous)
-    partitions = [Partition(tag, _busy_values(loads, tag, shard_count)) for tag in tags]
+    partitions = [Partition(tag, _busy_values(loads, tag, shard_count, salt), salt) for tag in tags]
     for partition in partitions:
         tag = loads.tags[partition.tag]
         is_diverse = 2 * len(partition.spread) < len(tag.values)
         if is_diverse or 2 * sum(tag.values[value] for value in partition.spread) < tag.total:
             return partition
     return partitions[0] if partitions else None
+
+
+def with_even_salt(partition: Partition, loads: TagLoads, shard_count: int) -> Partition:
+    """Return the partition with a salt that gives the shards similar loads, which a few hundred values rarely have."""
+    tag = loads.tags.get(partition.tag)
+    if tag is None:
+        return partition
+    placed = [(value_hash(value), load) for value, load in tag.values.items() if value not in partition.spread]
+    mean, best = sum(load for _, load in placed) / shard_count, (loads.total, partition.salt)
+    for salt in (partition.salt, *range(_MAX_SALTS)):
+        shards = [-mean] * shard_count
+        for plain_hash, load in placed:
+            shards[salted(plain_hash, salt) % shard_count] += load
+        if (deviation := max(map(abs, shards))) < best[0]:
+            best = deviation, salt
+        if deviation <= _GOOD_DEVIATION * loads.total / shard_count:
+            break
+    return Partition(partition.tag, partition.spread, best[1])
 
 
 def _suitable_tags(loads: TagLoads, shard_count: int, previous: Partition | None) -> list[str]:
@@ -70,24 +90,24 @@ def _suitable_tags(loads: TagLoads, shard_count: int, previous: Partition | None
     return [name for *_, name in sorted(ranked)]
 
 
-def _busy_values(loads: TagLoads, name: str, shard_count: int) -> tuple[str, ...]:
+def _busy_values(loads: TagLoads, name: str, shard_count: int, salt: int) -> tuple[str, ...]:
     """Return the values to spread over all shards, so that no shard has much more than its fair load."""
     if (tag := loads.tags.get(name)) is None:
         return ()
     fair = loads.total / shard_count
     shards = [0.0] * shard_count
     for value, load in tag.values.items():
-        shards[value_hash(value) % shard_count] += load
+        shards[value_hash(value, salt) % shard_count] += load
     spread: list[str] = []
     candidates, size_bytes = _large_values(tag, fair), 0
     while True:
         limit = _MAX_IMBALANCE * fair - (loads.total - sum(shards)) / shard_count
-        busy = next((value for value in candidates if shards[value_hash(value) % shard_count] > limit), None)
+        busy = next((value for value in candidates if shards[value_hash(value, salt) % shard_count] > limit), None)
         if busy is None or (size_bytes := size_bytes + len(busy.encode())) > MAX_SPREAD_BYTES:
             return tuple(sorted(spread))
         candidates.remove(busy)
         spread.append(busy)
-        shards[value_hash(busy) % shard_count] -= tag.values[busy]
+        shards[value_hash(busy, salt) % shard_count] -= tag.values[busy]
 
 
 def _large_values(tag: TagLoad, fair: float) -> list[str]:

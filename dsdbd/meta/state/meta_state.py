@@ -167,6 +167,8 @@ class Partition(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     tag: str
     spread: tuple[str, ...] = ()
+    salt: int = 0
+    """Selects another distribution of the tag values over the shards. Needs feature level 6."""
 
 
 class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):

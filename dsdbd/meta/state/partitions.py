@@ -21,9 +21,14 @@ if TYPE_CHECKING:
     from dsdbd.model.predicate import TagPredicate
 
 
-def value_hash(value: str) -> int:
+def salted(plain_hash: int, salt: int) -> int:
+    """Return the hash of a tag value for a partition with the given salt."""
+    return (plain_hash * (2 * salt + 1) * 0x9E3779B97F4A7C15 % (1 << 64)) >> 32 if salt else plain_hash
+
+
+def value_hash(value: str, salt: int = 0) -> int:
     """Return the hash that places all series with the given value of the partition tag."""
-    return stable_hash(value.encode(errors="surrogatepass"))
+    return salted(stable_hash(value.encode(errors="surrogatepass")), salt)
 
 
 @lru_cache(maxsize=256)
@@ -35,7 +40,7 @@ def placement_hash(partition: Partition | None) -> Callable[[bytes], int]:
 
     def compute(key: bytes) -> int:
         value = parse_key(key).tag(tag)
-        return stable_hash(key) if value in spread else value_hash(value)
+        return stable_hash(key) if value in spread else value_hash(value, partition.salt)
 
     return Memo(compute, lambda key, _: len(key)).__getitem__
 
@@ -48,7 +53,8 @@ def placement_by_value(partition: Partition) -> tuple[bytes, Callable[[bytes], i
     """
     spread = {value.encode() for value in partition.spread}
     hashes: Memo[bytes, int | None] = Memo(
-        lambda value: None if value in spread else stable_hash(value), lambda value, _: len(value)
+        lambda value: None if value in spread else salted(stable_hash(value), partition.salt),
+        lambda value, _: len(value),
     )
     return Series("", ((partition.tag, ""),)).key(), hashes.__getitem__
 
@@ -61,4 +67,4 @@ def matching_positions(partition: Partition | None, shard_count: int, predicate:
     values = None if partition is None else required_values(predicate, partition.tag)
     if partition is None or values is None or "" in values or not values.isdisjoint(partition.spread):
         return range(shard_count)
-    return sorted({value_hash(value) % shard_count for value in values}) or [0]
+    return sorted({value_hash(value, partition.salt) % shard_count for value in values}) or [0]

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from dsdbd.coordinator.partitioning.choice import choose_partition
+from dsdbd.coordinator.partitioning.choice import choose_partition, with_even_salt
 from dsdbd.limits import MAX_SPREAD_BYTES
 from dsdbd.meta.state import Partition
 from dsdbd.meta.state.partitions import placement_hash
@@ -92,3 +92,12 @@ def test_busy_host_in_a_small_fleet_does_not_change_the_tag():
 def test_spread_values_fit_into_the_metadata():
     keys = [f"m{n},host={host}{'x' * (MAX_SPREAD_BYTES // 2)}" for host in "ab" for n in range(200)]
     assert len(choose_partition(loads(keys), 12, None).spread) == 1
+
+
+@pytest.mark.parametrize("hosts", [35, 50, 100, 300])
+def test_a_salt_evens_out_a_small_fleet_and_later_groups_keep_it(hosts):
+    found = loads(fleet(hosts))
+    partition = with_even_salt(Partition("host"), found, 7)
+    counts = Counter(placement_hash(partition)(key.encode()) % 7 for key in fleet(hosts))
+    assert list(counts.values()) == pytest.approx([hosts * 10 / 7] * 7, rel=0.2)
+    assert choose_partition(found, 7, partition) == with_even_salt(partition, found, 7) == partition

@@ -99,7 +99,7 @@ def test_highly_fragmented_tables_are_converted_to_samples() -> None:
 @pytest.mark.parametrize("may_join", [False, True])
 def test_bulk_write_follows_the_partition_of_each_group(hours, may_join):
     rng = random.Random(hours)
-    layouts = [(Partition("host", ("h0",)), 5), (Partition("rack"), 5), (None, 5), (Partition("rack"), 3)]
+    layouts = [(Partition("host", ("h0",)), 5), (Partition("rack"), 5), (None, 5), (Partition("rack", salt=7), 3)]
     hourly = [
         ShardGroup(
             at, at * HOUR_NS, (at + 1) * HOUR_NS, tuple(Shard(10 * at + n, (1,)) for n in range(count)), partition=by

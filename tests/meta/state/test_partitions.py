@@ -38,7 +38,7 @@ def test_hash_covers_the_unescaped_value_or_else_the_series_key():
 @given(st.lists(SERIES, min_size=10, max_size=20), KEYS, st.lists(VALUES, max_size=2))
 def test_compiled_placement_matches_python(many, tag, spread):
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
-    partition = Partition(tag, tuple(spread))
+    partition = Partition(tag, tuple(spread), len(spread) % 2)
     plain = [f"m,ghost=x,host={value}{rest}".encode() for value in "aabé" for rest in ("", ",z=1")]
     keys, place = [*(one.key() for one in many), *plain, b"m,a=1,host=a=b"], placement_hash(partition)
     found = compiled.positions_by_tag(keys, *placement_by_value(partition), place, 101)
@@ -47,7 +47,7 @@ def test_compiled_placement_matches_python(many, tag, spread):
 
 @given(PREDICATES, st.lists(SERIES, min_size=10, max_size=20), st.sampled_from([(), ("b",)]))
 def test_every_matching_series_is_in_a_selected_shard(predicate, many, spread):
-    partition = Partition("host", spread)
+    partition = Partition("host", spread, len(spread) % 2)
     needed = {placement_hash(partition)(one.key()) % 101 for one in many if matches(predicate, one)}
     assert needed <= set(matching_positions(partition, 101, predicate))
 
@@ -60,3 +60,7 @@ def test_only_the_shards_of_the_required_values_are_selected():
     assert [count(one), count(two), count(AnyOf((one, two))), count(AllOf((one, two)))] == [1, 2, 3, 1]
     for other in (TagEquals("host", "busy"), TagEquals("host", ""), TagEquals("host", "b", True), TagEquals("x", "a")):
         assert (count(AllOf((one, other))), count(AnyOf((one, other)))) == (1, 101)
+
+
+def test_the_salted_hash_never_changes():
+    assert placement_hash(Partition("host", salt=7))(b"m,host=a") == 1882803011

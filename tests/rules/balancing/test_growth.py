@@ -23,6 +23,9 @@ def test_three_nodes_grow_to_seven_under_writes(cluster):
             break
         cluster.advance(1)
     assert world.replicas(world.current().shards) == [3] * 7
+    query = "SELECT count(v) FROM m WHERE host = 'h{}'"
+    assert {world.first.rows(query.format(host), db="d")[0][1] for host in range(30)} == {len(world.points) // 30}
+    assert world.current().partition.salt
     assert all(10 <= count <= 14 for count in world.replicas())
     world.check_points()
 

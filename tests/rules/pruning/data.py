@@ -16,7 +16,7 @@ _RETYPED = ",changed={},widened={}i"
 BY_HOST = Partition("host")
 LAYOUTS = {
     "plain": [BY_HOST, BY_HOST],
-    "mixed": [Partition("host", ("a", "a b")), Partition("dc"), None, BY_HOST],
+    "mixed": [Partition("host", ("a", "a b"), 7), Partition("dc"), None, BY_HOST],
     "old": [BY_HOST, BY_HOST],
     "named": [Partition("_name"), Partition("le")],
 }
