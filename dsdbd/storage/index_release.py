@@ -6,6 +6,7 @@ import gc
 import math
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -13,6 +14,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from dsdbd.storage.catalog.largest_measurement import describe_largest
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.catalog.series_memory import FULL_FRACTION
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle
@@ -133,9 +135,9 @@ class IndexRelease:
         while not self._closing.wait(_RELEASE_INTERVAL_S):
             self.run_once()
 
-    def active_bytes(self) -> int:
-        """Return the index memory of the shards that are actively receiving writes."""
-        return sum(map(_size_bytes, _by_catalog(list(self._active()))))
+    def active_bytes(self) -> Counter[str]:
+        """Return the index memory of the shards that are actively receiving writes, by database."""
+        return _bytes_by_database(list(self._active()))
 
     def _active(self) -> set[Shard]:
         return active_shards(filter(None, map(self._find, {*self._written, *self._changes})), time.monotonic())
@@ -194,15 +196,25 @@ class IndexRelease:
         # Cold shards come first, because unloading them may make it unnecessary to rebuild a catalog.
         groups.sort(key=lambda group: group[0].state.is_resident)
         results = [self._attempt(partial(self._release_group, group, active), failures) for group in groups]
-        if self._would_fill(list(active)):
-            self._memory.is_full |= self._would_fill(self._still_written(active)) and all(results)
-        else:
-            self._memory.is_full, self._crowded_s = False, {}
+        unreleased = {group[0].key.database for group, is_done in zip(groups, results, strict=True) if not is_done}
+        self._attempt(partial(self._update_full_databases, active, unreleased), failures)
         if not self._collect_garbage(shards) or not all(results):
             self.is_due = True
 
-    def _would_fill(self, shards: Sequence[Shard]) -> bool:
-        return sum(map(_size_bytes, _by_catalog(shards))) >= self._memory.limit_bytes * FULL_FRACTION
+    def _update_full_databases(self, active: set[Shard], unreleased: set[str]) -> bool:
+        """Decide which databases lose their new series. The ``unreleased`` databases may still get memory back."""
+        memory = self._memory
+        over = memory.over_share(_bytes_by_database(list(active)))
+        full = {name: cause for name, cause in memory.full_databases.items() if name in over}
+        if over:
+            lasting = self._still_written({one for one in active if one.key.database in over})
+            lasting += [one for one in active if one.key.database not in over]
+            for name in memory.over_share(_bytes_by_database(lasting)) - unreleased - set(full):
+                full[name] = describe_largest({one.state.catalog for one in active if one.key.database == name})
+        else:
+            self._crowded_s = {}
+        memory.full_databases = full
+        return True
 
     def _still_written(self, active: set[Shard]) -> list[Shard]:
         """Return the active shards, except in retention policies whose writes may have moved on to another shard.
@@ -316,6 +328,13 @@ def _by_catalog(shards: Sequence[Shard]) -> list[list[Shard]]:
     for shard in shards:
         groups.setdefault(shard.state.catalog, []).append(shard)
     return list(groups.values())
+
+
+def _bytes_by_database(shards: Sequence[Shard]) -> Counter[str]:
+    sizes: Counter[str] = Counter()
+    for group in _by_catalog(shards):
+        sizes[group[0].key.database] += _size_bytes(group)
+    return sizes
 
 
 def _size_bytes(shards: Sequence[Shard]) -> int:

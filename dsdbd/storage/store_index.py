@@ -52,11 +52,20 @@ class StoreIndex:
 
     @property
     def accepts_new_series(self) -> bool:
-        """Whether writes may create series. Only the shards that receive the current writes count."""
+        """Whether all databases may create series. Only the shards that receive the current writes count."""
         memory = self.memory
         return not memory.is_full and (
-            memory.used_bytes() < memory.limit_bytes or self.release.active_bytes() < memory.limit_bytes
+            memory.used_bytes() < memory.limit_bytes or self.release.active_bytes().total() < memory.limit_bytes
         )
+
+    def has_room_for(self, database: str) -> bool:
+        """Return True if writes to a database may create series."""
+        if self.accepts_new_series:
+            return True
+        if database in self.memory.full_databases:
+            return False
+        active_bytes = self.release.active_bytes()
+        return database not in self.memory.over_share(active_bytes) and self.memory.can_lend(active_bytes)
 
     def move_to_new_catalog(self, shards: Sequence[Shard]) -> None:
         """Flush and unload shards of one retention policy, and give them a new, empty series catalog.
@@ -114,7 +123,7 @@ class StoreIndex:
         ``series`` holds the series keys by measurement. This call blocks. Raises OSError or Overloaded.
         """
         shard.open_for_writes()
-        state, is_limited = shard.state, not self.accepts_new_series
+        state, is_limited = shard.state, not self.has_room_for(shard.key.database)
         if not state.is_numbered and (is_limited or (shard.was_moved and state.is_resident)):
             if is_limited:
                 self.memory.check_read_limit(shard.shard_id)

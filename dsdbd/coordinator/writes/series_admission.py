@@ -1,9 +1,10 @@
 """Decides whether a client's write may create series, before any replica stores it.
 
-An owner rejects new series when its series index is full or a database has reached ``[data] series-limit``. It does
-not reject the batch itself, because replicas would then diverge, and a hint could never be delivered. Instead, the
-coordinator asks the owners first, and drops the same points for all of them. Hints, repair, shard moves and restores
-are not checked, and neither are series that the owners are known to have (``known_series``).
+An owner rejects the new series of a database that has used its fair share of a full series index, or has reached
+``[data] series-limit``. It does not reject the batch itself, because replicas would then diverge, and a hint could
+never be delivered. Instead, the coordinator asks the owners first, and drops the same points for all of them. Hints,
+repair, shard moves and restores are not checked, and neither are series that the owners are known to have
+(``known_series``).
 
 Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
 """
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 import numpy as np
+import structlog
 
 from dsdbd.cluster.health import WARN, Check
 from dsdbd.cluster.metadata_catch_up import reach_index
@@ -33,6 +35,7 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
 from dsdbd.model.point_sets import columns_of, count_rows, drop_matching, series_by_measurement, series_keys, times_of
+from dsdbd.system.memory.fair_share import over_fair_share
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -42,10 +45,11 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.meta.state import MetaState, RetentionPolicy, Shard
+    from dsdbd.meta.state import Database, MetaState, RetentionPolicy, Shard
     from dsdbd.model.columns import Bools, Points
     from dsdbd.storage import Store
 
+log = structlog.get_logger("write")
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
 _MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
@@ -63,21 +67,28 @@ _KNOWN_FRACTION = 0.1
 """The memory limit for the hashes of known series, as a fraction of the series index budget."""
 
 
-def schema_bytes(state: MetaState) -> int:
-    """Return the estimated memory used by the measurement and field names in all retention policies."""
+def _schema_bytes(database: Database) -> int:
+    """Return the estimated memory used by the measurement and field names of a database."""
     return sum(
         _MEASUREMENT_BYTES + len(name) + _FIELD_BYTES * len(fields) + sum(map(len, fields))
-        for database in state.databases.values()
         for policy in database.policies.values()
         for name, fields in policy.schema.items()
     )
 
 
+def _describe_schema(database: Database) -> str:
+    counts = [(len(fields), name) for policy in database.policies.values() for name, fields in policy.schema.items()]
+    fields, name = max(counts)
+    return f'it has {len(counts)} measurements, of which "{name:.200}" has the most fields ({fields})'
+
+
 class SchemaSize:
     """A cached estimate of the memory that measurement and field names use. Must be used on the event loop."""
 
-    def __init__(self) -> None:
-        self.size_bytes = 0
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self.full_databases: dict[str, str] = {}
+        """The databases that have used their share of the limit, each with a description of the cause."""
         self._index = -1
         self._next_s = 0.0
 
@@ -89,7 +100,9 @@ class SchemaSize:
 
     def _count(self, state: MetaState) -> None:
         started_s = time.thread_time()
-        self.size_bytes = schema_bytes(state)
+        sizes = {name: _schema_bytes(database) for name, database in state.databases.items()}
+        over = over_fair_share(sizes, self.limit_bytes)
+        self.full_databases = {name: _describe_schema(state.databases[name]) for name in over}
         self._next_s = time.monotonic() + max(_MIN_INTERVAL_S, _INTERVAL_FACTOR * (time.thread_time() - started_s))
 
 
@@ -142,7 +155,8 @@ class SeriesAdmission:
         self._storage = storage
         self._detector = detector
         self._metadata_index = -1
-        self._schema = SchemaSize()
+        self._logged: dict[str, str] = {}
+        self._schema = SchemaSize(node.memory.limit_bytes(Share.SERIES, _SCHEMA_FRACTION))
         self.rejected_points = Counter({LIMIT: 0, MEMORY: 0})
         self.known = KnownSeries(node.memory.limit_bytes(Share.SERIES, _KNOWN_FRACTION))
         node.memory.track(Share.SERIES, self.known.size_bytes)
@@ -165,7 +179,9 @@ class SeriesAdmission:
     def _checks(self) -> Iterator[Check]:
         store = self._storage.opened
         if store is not None and not store.index.accepts_new_series:
-            yield Check("series", WARN, f"new series are rejected: {self._memory_reason(store)}")
+            # Anyone can read /health, so only the log and the writers get the names.
+            reason = self._memory_reason(store, "a database", "the log names it")
+            yield Check("series", WARN, f"new series are rejected: {reason}")
 
     # --- the coordinator
 
@@ -209,18 +225,19 @@ class SeriesAdmission:
     async def filter_new_fields(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        """Drop points with a new measurement or field if the memory limit for names in the metadata is reached."""
+        """Drop points with a new measurement or field if the database has used its share of the memory for names."""
         await self._schema.update(self._node.metadata.state)
-        max_bytes = self._node.memory.limit_bytes(Share.SERIES, _SCHEMA_FRACTION)
-        if self._schema.size_bytes < max_bytes or database == self._node.config.monitor.store_database:
+        max_bytes, cause = self._schema.limit_bytes, self._schema.full_databases.get(database)
+        if cause is None or database == self._node.config.monitor.store_database:
             return points, []
         rows = count_rows(points)
         remaining = await run_or_offload(rows, _without, points, frozenset(), policy)
         count = rows - count_rows(remaining)
         reason = (
             f"cannot create a measurement or field: measurement and field names have used their {max_bytes >> 20} "
-            "MiB share of the memory budget; give the node more memory ([data] max-memory), or remove "
-            "measurements that you no longer need with DROP MEASUREMENT"
+            f'MiB share of the memory budget, and database "{database}" has used its fair part: {cause}; write fewer '
+            "distinct names, give the node more memory ([data] max-memory), or remove measurements that you no longer "
+            "need with DROP MEASUREMENT"
         )
         return remaining, [DroppedPoints(reason, count, MEMORY)] if count else []
 
@@ -315,14 +332,17 @@ class SeriesAdmission:
 
     def _verdict(self, store: Store, place: lookups.ShardPlace, request: SeriesRequest, now_ns: int) -> SeriesVerdict:
         memory, limit = store.index.memory, self._node.config.data.series_limit
+        # Read this first, because the series on disk are only looked up if the database has no room.
+        cause = memory.full_databases.get(database := place.database.name)
         known = store.indexed_series(key_of(place), request.series)
-        if memory.is_full:
-            return SeriesVerdict(known.tobytes(), (~known).tobytes(), MEMORY, self._memory_reason(store))
-        if not store.index.accepts_new_series and not known.all():
-            raise Overloaded(
-                f"nothing was stored: the series index of data node {self._node.data_id} has reached its limit of "
-                f"{memory.limit_bytes >> 20} MiB and is releasing memory; retry later"
-            )
+        if cause is not None:
+            if self._logged.get(database) is not cause:
+                self._logged[database] = cause
+                log.warning("database has used its share of the series index", database=database, reason=cause)
+            reason = self._memory_reason(store, f'database "{database}"', cause)
+            return SeriesVerdict(known.tobytes(), (~known).tobytes(), MEMORY, reason)
+        if not known.all() and not store.index.has_room_for(database):
+            raise Overloaded(f"nothing was stored: {self._wait_reason(store)}")
         if not limit:
             return SeriesVerdict(known.tobytes())
         keys = [one for some in request.series.values() for one in some]
@@ -340,11 +360,19 @@ class SeriesAdmission:
         )
         return SeriesVerdict(known.tobytes(), rejected.tobytes(), LIMIT, reason)
 
-    def _memory_reason(self, store: Store) -> str:
+    def _memory_reason(self, store: Store, who: str, cause: str) -> str:
         return (
             f"the series index of data node {self._node.data_id} has used its {store.index.memory.limit_bytes >> 20} "
-            "MiB share of the memory budget; give the node more memory ([data] max-memory), shorten the SHARD DURATION "
-            "of the retention policy, or write fewer distinct tag values"
+            f"MiB share of the memory budget, and {who} has used its fair part: {cause}; write fewer "
+            "distinct tag values, shorten the SHARD DURATION of the retention policy, or give the node more memory "
+            "([data] max-memory)"
+        )
+
+    def _wait_reason(self, store: Store) -> str:
+        return (
+            f"the series index of data node {self._node.data_id} has reached its limit of "
+            f"{store.index.memory.limit_bytes >> 20} MiB and is releasing memory; retry later, and if this persists, "
+            "give the node more memory ([data] max-memory)"
         )
 
 

@@ -94,6 +94,11 @@ class CatalogEntry:
         new = self._new  # read before ``_index``: building the index resets ``_new``
         return len(new) if self._index is None else len(self._index)
 
+    def size_bytes(self) -> int:
+        """Return the memory used by the measurement's series."""
+        new = list(self._new)  # read before ``_index``: building the index resets ``_new``
+        return sum(map(len, new)) + _KEY_BYTES * len(new) if self._index is None else self._index.size_bytes()
+
     @property
     def rows_changed(self) -> int:
         """A counter that changes whenever the rows of this measurement change in any shard."""
@@ -273,6 +278,10 @@ class SeriesCatalog:
     def find(self, measurement: str) -> CatalogEntry | None:
         """Return the ``CatalogEntry`` that holds a measurement's series, or None if the measurement is unknown."""
         return self._entries.get(measurement)
+
+    def measurement_sizes(self) -> dict[str, int]:
+        """Return the memory used by the series of each measurement, in bytes."""
+        return {name: entry.size_bytes() for name, entry in self._entries.copy().items()}
 
     def note_changes(self, measurements: Int64s) -> None:
         """Record that the rows of the measurements with the given IDs may have changed."""

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from dsdbd.errors import Overloaded
 from dsdbd.storage.index.accounting import KeyCaches, Meter, OwnedMeter
+from dsdbd.system.memory.fair_share import over_fair_share
 
 _RELEASE_FRACTION = 0.6
 """The fraction of the series index memory limit above which shards that are not being written are unloaded."""
@@ -23,13 +26,13 @@ class SeriesMemory:
 
     Attributes:
         limit_bytes: The share of the series index in the memory budget.
-        is_full: Whether the actively written shards leave no memory for new series.
+        full_databases: The databases that have used their share of a full index, each with a description of the cause.
         key_caches: The limit of the key caches, which are not included in ``limit_bytes``.
     """
 
     def __init__(self, limit_bytes: int, key_cache_bytes: int) -> None:
         self.limit_bytes = limit_bytes
-        self.is_full = False
+        self.full_databases: dict[str, str] = {}
         self.key_caches = KeyCaches(key_cache_bytes)
         self._total = Meter()
 
@@ -40,6 +43,24 @@ class SeriesMemory:
     def used_bytes(self) -> int:
         """Return the memory used by the series index, in bytes."""
         return self._total.size_bytes
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the actively written shards leave no memory for the new series of some database."""
+        return bool(self.full_databases)
+
+    def over_share(self, active_bytes: Mapping[str, int]) -> set[str]:
+        """Return the databases that have used their share of the index, given the memory of their active shards."""
+        return over_fair_share(active_bytes, self.limit_bytes * FULL_FRACTION)
+
+    def can_lend(self, active_bytes: Mapping[str, int]) -> bool:
+        """Return True if the databases that are within their shares may grow a full index further.
+
+        Memory cannot be taken back from a database while it writes its series, so the others use the headroom. One
+        database cannot use that up, even if hints and shard moves, which are never rejected, take it beyond the limit.
+        """
+        total_bytes = sum(min(size_bytes, self.limit_bytes) for size_bytes in active_bytes.values())
+        return total_bytes < _READ_LIMIT_FACTOR * self.limit_bytes
 
     @property
     def is_short(self) -> bool:

@@ -72,6 +72,10 @@ class SeriesIndex:
         cached = len(self._cache) * (160 + len(next(iter(self._cache), b"")))
         return self._columns.size_bytes + self._table.size_bytes + cached
 
+    def value_counts(self) -> dict[str, int]:
+        """Return the number of distinct values of each tag key."""
+        return {name: len(values) for name, values in self._columns.dictionaries.copy().items()}
+
     # --- adding
 
     def number(self, key: bytes, *, may_cache: bool = True) -> int:
