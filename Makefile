@@ -92,6 +92,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.tsbs --ingest --queries --restart --mixed --one-point --hours 12 --runs 10 --budget-s 1
 	$(BIN)/python -m benchmarks.tsbs --disk
 	$(BIN)/python -m benchmarks.scale
+	$(BIN)/python -m benchmarks.fairness
 	$(BIN)/python -m benchmarks.household
 	$(BIN)/python -m benchmarks.downsampling
 	$(BIN)/python -m benchmarks.downsampling --series 1

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.health import HealthRegistry
-from dsdbd.cluster.load.query_turns import QueryTurns
+from dsdbd.cluster.load.query_scheduler import QueryScheduler
 from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.meta.state import lookups
 from dsdbd.system.memory.memory_budget import MemoryBudget
+from dsdbd.system.process.control_group import cpu_count
 from dsdbd.system.process.loop_lag import LoopLag
 
 if TYPE_CHECKING:
@@ -80,7 +81,8 @@ class LocalNode(msgspec.Struct, dict=True):
         self._saving_identity = asyncio.Lock()
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.health.register_warnings("memory", self.memory.problems)
-        self.query_turns = QueryTurns(lambda: len(self.metadata.state.data_nodes) > 1)
+        self.scheduler = QueryScheduler(cpu_count(), lambda: len(self.metadata.state.data_nodes) > 1)
+        self.query_turns = self.scheduler.turns
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 

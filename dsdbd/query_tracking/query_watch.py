@@ -19,7 +19,7 @@ log = structlog.get_logger("query")
 
 
 class QueryWatch:
-    """A context manager that unregisters a running query and cancels its ``timers`` on exit."""
+    """A context manager that schedules a running query. On exit, it unregisters it and cancels its ``timers``."""
 
     def __init__(
         self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Callable[[], bool]
@@ -31,6 +31,7 @@ class QueryWatch:
         self._cancelled = cancelled
 
     def __enter__(self) -> Self:
+        self._job = self._node.scheduler.begin(self._running.tenant)
         settings = self._node.config.cluster
         if timeout_s := settings.query_timeout_s:
             self.time_out_after(timeout_s)
@@ -45,6 +46,7 @@ class QueryWatch:
     def __exit__(self, *_: object) -> None:
         for timer in self.timers:
             timer.cancel()
+        self._node.scheduler.end(self._job)
         clock = self._node.clock
         self._queries.end(self._running, clock.monotonic_s(), clock.now_ns(), is_broken_off=self._cancelled())
 

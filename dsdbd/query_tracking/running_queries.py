@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.cluster.load.fair_slots import Holdings
 from dsdbd.cluster.membership.messages import QueryActivity
 from dsdbd.errors import Overloaded, RequestError
 from dsdbd.limits import MAX_RUNNING_QUERIES
@@ -17,6 +18,7 @@ from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
 from dsdbd.query.cancel import StopReason
 from dsdbd.query_tracking.slow_queries import SlowQueries
+from dsdbd.system.process.query_job import Tenant
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
 
 _RUNNING, _KILLED = "running", "killed"
 _ENDS: dict[StopReason | None, str] = {StopReason.INTERRUPTED: "killed", StopReason.TIMED_OUT: "timed out"}
+_MAX_USER_CHARS = 200
+"""The part of a user's name that distinguishes tenants. It is sent to other nodes in a URL."""
 _UNITS_NS = (10**9, 10**6, 10**3)
 
 Row = tuple[int, str, str, str, str]
@@ -51,6 +55,7 @@ class RunningQuery(msgspec.Struct, eq=False):
 
     If unset, the query is visible only to its own user and to administrators.
     """
+    tenant: Tenant = msgspec.field(default_factory=Tenant)
     ended_by: StopReason | None = None
     """The reason why the query was cancelled; None if it has not been cancelled."""
 
@@ -60,6 +65,7 @@ class RunningQueries:
 
     def __init__(self) -> None:
         self._queries: dict[int, RunningQuery] = {}
+        self._held = Holdings()
         self._last = 0
         self._finished = self._killed = self._timed_out = self._refused = 0
         self._duration_s = 0.0
@@ -81,25 +87,30 @@ class RunningQueries:
         """Register a query. ``most`` is the maximum number of concurrent queries, or 0 for no limit.
 
         Raises QueryCancelled if that limit is reached. Queries with ``reads_points`` set are also subject to a built-in
-        concurrency limit, and raise Overloaded if it is reached.
+        concurrency limit, and raise Overloaded if it is reached. A user or database whose share of a limit is held by
+        another may exceed that limit.
         """
-        if 0 < most <= len(self._queries):
+        named = databases() if not database and databases is not None and reads_points else None
+        tenant = Tenant(user[:_MAX_USER_CHARS] or address, named[0] if named else database)
+        if most and not self._held.admits(tenant, most, spare=most):
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
-        if reads_points and len(self._queries) >= MAX_RUNNING_QUERIES:
+        if reads_points and not self._held.admits(tenant, MAX_RUNNING_QUERIES, spare=MAX_RUNNING_QUERIES // 4):
             self._refused += 1
             raise Overloaded(
                 f"the query was rejected because {MAX_RUNNING_QUERIES} queries are running or waiting on this node "
                 "(MAX_RUNNING_QUERIES); retry later, or find the cause with SHOW QUERIES"
             )
         self._last += 1
-        query = RunningQuery(self._last, text, database, now_s, stop, user, address, databases)
+        query = RunningQuery(self._last, text, database, now_s, stop, user, address, databases, tenant)
+        self._held.add(tenant, 1)
         self._queries[query.qid] = query
         return query
 
     def end(self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False) -> None:
         """Unregister a query. ``is_broken_off`` indicates that the client did not receive the complete response."""
         if self._queries.pop(query.qid, None) is not None:
+            self._held.add(query.tenant, -1)
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
             self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)

@@ -303,6 +303,7 @@ class ContinuousQueries(LeaderJob):
         )
         timeout_s = node.config.cluster.query_timeout_s
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
+        job = node.scheduler.begin(running.tenant)
         try:
             into = self._into(recomputed=recomputed)
             written = await into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
@@ -312,6 +313,7 @@ class ContinuousQueries(LeaderJob):
         finally:
             if timer is not None:
                 timer.cancel()
+            node.scheduler.end(job)
             queries.end(running, node.clock.monotonic_s(), node.clock.now_ns())
         check_no_schema_change(node.metadata.state, select)  # It may have started during the run.
         if reason := cancelled.options.downsampled:

@@ -21,11 +21,13 @@ from dsdbd.sql.execution.execution import Execution
 from dsdbd.sql.execution.lookup import TableLookup
 from dsdbd.sql.execution.reads import Reads
 from dsdbd.sql.execution.spool import Spool
-from dsdbd.sql.execution.worker_pool import WorkerPool
+from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
 from dsdbd.sql.execution.worker_setup import temp_root
 from dsdbd.sql.interface import Description, SqlError, SqlResult
 from dsdbd.sql.parameter_codec import encode_value
 from dsdbd.sql.system_tables import SystemTables
+from dsdbd.system.memory.query_memory import Claim
+from dsdbd.system.process.query_job import current_job
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
@@ -150,13 +152,17 @@ class SqlEngine:
 
         tracking = stack.enter_context(contextlib.ExitStack())
         tracking.enter_context(self._tracked(text, session, cancelled, stop))
-        lease = await self._pool.acquire((session.user, session.dialect), session.user or session.address, cancelled)
-        reads = Reads(self._reader.rows, self._node.query_turns, session.shards, options, is_lazy=is_lazy)
+        job = current_job.get()
+        lease = await self._pool.acquire(Owner(job.tenant, session.dialect), cancelled)
+        reads = Reads(self._reader.rows, self._node.scheduler, session.shards, options, is_lazy=is_lazy)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
         spool = Spool(temp_root(config))
         self._spools.add(spool)
         conversation = Conversation(lease.worker, lookup, reads)
-        execution = Execution(lease, conversation, cancelled, self._threads, spool, self._spools)
+        claim = Claim(self._reader.memory, job)
+        execution = Execution(
+            lease, conversation, cancelled, self._threads, spool, self._spools, self._node.scheduler, claim
+        )
         execution.on_freed = tracking.close
         stack.callback(execution.close)
         return execution

@@ -10,8 +10,10 @@ take all the steps that are ready. The pause is short, so a write that waits for
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
+
+from dsdbd.cluster.load.fair_slots import FairQueue
+from dsdbd.system.process.query_job import current_job
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,7 +33,7 @@ _CLUSTER = _Pace(1, 0.002)
 
 
 class QueryTurns:
-    """Decides when the queries of a node start. Must be used on the event loop."""
+    """Decides when the queries of a node start, in turn by user and database. Must be used on the event loop."""
 
     def __init__(self, is_cluster: Callable[[], bool]) -> None:
         self._is_cluster = is_cluster
@@ -39,8 +41,8 @@ class QueryTurns:
         self._started = 0
         """The number of queries in the current turn, which includes its pause."""
         self._pause: asyncio.TimerHandle | None = None
-        self._for_clients: deque[asyncio.Future[None]] = deque()
-        self._for_peers: deque[asyncio.Future[None]] = deque()
+        self._for_clients = FairQueue()
+        self._for_peers = FairQueue()
         self._queues = [self._for_peers, self._for_clients]
         """The queues alternate, so that a backlog of this node's clients does not stall the queries of other nodes."""
 
@@ -61,8 +63,7 @@ class QueryTurns:
         """Return None if a query may start now, and otherwise a future to await, which may be cancelled."""
         loop = asyncio.get_running_loop()
         if self._is_full() or self._for_clients or self._for_peers:
-            (self._for_peers if is_for_peer else self._for_clients).append(turn := loop.create_future())
-            return turn
+            return (self._for_peers if is_for_peer else self._for_clients).add(current_job.get().tenant)
         if not self._started:
             loop.call_soon(self._end_turn)
         self._started += 1
@@ -83,8 +84,7 @@ class QueryTurns:
     def _start_turn(self) -> None:
         self._started, self._pause = 0, None
         while (queue := self._queues[0] or self._queues[1]) and not self._is_full():
-            if not (turn := queue.popleft()).done():
-                turn.set_result(None)
+            if queue.serve(next(queue.tenants())):
                 self._started += 1
                 self._queues.reverse()
         if self._started:

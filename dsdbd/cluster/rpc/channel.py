@@ -11,9 +11,11 @@ import time
 from typing import TYPE_CHECKING
 
 from dsdbd import limits
+from dsdbd.cluster.load.fair_slots import FairSlots
 from dsdbd.cluster.rpc.circuit_breaker import CircuitBreaker
 from dsdbd.cluster.rpc.connection import PeerConnection, connect
 from dsdbd.errors import ShardUnavailable, WrongNode
+from dsdbd.system.process.query_job import current_job
 
 if TYPE_CHECKING:
     import socket
@@ -92,7 +94,7 @@ class Channel:
         self.busy = 0
         """The number of requests that are in flight or queued."""
         self._security = security
-        self._slots = asyncio.Semaphore(connections)
+        self._slots = FairSlots(connections, spare=connections if lane is Lane.READ else 0)
         self._waiting = 0
         self._in_flight: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()
@@ -177,7 +179,7 @@ class Channel:
         self.busy -= 1
         self._in_flight.discard(limit)
         if has_slot:
-            self._slots.release()
+            self._slots.release(current_job.get().tenant)
         if not has_slot or not (error is None or isinstance(error, Exception)):
             self.breaker.gave_up()
         elif not isinstance(error, PeerUnreachable):
@@ -190,8 +192,7 @@ class Channel:
             self.breaker.failed(time.monotonic())
 
     async def _acquire_slot(self, timeout_s: float) -> None:
-        if not self._slots.locked():
-            await self._slots.acquire()
+        if self._slots.try_acquire(tenant := current_job.get().tenant):
             return
         if self._waiting >= limits.MAX_PEER_REQUESTS_WAITING:
             raise PeerUnreachable(
@@ -201,7 +202,7 @@ class Channel:
         self._waiting += 1
         try:
             async with asyncio.timeout(timeout_s):
-                await self._slots.acquire()
+                await self._slots.acquire(tenant)
         except TimeoutError:
             raise PeerUnreachable(
                 f"timed out after {timeout_s:g}s waiting for earlier requests to {self.address} to finish", sent=False

@@ -114,7 +114,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-concurrent-queries",
             0,
-            "Maximum concurrent queries on this node; additional queries are rejected. 0: no limit.",
+            "Maximum concurrent queries on this node; additional queries are rejected, unless another user or "
+            "database holds their share. 0: no limit.",
             least=0,
             most=1_000_000,
             unit="queries",
@@ -308,7 +309,8 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-concurrent-queries",
             4,
-            "Maximum concurrent SQL statements on this node; additional statements are queued.",
+            "Maximum concurrent SQL statements on this node; additional statements are queued. One more can run if "
+            "another user or database holds its share.",
             least=1,
             most=64,
             unit="queries",

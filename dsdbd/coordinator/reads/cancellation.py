@@ -13,6 +13,7 @@ from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.query.cancel import StopReason
 from dsdbd.query.select_limits import PointBudget
+from dsdbd.system.process.query_job import checkpoint
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -80,7 +81,8 @@ class Cancellation:
         return query.QueryCancelled(str(self.reason), self.reason if isinstance(self.reason, StopReason) else None)
 
     def __call__(self) -> bool:
-        """Return True if the query has been cancelled."""
+        """Return True if the query has been cancelled. In a query thread, this is also a ``checkpoint``."""
+        checkpoint()
         return self._set
 
     def observed(

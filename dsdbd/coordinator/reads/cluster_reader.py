@@ -21,6 +21,7 @@ from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
 from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries, are_partitioned
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
+from dsdbd.coordinator.reads.read_origin import parse_origin
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
 from dsdbd.errors import ShardUnavailable, Unavailable
@@ -305,9 +306,21 @@ class ClusterReader:
 
     # --- reading local shards
 
-    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
-        """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
-        request = decode_request(body, ReadRequest)
+    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind, origin: str) -> bytes:
+        """Respond to another coordinator's request for shards that this node owns. Raises Unavailable.
+
+        ``origin`` is the part of the query string that tells whose query the request belongs to.
+        """
+        request, scheduler = decode_request(body, ReadRequest), self._node.scheduler
+        job = scheduler.begin(*parse_origin(origin, request.database))
+        try:
+            if (turn := scheduler.turns.request(is_for_peer=True)) is not None:
+                await cancelled.guard(turn)
+            return await self._serve(request, cancelled, when_behind)
+        finally:
+            scheduler.end(job)
+
+    async def _serve(self, request: ReadRequest, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
         if request.kind == "statement":
             # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
             return ENCODED_NO_RESULT

@@ -29,6 +29,7 @@ from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.outcomes import NoResult, UnknownReadKind, read_result
 from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
+from dsdbd.coordinator.reads.read_origin import origin_parameters
 from dsdbd.coordinator.reads.replica_health import fewest_owners
 from dsdbd.errors import (
     DSDBError,
@@ -392,7 +393,7 @@ class ScatterGather:
             raise ShardUnavailable(f"data node {owner} is not registered")
         body = encode(msgspec.structs.replace(request, metadata_index=node.metadata.state.index))
         timeout_s = node.config.cluster.shard_mapper_timeout_s
-        path = f"/internal/read?{when_behind}"
+        path = f"/internal/read?{when_behind}{origin_parameters(node.metadata.state)}"
         try:
             response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except UnknownReadKind as error:

@@ -72,7 +72,8 @@ class SelectExecutor:
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
         self.health = health
-        self._threads = threads = QueryThreads(node.memory, node.query_turns)
+        self._threads = threads = QueryThreads(node.memory, node.scheduler)
+        self.memory = threads.memory
         self.work = threads.run
         self.cluster = cluster = ClusterReader(node, storage, health, repair.read_repair, threads)
         self._recent_schemas = prefetch.RecentSchemas()

@@ -14,6 +14,7 @@ from aiohttp import set_zlib_backend
 from isal import isal_zlib
 
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S
+from dsdbd.system.process.query_job import checkpoint
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterator
@@ -118,6 +119,7 @@ def next_block(chunks: Iterator[bytes]) -> bytes:
     """
     block = bytearray()
     for chunk in chunks:
+        checkpoint()
         block += chunk
         if len(block) >= _BLOCK_BYTES:
             break

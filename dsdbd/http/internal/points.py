@@ -95,26 +95,22 @@ class PointHandlers:
         """Run a step of downsampling on a local shard."""
         return await respond_when_done(request, serve_step(self._services, body))
 
-    async def serve_read(self, body: bytes, *, when_behind: WhenBehind) -> bytes:
+    async def serve_read(self, body: bytes, *, when_behind: WhenBehind, origin: str) -> bytes:
         """Read shards. Cancelling the call also stops its worker thread."""
         cancelled = Cancellation()
         try:
-            return await self._read_in_turn(body, cancelled, when_behind)
+            return await self._reader.cluster.serve(body, cancelled, when_behind, origin)
         except BaseException:
             cancelled.cancel()
             raise
-
-    async def _read_in_turn(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
-        if (turn := self._node.query_turns.request(is_for_peer=True)) is not None:
-            await cancelled.guard(turn)
-        return await self._reader.cluster.serve(body, cancelled, when_behind)
 
     async def read(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Read shards for a coordinator, and cancel the read if the coordinator disconnects."""
         cancelled = Cancellation()
         with cancel_when_gone(request, cancelled):
-            when_behind = next(one for one in WhenBehind if one in request.query_string)
-            work = asyncio.create_task(self._read_in_turn(body, cancelled, when_behind))
+            parameters = request.rel_url.raw_query_string
+            when_behind = next(one for one in WhenBehind if one in parameters)
+            work = asyncio.create_task(self._reader.cluster.serve(body, cancelled, when_behind, parameters))
             # Mark the exception as retrieved, because nothing awaits the task if the coordinator has disconnected.
             work.add_done_callback(lambda task: task.cancelled() or task.exception())
             try:

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
-_READ = re.compile(rf"/internal/read(?:\?({WhenBehind.REFUSE}|{WhenBehind.READ}))?")
+_READ = re.compile(rf"/internal/read(?:\?({WhenBehind.REFUSE}|{WhenBehind.READ})(&.*)?)?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
 
@@ -167,7 +167,7 @@ class NodeApi:
 
     def _start_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
-        return functools.partial(self._points.serve_read, when_behind=WhenBehind(path[1] or ""))
+        return functools.partial(self._points.serve_read, when_behind=WhenBehind(path[1] or ""), origin=path[2] or "")
 
     def _start_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)

@@ -19,7 +19,7 @@ from dsdbd.promql.reading.samples import Samples
 
 _BLOCK_WINDOWS = 1 << 15
 """The number of windows per block, chosen so that the temporary arrays fit in the CPU cache."""
-_BLOCK_SAMPLES = 1 << 20
+_BLOCK_SAMPLES = 1 << 18
 
 
 class Windows(NamedTuple):

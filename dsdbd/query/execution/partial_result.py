@@ -17,6 +17,7 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.schema import MeasurementSchema
 from dsdbd.query.tables.table import Table, concat_tables, sort_table
 from dsdbd.system.memory import query_memory
+from dsdbd.system.process.query_job import checkpoint
 
 _FOLD_ROWS = 1 << 20
 """The number of newly collected aggregate state rows that triggers a merge."""
@@ -114,6 +115,7 @@ class PartialCollector(msgspec.Struct):
 
     def _merge_tables(self, position: int, tables: list[Table]) -> Table:
         table = concat_tables(tables)
+        checkpoint()
         if self.plan.calls:
             return aggregates.merge(self.plan, self.plan.calls[position], table)
         return limit_rows(self.plan, sort_table(table))

@@ -27,6 +27,7 @@ from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.tables.groups import group_order
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table, sort_table
+from dsdbd.system.process.query_job import checkpoint
 
 _NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 _COMPARABLE = _NUMBERS | {FieldType.BOOLEAN}
@@ -217,6 +218,7 @@ def _sorted_runs(values: Any, starts: Int64s, lengths: Int64s) -> Any:
     values = values.copy()
     # For long runs, sorting each one costs less than sorting all rows by run and value.
     for start, length in zip(starts.tolist(), lengths.tolist(), strict=True):
+        checkpoint()
         values[start : start + length].sort()
     return values
 

@@ -19,6 +19,7 @@ from dsdbd.query.tables.sorting import (
     stable_order,
     take_strings,
 )
+from dsdbd.system.process.query_job import checkpoint
 
 _MAX_SERIES_WITHOUT_ARROW = 64
 _STRING = pa.string()
@@ -189,4 +190,5 @@ def group_order(groups: GroupSet, group: Int32s, bucket: Int64s, interval_ns: in
             order: Int64s = np.lexsort((bucket, group))
             return order
         key, bound = key * buckets + (bucket - first) // interval_ns, bound * buckets
+    checkpoint()
     return stable_order(key, bound)

@@ -10,6 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Int32s, Int64s
+from dsdbd.system.process.query_job import checkpoint
 
 _KEY_BOUND = 1 << 62
 _STRINGS_PER_BATCH = 10_000
@@ -50,7 +51,9 @@ def stable_order(key: Int64s, bound: int) -> Int64s | None:
     bits = size.bit_length()
     if bound << bits < _KEY_BOUND:
         packed = (key << bits) | np.arange(size, dtype=np.int64)
+        checkpoint()
         packed.sort()
+        checkpoint()
         order: Int64s = packed & ((1 << bits) - 1)
         return order
     return np.argsort(key, kind="stable")

@@ -15,6 +15,7 @@ from dsdbd.model.scan import KeyColumn
 from dsdbd.query.tables.column_ops import concat, is_dictionary
 from dsdbd.query.tables.groups import GroupSet, merge_groups
 from dsdbd.query.tables.sorting import merge_sorted_dictionaries, number_distinct_rows, run_starts, sorted_dictionary
+from dsdbd.system.process.query_job import checkpoint
 
 _KEY_BYTES = 24
 """The bytes per row for the group, bucket, timestamp and series columns."""
@@ -54,16 +55,14 @@ class Table(msgspec.Struct, frozen=True):
 
     def take(self, rows: Int64s) -> Table:
         """Return the rows at the given indices, in that order."""
-        columns = {name: column.take(rows) for name, column in self.columns.items()}
-        return Table(
-            self.groups,
-            self.series_keys,
-            self.group[rows],
-            self.bucket[rows],
-            self.time[rows],
-            self.series[rows],
-            columns,
-        )
+        columns, keys = {}, list[Any]()
+        for name, column in self.columns.items():
+            checkpoint()
+            columns[name] = column.take(rows)
+        for key in (self.group, self.bucket, self.time, self.series):
+            checkpoint()
+            keys.append(key[rows])
+        return Table(self.groups, self.series_keys, keys[0], keys[1], keys[2], keys[3], columns)
 
     def where(self, mask: Bools) -> Table:
         """Return the rows for which ``mask`` is True."""
@@ -89,16 +88,22 @@ def concat_tables(tables: Sequence[Table]) -> Table:
         return tables[0]
     groups, group_maps = merge_groups([table.groups for table in tables])
     series_keys, key_maps = merge_sorted_dictionaries([table.series_keys for table in tables])
+    checkpoint()
     columns = {name: concat([table.columns[name] for table in tables]) for name in tables[0].columns}
     return Table(
         groups,
         series_keys,
-        np.concatenate([places[table.group] for places, table in zip(group_maps, tables, strict=True)]),
-        np.concatenate([table.bucket for table in tables]),
-        np.concatenate([table.time for table in tables]),
-        np.concatenate([places[table.series] for places, table in zip(key_maps, tables, strict=True)]),
+        _joined([places[table.group] for places, table in zip(group_maps, tables, strict=True)]),
+        _joined([table.bucket for table in tables]),
+        _joined([table.time for table in tables]),
+        _joined([places[table.series] for places, table in zip(key_maps, tables, strict=True)]),
         columns,
     )
+
+
+def _joined(arrays: list[Any]) -> Any:
+    checkpoint()
+    return np.concatenate(arrays)
 
 
 def align_groups(tables: Sequence[Table]) -> list[Table]:

@@ -15,15 +15,18 @@ from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_SQL_SPOOL_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.interface import SqlError, memory_limit_error
+from dsdbd.system.process.query_job import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from concurrent.futures import Executor
 
+    from dsdbd.cluster.load.query_scheduler import QueryScheduler
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.sql.execution.conversation import Conversation
     from dsdbd.sql.execution.spool import Spool
     from dsdbd.sql.execution.worker_pool import Lease
+    from dsdbd.system.memory.query_memory import Claim
 
 log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
@@ -55,7 +58,12 @@ class Execution:
         threads: Executor,
         spool: Spool,
         spools: Collection[Spool],
+        scheduler: QueryScheduler,
+        claim: Claim,
     ) -> None:
+        self._scheduler, self._claim, self._job = scheduler, claim, claim.job
+        self._job.on_pause = lease.worker.set_paused
+        claim.memory.workers.add(claim)
         self._lease = lease
         self._conversation = conversation
         self._cancelled = cancelled
@@ -112,12 +120,18 @@ class Execution:
             self._work.add_done_callback(lambda _: self._spool.close())
 
     def _in_thread(self, function: Callable[..., _Result], *arguments: Any) -> asyncio.Future[_Result]:
-        work = self._work = self._loop.run_in_executor(self._threads, function, *arguments)
+        def call() -> _Result:
+            with Step(self._job):
+                return function(*arguments)
+
+        self._scheduler.note_work(self._job, 1)
+        work = self._work = self._loop.run_in_executor(self._threads, call)
         work.add_done_callback(self._finish_work)
         return work
 
     def _finish_work(self, work: asyncio.Future[Any]) -> None:
         self._work = None
+        self._scheduler.note_work(self._job, -1)
         error = work.exception()
         if error is not None and not self._cancelled():
             if isinstance(error, SqlError) and error.kind == "Crash":
@@ -141,6 +155,7 @@ class Execution:
             return
         self._has_worker = False
         self._timer.cancel()
+        self._claim.memory.workers.remove(self._claim)
         self._conversation.cancel()
         self.on_freed()
         if self._work is not None:
@@ -175,9 +190,11 @@ class Execution:
         worker, budget = self._lease.worker, self._lease.pool.budget
         if worker.exceeds_memory_limit():
             return memory_limit_error(worker.setup.limits.memory_bytes)
-        if worker.grown_bytes() > _SMALL_STATEMENT_BYTES and budget.is_exhausted():
-            return budget.rejection("the statement was cancelled")
-        return None
+        claim, grown_bytes = self._claim, worker.grown_bytes()
+        claim.size_bytes = grown_bytes if grown_bytes > _SMALL_STATEMENT_BYTES else 0
+        if claim.size_bytes and budget.is_exhausted():
+            claim.memory.fail_larger_than(_SMALL_STATEMENT_BYTES)
+        return None if claim.failure is None else claim.failure()
 
     def _fill_spool(self, free_bytes: int) -> None:
         """Move result rows from the worker to a temporary file until the client resumes reading. Runs in a thread."""

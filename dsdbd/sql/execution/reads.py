@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import threading
 import weakref
+from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
@@ -23,17 +24,19 @@ from dsdbd.query.downsampling.resolution import loss_of
 from dsdbd.query.schema import without_markers
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import quoted
+from dsdbd.system.process.query_job import current_job
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
 
-    from dsdbd.cluster.load.query_turns import QueryTurns
+    from dsdbd.cluster.load.query_scheduler import QueryScheduler
     from dsdbd.coordinator.reads.row_reader import RowReader
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
     from dsdbd.sql.protocol import ColumnUse
 
 _Result = TypeVar("_Result")
+_SLOW_READ_S = 0.005
 _SMALL_SLICE_VALUES = 16_384
 
 
@@ -45,10 +48,17 @@ class Reads:
     """
 
     def __init__(
-        self, rows: RowReader, turns: QueryTurns, shards: Collection[int], options: ReadOptions, *, is_lazy: bool
+        self,
+        rows: RowReader,
+        scheduler: QueryScheduler,
+        shards: Collection[int],
+        options: ReadOptions,
+        *,
+        is_lazy: bool,
     ) -> None:
         self._rows = rows
-        self._turns = turns
+        self._scheduler = scheduler
+        self._job = current_job.get()
         self._cancellations: weakref.WeakSet[Cancellation] = weakref.WeakSet()
         self._lock = threading.Lock()
         self._is_cancelled = False
@@ -77,13 +87,27 @@ class Reads:
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         """Run a coroutine on the event loop, block until it finishes, and return its result."""
-        return asyncio.run_coroutine_threadsafe(self._in_turn(work), self._loop).result()
+        return self._result(asyncio.run_coroutine_threadsafe(self._in_turn(work), self._loop))
+
+    def _result(self, read: Future[_Result]) -> _Result:
+        """Wait for a read. If it is slow, the statement leaves its turn to those that can compute."""
+        if wait([read], _SLOW_READ_S).done:
+            return read.result()
+        self._loop.call_soon_threadsafe(self._scheduler.note_work, self._job, -1)
+        try:
+            return read.result()
+        finally:
+            self._loop.call_soon_threadsafe(self._scheduler.note_work, self._job, 1)
 
     async def _in_turn(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         with contextlib.closing(work):
-            if (turn := self._turns.request()) is not None:
-                await turn
+            await self._wait_for_turn()
             return await work
+
+    async def _wait_for_turn(self) -> None:
+        current_job.set(self._job)
+        if (turn := self._scheduler.turns.request()) is not None:
+            await turn
 
     def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str] = ()
@@ -192,13 +216,12 @@ class Reads:
         """Yield the record batches of a scan that is fetched in parts (slices), while prefetching the next part."""
 
         async def next_slice() -> list[Any] | None:
-            if (turn := self._turns.request()) is not None:
-                await turn
+            await self._wait_for_turn()
             return await anext(slices, None)
 
         ahead = asyncio.run_coroutine_threadsafe(next_slice(), self._loop)
         try:
-            while (batches := ahead.result()) is not None:
+            while (batches := self._result(ahead)) is not None:
                 ahead = asyncio.run_coroutine_threadsafe(next_slice(), self._loop)
                 yield from batches
         finally:

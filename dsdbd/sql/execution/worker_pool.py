@@ -1,15 +1,15 @@
-"""Leases worker processes to statements, at most ``[sql] max-concurrent-queries`` at a time."""
+"""Leases worker processes to statements, sharing ``[sql] max-concurrent-queries`` workers fairly."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import functools
-from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from dsdbd.cluster.load.fair_slots import FairSlots
 from dsdbd.errors import Unavailable
 from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql.execution.worker_process import WorkerProcess
@@ -17,11 +17,13 @@ from dsdbd.sql.execution.worker_setup import WORKER_BYTES, WorkerSetups, hidden_
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
+    from collections.abc import Callable
 
     from dsdbd.config import Config
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.system.process.query_job import Tenant
 
+_POLL_S = 0.02
 IDLE_TIMEOUT_S = 90.0
 """How long an idle worker is kept alive.
 
@@ -29,58 +31,25 @@ Starting a worker takes about 0.5 s, so this timeout is longer than typical dash
 """
 
 
-class Slots:
-    """A semaphore that limits the number of concurrent SQL statements.
+class Owner(NamedTuple):
+    """The client that a worker serves."""
 
-    Each client has its own wait queue, so that a client with many statements cannot starve the other clients.
-    """
+    tenant: Tenant
+    dialect: str
 
-    def __init__(self, count: int) -> None:
-        self._free = count
-        self._queues: dict[Hashable, deque[asyncio.Future[None]]] = {}
-        """The waiting statements of each client. The first client in the dictionary is served next."""
 
-    @property
-    def has_waiting(self) -> bool:
-        """Whether any SQL statement is queued because the limit on concurrent statements has been reached."""
-        return bool(self._queues)
-
-    async def acquire(self, client: Hashable, cancelled: Cancellation) -> None:
-        """Wait until the limit on concurrent statements allows another statement to run. Raises QueryCancelled."""
-        if self._free:
-            self._free -= 1
-            return
-        turn = asyncio.get_running_loop().create_future()
-        self._queues.setdefault(client, deque()).append(turn)
-        try:
-            await cancelled.guard(turn)
-            cancelled.check()
-        except BaseException:
-            if not turn.cancelled():
-                self.release()  # the wait was cancelled just as the slot was granted
-            elif turn in (queue := self._queues.get(client, deque())):
-                queue.remove(turn)
-                if not queue:
-                    del self._queues[client]
-            raise
-
-    def release(self) -> None:
-        """Release one permit of the semaphore, and pass it to the next waiting client if there is one."""
-        while self._queues:
-            client = next(iter(self._queues))
-            queue = self._queues.pop(client)
-            turn = queue.popleft()
-            if queue:
-                self._queues[client] = queue
-            if not turn.cancelled():
-                turn.set_result(None)
-                return
-        self._free += 1
+def _distance(last: Owner | None, owner: Owner) -> int:
+    """Rank an idle worker by its last owner. The lowest rank is the best."""
+    if last is None:
+        return 2
+    if last.tenant.user != owner.tenant.user:
+        return 4
+    return 3 if last.dialect != owner.dialect else int(last != owner)
 
 
 class _Idle(msgspec.Struct, frozen=True):
     worker: WorkerProcess
-    owner: object
+    owner: Owner | None
     timer: asyncio.TimerHandle
 
 
@@ -89,7 +58,7 @@ class Lease(msgspec.Struct, frozen=True):
 
     pool: WorkerPool
     worker: WorkerProcess
-    owner: object
+    owner: Owner
 
     @property
     def has_waiters(self) -> bool:
@@ -102,7 +71,7 @@ class Lease(msgspec.Struct, frozen=True):
 
     def discard(self, in_use: asyncio.Future[Any] | None) -> None:
         """Kill the worker; see ``WorkerPool.discard``."""
-        self.pool.discard(self.worker, in_use)
+        self.pool.discard(self.worker, self.owner, in_use)
 
 
 class WorkerPool:
@@ -114,7 +83,7 @@ class WorkerPool:
         self.budget = budget
         self._config = config
         self._idle_timeout_s = idle_timeout_s
-        self.slots = Slots(slot_count(config(), budget))
+        self.slots = FairSlots(slot_count(config(), budget), spare=1)
         self._setups = WorkerSetups(budget)
         self._configs: dict[WorkerProcess, Config] = {}
         """The configuration with which each running worker was started."""
@@ -124,33 +93,34 @@ class WorkerPool:
         budget.track(Share.SQL, lambda: sum(worker.used_bytes() for worker in list(self._configs)))
         budget.on_pressure(self._on_pressure)
 
-    async def acquire(self, owner: object, client: Hashable, cancelled: Cancellation) -> Lease:
-        """Wait until a statement may run, and lease a worker process to it. Raises QueryCancelled or Unavailable.
-
-        A worker that last served the same ``owner`` (user and SQL dialect) is preferred, because it does not need a new
-        DuckDB instance. Waiting statements are served round-robin by ``client``.
-        """
-        await self.slots.acquire(client, cancelled)
+    async def acquire(self, owner: Owner, cancelled: Cancellation) -> Lease:
+        """Wait until a statement may run, and lease a worker process to it. Raises QueryCancelled or Unavailable."""
+        await self.slots.acquire(owner.tenant, cancelled.guard)
         try:
-            worker = self._take_idle(owner)
-            if worker is None and not self.budget.has_room(WORKER_BYTES):
-                self.slots.release()
-                raise self.budget.rejection("an SQL worker process cannot be started")
+            cancelled.check()
+            # A statement with the spare slot can also use the next worker that becomes free.
+            while (worker := self._take_idle(owner)) is None and not self.budget.has_room(WORKER_BYTES):
+                if self.slots.held.total <= self.slots.count:
+                    raise self.budget.rejection("an SQL worker process cannot be started")
+                await asyncio.sleep(_POLL_S)
+                cancelled.check()
             return Lease(self, worker or self._start(), owner)
-        except OSError as error:
-            self.slots.release()
-            raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
+        except BaseException as error:
+            self.slots.release(owner.tenant)
+            if isinstance(error, OSError):
+                raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
+            raise
 
-    def release(self, worker: WorkerProcess, owner: object) -> None:
+    def release(self, worker: WorkerProcess, owner: Owner) -> None:
         """Return a worker that has completed its statement to the pool, and let the next waiting statement run."""
         # Memory that the allocators retain would count against the limit of the next statement.
         if self._is_closed or worker.grown_bytes() > SQL_WORKER_BUFFER_BYTES // 2:
-            self.discard(worker)
+            self.discard(worker, owner)
             return
         self._add_idle(worker, owner)
-        self.slots.release()
+        self.slots.release(owner.tenant)
 
-    def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
+    def discard(self, worker: WorkerProcess, owner: Owner, in_use: asyncio.Future[Any] | None = None) -> None:
         """Kill a worker process, and let the next waiting statement run.
 
         ``in_use`` is a future that completes once no thread is using the worker.
@@ -159,7 +129,7 @@ class WorkerPool:
         if not self._idle and not self._is_closed and self.budget.has_room(2 * WORKER_BYTES):
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error
                 self._add_idle(self._start(), None)
-        self.slots.release()
+        self.slots.release(owner.tenant)
 
     def close(self) -> None:
         """Kill all workers."""
@@ -186,17 +156,27 @@ class WorkerPool:
         self._configs[worker] = config
         return worker
 
-    def _take_idle(self, owner: object) -> WorkerProcess | None:
+    def _take_idle(self, owner: Owner) -> WorkerProcess | None:
+        """Return the best idle worker, or None if a new one should be started.
+
+        A worker needs a new DuckDB instance when its user or dialect changes. A dashboard also keeps its worker between
+        refreshes, because it would have to wait for a new process if a report took it.
+        """
         for idle in list(self._idle):
             if self._configs[idle.worker] is not self._config() or not idle.worker.is_alive:
                 self._retire_idle(idle.worker)
         if not self._idle:
             return None
-        found = next((idle for idle in reversed(self._idle) if idle.owner == owner), self._idle[0])
+        found = min(reversed(self._idle), key=lambda idle: _distance(idle.owner, owner))
+        if found.owner is not None and found.owner.tenant != owner.tenant:
+            is_kept = found.owner.tenant.user != owner.tenant.user or self.slots.held.of(owner.tenant)[1] > 1
+            may_grow = self.slots.count > 1 and len(self._configs) <= self.slots.count
+            if is_kept and may_grow and self.budget.has_room(2 * WORKER_BYTES):
+                return None
         self._remove_idle(found.worker)
         return found.worker
 
-    def _add_idle(self, worker: WorkerProcess, owner: object) -> None:
+    def _add_idle(self, worker: WorkerProcess, owner: Owner | None) -> None:
         timer = asyncio.get_running_loop().call_later(self._idle_timeout_s, self._retire_idle, worker)
         self._idle.append(_Idle(worker, owner, timer))
 

@@ -103,6 +103,11 @@ class WorkerProcess:
         """Return whether the worker uses more than its share of ``[sql] max-memory`` plus an allowance for buffers."""
         return self.grown_bytes() > self.setup.limits.memory_bytes + SQL_WORKER_BUFFER_BYTES
 
+    def set_paused(self, is_paused: bool) -> None:
+        """Stop or continue the process."""
+        with contextlib.suppress(OSError):
+            self._process.send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
+
     def kill(self) -> None:
         """Kill the process, which also wakes any thread that is waiting for it."""
         if self._process.returncode is None:

@@ -16,7 +16,7 @@ SMALL_SLICES = (
     "import dsdbd.coordinator.reads.promql_executor as executor; executor._MAX_RESPONSE_SAMPLES //= 20_000; "
     "import dsdbd.promql.reading.samples as samples; samples._BLOCK_SAMPLES //= 500; "
     "import dsdbd.promql.reading.series_labels as labels; labels._MIN_SERIES_PER_TAG //= 8; "
-    "import dsdbd.promql.evaluation.windows as windows; windows._BLOCK_WINDOWS >>= 9; windows._BLOCK_SAMPLES >>= 14"
+    "import dsdbd.promql.evaluation.windows as windows; windows._BLOCK_WINDOWS >>= 9; windows._BLOCK_SAMPLES >>= 12"
 )
 
 

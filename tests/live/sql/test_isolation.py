@@ -9,8 +9,9 @@ import pytest
 
 from dsdbd.config import load_config
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.sql.execution.worker_pool import WorkerPool
+from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
 from dsdbd.system.memory.memory_budget import MemoryBudget
+from dsdbd.system.process.query_job import Tenant
 from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import Daemon, wait_until
 from tests.live.sql.workers import (
@@ -129,7 +130,7 @@ def test_idle_workers_are_released(tmp_path):
     async def use_once():
         before = set(workers(os.getpid()))
         lease = await WorkerPool(lambda: config, MemoryBudget(), idle_timeout_s=0.01).acquire(
-            None, None, Cancellation()
+            Owner(Tenant(), "duckdb"), Cancellation()
         )
         (pid,) = set(workers(os.getpid())) - before
         lease.release()

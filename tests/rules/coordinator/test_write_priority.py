@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd.coordinator.services import Services
+from dsdbd.system.process.query_job import QueryJob, Tenant, current_job
 from tests.inprocess.cluster import Background, InProcessCluster, Node
 from tests.live.daemons import wait_until
 
@@ -53,6 +54,7 @@ def begin_slow_write(coordinator: Node, owner: Node, sync_s: float) -> Backgroun
 
 
 def add_backlog(services: Services, *, is_for_peer: bool = False) -> list[asyncio.Future[None]]:
+    current_job.set(QueryJob(Tenant("127.0.0.1", "d")))
     return [turn for _ in range(BACKLOG) if (turn := services.node.query_turns.request(is_for_peer=is_for_peer))]
 
 
