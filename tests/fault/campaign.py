@@ -16,6 +16,7 @@ from typing import Any
 from tests.fault.checks.health import check_health
 from tests.fault.checks.links import check_link_reads
 from tests.fault.checks.meta import check_declared, check_registers
+from tests.fault.checks.moves import check_moves_stop
 from tests.fault.checks.points import (
     check_deleted,
     check_equal,
@@ -30,9 +31,11 @@ from tests.fault.checks.verdict import Verdict
 from tests.fault.faults.nemesis import Nemesis
 from tests.fault.faults.schedule import CLOCKS, KINDS, schedule
 from tests.fault.machine import sandbox
-from tests.fault.nodes.cluster import FaultCluster, Sampler
+from tests.fault.nodes.balancing import completed_moves, watch_until_quiet
+from tests.fault.nodes.cluster import DIFFERENT, FaultCluster, Sampler
 from tests.fault.nodes.observer import Observer
 from tests.fault.workload.archive import Archive
+from tests.fault.workload.current import CurrentWrites
 from tests.fault.workload.history import History, read
 from tests.fault.workload.load import Load
 from tests.fault.workload.points import DAY_NS
@@ -64,6 +67,7 @@ class Campaign:
         self.arguments = arguments
         self.work = Path(arguments.work)
         self._versions_ahead = False
+        self._moves = 0
         environ = released_environ() if arguments.scenario == "upgrade" else {}
         self.cluster = FaultCluster(self.work, _DISK_BYTES, arguments.broken, environ)
         self.report: dict[str, Any] = {"seed": arguments.seed, "nodes": arguments.nodes, "rounds": []}
@@ -77,8 +81,8 @@ class Campaign:
         """Run all rounds; the report is written after each."""
         arguments = self.arguments
         self.cluster.grow(arguments.nodes)
-        supported = dict.fromkeys(CLOCKS, self.cluster.clocks_can_be_set)
-        supported["delay"] = self.cluster.network.can_delay()
+        supported = dict.fromkeys([*CLOCKS, "slow_disk"], self.cluster.can_preload)
+        supported["delay"] = supported["slow_link"] = self.cluster.network.can_delay()
         supported["drain"] = arguments.nodes > _COPIES
         kinds = [kind for kind in arguments.kinds if supported.get(kind, True)]
         self.report["unsupported"] = [kind for kind in arguments.kinds if kind not in kinds]
@@ -98,6 +102,7 @@ class Campaign:
 
             verdicts = self.round(number, inject, archive)
             number += 1
+            end_s += arguments.quiet_s
             self.write_report()
             if any(not verdict.ok for verdict in verdicts) and not arguments.go_on:
                 return
@@ -105,6 +110,7 @@ class Campaign:
                 return
             self.cluster.start()
             self.cluster.execute(f"DROP DATABASE f{number - 1} NOW")
+            self.cluster.execute(f"DROP DATABASE current{number - 1} NOW")
 
     def _is_ending(self) -> bool:
         """Return True if a signal requested an early stop, with checks and a report."""
@@ -133,9 +139,11 @@ class Campaign:
             has_broken_link=lambda: bool(cluster.network.blocked),
         )
         sampler, observer = Sampler(cluster, history), Observer(cluster.nodes, history)
+        current = CurrentWrites(cluster, f"current{number}", self.arguments.seed + number)
+        clients = [current] if archive is None else [current, archive]
         try:
-            if archive is not None:
-                archive.start()
+            for client in clients:
+                client.start()
             load.start()
             sampler.start()
             observer.start()
@@ -148,18 +156,19 @@ class Campaign:
                     break
                 time.sleep(0.2)
         finally:
-            if archive is not None:
-                archive.stop()
+            for client in clients:
+                client.stop()
             load.stop()
             cluster.network.heal()
-            sampler.stop()
         nemesis.revive()
         healed_s = time.monotonic()
         # Replicas must converge automatically within this time.
         unsettled = cluster.settle(database, healed_s + self.arguments.settle_s)
         settled_s = time.monotonic() - healed_s
         observer.stop()
-        verdicts = [] if archive is None else [archive.finish()]
+        verdicts = [client.finish() for client in clients]
+        watch_until_quiet(cluster.nodes, history, self.arguments.quiet_s, healed_s + self.arguments.moves_s)
+        sampler.stop()
         if tag:
             verdicts.append(check_pruned([node.query for node in cluster.nodes], database, tag))
         operations = cluster.last_operations(history, database, base_ns)
@@ -167,7 +176,12 @@ class Campaign:
         cluster.stop(history)
         cluster.record_oom_kills(history)
         history.close()
-        verdicts += self._check(number, list(read(path)), load, owners, databases, operations, nemesis, members)
+        records = list(read(path))
+        verdicts += self._check(number, records, load, owners, databases, operations, nemesis, members)
+        verdicts.append(check_moves_stop(records, healed_s, self.arguments.moves_s))
+        # The files cannot show a late convergence, because the nodes have kept running since the deadline.
+        verdicts.append(Verdict("converged late", [unsettled] if DIFFERENT in unsettled else []))
+        earlier_moves, self._moves = self._moves, completed_moves(self.work.glob("node*/log"))
         self.report["rounds"].append(
             {
                 "round": number,
@@ -176,6 +190,7 @@ class Campaign:
                 "settled_s": round(settled_s, 1),
                 "unsettled": unsettled,
                 "faults": nemesis.faults,
+                "moves": self._moves - earlier_moves,
                 "kinds": nemesis.kinds,
                 "clock_set": nemesis.clock_stepped,
                 "verdicts": {one.name: {"ok": one.ok, "problems": one.problems, **one.figures} for one in verdicts},
@@ -275,6 +290,8 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--work", default="", help="directory for histories, logs and the report")
     parser.add_argument("--keep", action="store_true", help="keep the nodes' disks in the work directory")
     parser.add_argument("--settle-s", type=float, default=30.0, help="longest time from the heal to equal replicas")
+    parser.add_argument("--moves-s", type=float, default=120.0, help="longest time from the heal to the last move")
+    parser.add_argument("--quiet-s", type=float, default=15.0, help="how long no shard may move at the end of a round")
     parser.add_argument("--archive", action="store_true", help="also downsample old points and change their schema")
     parser.add_argument("--once", action="store_true", help="one round only")
     parser.add_argument("--go-on", action="store_true", help="continue after a round with a problem")

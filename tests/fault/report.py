@@ -74,6 +74,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"registers {total['registers']}, operations on them {total['operations']}",
         f"longest unavailability with a healthy majority: {worst_s:.1f} s",
         "replicas equal after the heal: " + ", ".join(_settled(one) for one in rounds),
+        *_balancing(rounds),
         *(f"archive: {one['verdicts']['archive']}" for one in rounds if "archive" in one["verdicts"]),
         *(f"pruned reads: {one['verdicts']['pruned']}" for one in rounds if "pruned" in one["verdicts"]),
         *_health(rounds),
@@ -90,6 +91,19 @@ def _link_reads(rounds: list[dict[str, Any]]) -> str:
     counts = ", ".join(f"{name} {sum(one[name] for one in verdicts)}" for name in names)
     latest_s = max((one["latest_s"] for one in verdicts), default=0.0)
     return f"default reads during a broken link: {counts}; last silently stale read {latest_s:.1f} s after a break"
+
+
+def _balancing(rounds: list[dict[str, Any]]) -> list[str]:
+    def total(verdict: str, name: str) -> int:
+        return sum(one["verdicts"][verdict][name] for one in rounds)
+
+    return [
+        f"shard moves completed: {sum(one['moves'] for one in rounds)}",
+        f"balancing started {total('moves', 'automatic')} moves and ended {total('moves', 'groups_ended')} groups",
+        "last balancing activity after the heal: "
+        + ", ".join(f"{one['verdicts']['moves']['stopped_s']} s" for one in rounds),
+        f"current points acknowledged {total('current', 'acknowledged'):,}, reads checked {total('current', 'reads')}",
+    ]
 
 
 def _unsupported(report: dict[str, Any]) -> list[str]:

@@ -7,14 +7,18 @@ import json
 import time
 from typing import TYPE_CHECKING
 
-from tests.fault.nodes.members import change_members, data_ids
+from tests.fault.nodes.balancing import activity, completed_moves
+from tests.fault.nodes.members import change_members, data_ids, moves
 from tests.fault.nodes.node import READY_TIMEOUT_S, FaultNode
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tests.fault.faults.nemesis import Nemesis
 
 MOVE_TIMEOUT_S = 480.0
 """The timeout for a membership change, which moves shards while other faults are injected."""
+_DISTURBED_S = 15.0
 REMOVED_CODE = 13
 _PAUSE_S = 0.1
 
@@ -41,11 +45,35 @@ def drain(nemesis: Nemesis, node: FaultNode) -> list[int]:
 
 
 def join(nemesis: Nemesis, _: FaultNode) -> list[int]:
-    """Add a node, rebalance, and remove it."""
+    """Add a node, let automatic balancing fill it, and remove it.
+
+    Balancing pauses during outages, so other faults are suspended until the moves start, and again to let them finish.
+    """
     fresh = nemesis.join()
-    change_members(nemesis.nodes, "rebalance", MOVE_TIMEOUT_S)
-    remove(nemesis, fresh)
+
+    def has_shards() -> bool:
+        return completed_moves([fresh.log_path]) > 0
+
+    try:
+        _wait_without_faults(nemesis, fresh, "start", lambda: has_shards() or bool(moves(fresh)))
+        time.sleep(_DISTURBED_S)
+        _wait_without_faults(nemesis, fresh, "finish", lambda: has_shards() and not activity(fresh))
+    finally:
+        remove(nemesis, fresh)
     return [fresh.number]
+
+
+def _wait_without_faults(nemesis: Nemesis, node: FaultNode, step: str, is_done: Callable[[], bool]) -> None:
+    with nemesis.suspended():
+        deadline_s = time.monotonic() + MOVE_TIMEOUT_S
+        while time.monotonic() < deadline_s:
+            with contextlib.suppress(OSError, ValueError):
+                if is_done():
+                    return
+            time.sleep(_PAUSE_S)
+        raise TimeoutError(
+            f"the moves to node {node.number} do not {step}: {activity(node) or 'the state is balanced'}"
+        )
 
 
 def remove(nemesis: Nemesis, node: FaultNode) -> None:

@@ -18,6 +18,7 @@ from tests.fault.workload.history import History
 _PAUSE_S = 0.1
 _OTHER_PORT = 8089
 _DELAY_MS = (20.0, 150.0)
+_SLOW_LINK_MS = 600.0
 _WRONG_YEAR_S = 400 * 86400.0
 """A clock offset at which every point of the campaign has expired."""
 
@@ -249,6 +250,11 @@ class Nemesis:
             case "delay":
                 low_ms, high_ms = _DELAY_MS
                 self.network.delay(nodes[0].number, low_ms + (high_ms - low_ms) * fault.amount)
+            case "slow_link":
+                # The delay applies either to the round trip or to each direction.
+                self.network.delay(nodes[0].number, _SLOW_LINK_MS / 2 if fault.amount < 0.5 else _SLOW_LINK_MS)
+            case "slow_disk":
+                nodes[0].slow_syncs.start()
             case "disk_full":
                 nodes[0].disk.fill()
             case "disk_stall":
@@ -280,7 +286,9 @@ class Nemesis:
                 nodes[0].resume()
             case "isolate" | "isolate_leader" | "one_way" | "bridge" | "link" | "link_one_way" | "loss":
                 self.network.heal(links)
-            case "delay":
+            case "slow_disk":
+                nodes[0].slow_syncs.stop()
+            case "delay" | "slow_link":
                 self.network.undelay(nodes[0].number)
             case "disk_full":
                 nodes[0].disk.free()
@@ -319,7 +327,7 @@ class Nemesis:
     # --- the health of nodes and links
 
     def _record_health(self, fault: Fault, victims: list[int], links: set[tuple[int, int]], *, healthy: bool) -> None:
-        """Record the health of nodes or links. Clock skew and network delay do not make a node unhealthy."""
+        """Record the health of nodes or links. Clock skew and short delays do not make a node unhealthy."""
         if fault.kind in ("clock", "clock_leader", "delay", "rolling", "reload"):
             return
         for source, to in sorted(links):

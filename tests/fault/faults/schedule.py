@@ -22,6 +22,8 @@ WEIGHTS = {
     "delay": 5,
     "disk_full": 5,
     "disk_stall": 5,
+    "slow_disk": 4,
+    "slow_link": 4,
     "clock": 4,
     "clock_leader": 4,
     "unmounted": 4,
@@ -42,7 +44,7 @@ KINDS = tuple(WEIGHTS)
 MEMBERSHIP = frozenset({"join", "replace", "drain", "secret", "concurrent_secrets", "lost_metadata"})
 """Cluster changes, which run concurrently with other faults.
 
-- ``join``: a node joins, receives its share of the shards, and is removed.
+- ``join``: a node joins, receives its share of the shards from automatic balancing, and is removed.
 - ``replace``: a node is lost permanently and replaced.
 - ``drain``: a node is drained and then refilled, which requires more nodes than replicas.
 - ``secret``, ``concurrent_secrets``: the secret is renewed on one node, or on all nodes concurrently.
@@ -70,6 +72,8 @@ LENGTH_S = {
     "link": (6.0, 10.0),
     "link_one_way": (6.0, 10.0),
     "disk_stall": (0.5, 3.0),
+    "slow_disk": (6.0, 12.0),
+    "slow_link": (6.0, 12.0),
 }
 _LENGTH_S = (0.5, 4.0)
 _PAUSE_S = (0.2, 0.8)

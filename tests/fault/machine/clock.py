@@ -60,13 +60,13 @@ time_t time(time_t *t) {
 """
 
 
-def build(directory: Path) -> Path | None:
+def build(directory: Path, extra_source: str = "") -> Path | None:
     """Compile the library into ``directory``. Return None if that is not possible, which disables clock faults."""
     compiler = find("gcc") or find("cc")
     if compiler is None:
         return None
     source, library = directory / "clock.c", directory / "clock.so"
-    source.write_text(_SOURCE)
+    source.write_text(_SOURCE + extra_source)
     done = subprocess.run(
         [compiler, "-O1", "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], capture_output=True, check=False
     )

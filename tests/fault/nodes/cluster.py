@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from tests.fault.machine import slow_syncs
 from tests.fault.machine.clock import Clock, build
 from tests.fault.machine.disk import Disk
 from tests.fault.machine.netns import Network
@@ -18,11 +19,13 @@ from tests.fault.nodes.node import READY_TIMEOUT_S, FaultNode
 from tests.fault.workload.history import OK, History
 from tests.helpers.control_group import ControlGroup
 
+DIFFERENT = "have different digests"
 COUNTERS = {
     "write": ("req", "pointReq", "pointReqLocal", "pointReqRemote", "writeOk", "writeError", "writeTimeout"),
     "handoff": ("kept", "delivered", "refused", "dropped", "expired"),
     "storage": ("writes", "flushes", "merges"),
     "queryExecutor": ("queriesExecuted", "queriesFinished"),
+    "balancing": ("movesStarted", "groupsEnded"),
     "raft": ("appliedIndex", "commitIndex", "term"),
 }
 """Counters that the sampler records, by table of SHOW STATS."""
@@ -38,7 +41,7 @@ class FaultCluster:
         self._disk_bytes = disk_bytes
         self._broken = broken
         self._environ = environ or {}
-        self._library = build(work)
+        self._library = build(work, slow_syncs.SOURCE)
         self._limit_bytes = 0
         self._groups: dict[int, ControlGroup] = {}
         self._reported_kills: dict[int, int] = {}
@@ -70,8 +73,8 @@ class FaultCluster:
             self._groups.popitem()[1].close()
 
     @property
-    def clocks_can_be_set(self) -> bool:
-        """Whether the clock library could be compiled."""
+    def can_preload(self) -> bool:
+        """Whether the library for wrong clocks and slow disks could be compiled."""
         return self._library is not None
 
     def grow(self, count: int) -> None:
@@ -161,7 +164,7 @@ class FaultCluster:
         except (OSError, KeyError, ValueError) as error:
             return f"a node does not answer with its digests: {error}"
         if shards:
-            return f"the replicas of shards {shards} have different digests"
+            return f"the replicas of shards {shards} {DIFFERENT}"
         if under_way:
             return f"{len(under_way)} shard transfers still run"
         unhealthy = [f"node {node.number}: {node.health()}" for node in self.nodes if node.health()[0] != "pass"]

@@ -22,6 +22,7 @@ from dsdbd.system.disk.durable_files import fsync_dir, write_atomic
 from tests.fault.machine.clock import Clock
 from tests.fault.machine.disk import Disk
 from tests.fault.machine.netns import Network, address
+from tests.fault.machine.slow_syncs import SlowSyncs
 from tests.helpers.control_group import ControlGroup
 
 HTTP_PORT, META_PORT, PGSQL_PORT = 8088, 8091, 9071
@@ -99,6 +100,10 @@ class FaultNode:
         return "abc"[self.number % 3]
 
     @property
+    def slow_syncs(self) -> SlowSyncs:
+        return SlowSyncs(self.root)
+
+    @property
     def log_path(self) -> Path:
         return self.root / "log"
 
@@ -148,6 +153,8 @@ class FaultNode:
             if join:
                 command += ["-join", ",".join(f"{host}:{META_PORT}" for host in join)]
             environ = {**os.environ, **self.clock.environ, **self.environ, "DSDB_CLUSTER_ZONE": self.zone}
+            # With the default delay, balancing would never start between two faults.
+            environ |= {"DSDB_CLUSTER_BALANCING_DELAY": "1s", **self.slow_syncs.environ}
             with self.log_path.open("ab") as log:
                 self.process = subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environ, cwd=self.root
