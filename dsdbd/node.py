@@ -24,6 +24,7 @@ from dsdbd.cluster.membership.cluster_files import ClusterFiles
 from dsdbd.cluster.membership.disk_memory import catch_up, query_peer_memory
 from dsdbd.cluster.membership.failure_detector import FailureDetector
 from dsdbd.cluster.membership.meta_role import follow_setting
+from dsdbd.cluster.membership.own_slowness import resign_while_slow, time_disk
 from dsdbd.cluster.membership.removal_watch import RemovalWatch
 from dsdbd.cluster.membership.renaming.announcement import reject_second_process
 from dsdbd.cluster.membership.renaming.copies import confirm_move, reject_replaced_original, report_step
@@ -240,6 +241,7 @@ async def serve(
             "loop-lag": node.loop_lag.watch(),
             "activity": services.activity.run(),
             "detector": services.detector.run(),
+            "resigning": resign_while_slow(node, services.detector),
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
             "certificates": certificates.run(),
@@ -293,6 +295,7 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
         services.transfer.run(),
         services.lost_replicas.run(),
         Scrub(services.node, services.storage).run(),
+        time_disk(services.node, lambda: services.storage.opened, services.detector),
     ]
 
 

@@ -1,4 +1,4 @@
-"""Fetches the metadata through other nodes while this node has a broken link or no leader.
+"""Fetches the metadata through other nodes while this node has a broken link, is set aside or has no leader.
 
 Such a node may not receive changes from the leader, and coordinators do not wait for it to learn of new shards. Its
 reads would silently omit those shards. A peer with intact links knows every shard that has an acknowledged write
@@ -53,20 +53,25 @@ class MetadataRelay:
         return [f"{problem}, {advice}"] if (problem := self._divergence()) else []
 
     @property
+    def _is_bypassed(self) -> bool:
+        return self._detector.has_broken_link or self._detector.is_set_aside
+
+    @property
     def is_needed(self) -> bool:
         """Whether a read must call ``refresh`` first."""
-        return self._detector.has_broken_link or self._awaits_leader or bool(self._detector.diverged_peers)
+        return self._is_bypassed or self._awaits_leader or bool(self._detector.diverged_peers)
 
     async def refresh(self) -> str:
         """Fetch the newest metadata. Return the reason if it may still be outdated, and otherwise an empty string."""
         if problem := self._divergence():
             return problem
         sources = self._detector.metadata_sources()
-        if not sources and not self._detector.has_broken_link:
+        if not sources and not self._is_bypassed:
             return ""  # As far as this node can tell, no other node is running.
         if any(await asyncio.gather(*map(self._fetch, sources))) or await self._reaches_leader():
             return ""
-        return "a network link of this node is broken, and no other node has confirmed its list of shards"
+        cause = "this node is slow" if self._detector.is_set_aside else "a network link of this node is broken"
+        return f"{cause}, and no other node has confirmed its list of shards"
 
     async def confirm(self, tolerated: int) -> int:
         """Bring the metadata up to date, and return the number of data nodes that may still have newer metadata.
@@ -102,8 +107,8 @@ class MetadataRelay:
     async def run(self) -> None:
         """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""
         while True:
-            if self._detector.has_broken_link or self._awaits_leader:
-                self._awaits_leader = is_broken = self._detector.has_broken_link or not await self._reaches_leader()
+            if self._is_bypassed or self._awaits_leader:
+                self._awaits_leader = is_broken = self._is_bypassed or not await self._reaches_leader()
                 sources = self._detector.metadata_sources()
                 if is_broken and sources and await self._fetch(sources[0], wait=True):
                     continue
@@ -129,8 +134,9 @@ class MetadataRelay:
         """Adopt a peer's metadata if it is newer, and return True if the peer responded. ``wait`` makes a long poll."""
         metadata = self._node.metadata
         path = f"/?index={metadata.state.index}&relay=1" + ("" if wait else "&leader=")
+        timeout_s = _TIMEOUT_S + wait * LONG_POLL_S + self._node.peers.patience_s(address)
         try:
-            raw = await self._node.peers.call(address, "GET", path, timeout_s=_TIMEOUT_S + wait * LONG_POLL_S)
+            raw = await self._node.peers.call(address, "GET", path, timeout_s=timeout_s)
             if (blob := polled_metadata(raw)[1]) is not None:
                 metadata.adopt(await asyncio.to_thread(decode_state, blob))
         except DSDBError:

@@ -87,7 +87,7 @@ class ClusterStatus:
         )
 
     async def whole(self, *, with_activity: bool = False) -> dict[str, Any]:
-        """Return the cluster status as seen from this node, waiting at most one second for each peer.
+        """Return the cluster status as seen from this node, waiting one second for each peer on a normal link.
 
         If ``with_activity`` is true, each node's entry includes its current ``activity``, or None if the node does not
         report any.
@@ -184,13 +184,14 @@ class ClusterStatus:
         known = self._detector.down_reasons()
         if address in known:
             return known[address]
+        timeout_s = _STATUS_TIMEOUT_S + self._node.peers.patience_s(address)
         try:
-            async with asyncio.timeout(_STATUS_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 path = "/cluster/state?activity=1&databases=1" if with_activity else "/cluster/state"
-                raw = await self._node.peers.call(address, "GET", path, timeout_s=_STATUS_TIMEOUT_S)
+                raw = await self._node.peers.call(address, "GET", path, timeout_s=timeout_s)
             return decode_json(raw, StatusResponse)
         except TimeoutError:
-            return f"no response within {_STATUS_TIMEOUT_S:g}s"
+            return f"no response within {timeout_s:.2g}s"
         except (DSDBError, msgspec.MsgspecError) as error:
             return str(error)
 

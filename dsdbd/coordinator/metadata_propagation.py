@@ -29,10 +29,14 @@ Nodes normally apply a change within milliseconds.
 """
 
 
-async def propagate_metadata(node: LocalNode, detector: FailureDetector) -> None:
-    """Wait up to one second for every reachable peer to catch up with this node's metadata. Never raises."""
+async def propagate_metadata(node: LocalNode, detector: FailureDetector, without: Collection[int] = ()) -> None:
+    """Wait up to one second for every reachable peer to catch up with this node's metadata. Never raises.
+
+    ``without`` lists data nodes that need not catch up.
+    """
     state = node.metadata.state
     others = {member.tcp_addr for member in state.nodes} - {node.addresses.tcp, *detector.down_reasons()}
+    others -= {member.tcp_addr for member in state.data_nodes if member.id in without}
     # Send a read of zero shards. A peer responds as soon as it has reached the coordinator's metadata index.
     body = encode(ReadRequest("schema", "", "", [], metadata_index=state.index))
 
@@ -68,7 +72,8 @@ class PropagatedShards:
             # Many writes reach a new shard at the same time. Only the first one has to propagate the metadata.
             if not self._shards.issuperset(shards):
                 known = self._node.shards.all()
-                await propagate_metadata(self._node, self._detector)
+                # A node that is set aside fetches the metadata before each read.
+                await propagate_metadata(self._node, self._detector, self._detector.aside)
                 # The writes of other hosts will reach the other shards of these groups.
                 groups = {known[one].group.id: known[one].group for one in shards if one in known}
                 self._shards.update(shards, [shard.id for group in groups.values() for shard in group.shards])

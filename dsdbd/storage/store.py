@@ -650,6 +650,10 @@ class Store:
         self.quarantine.forget_removed()
         return [*self._problems.current(), *self.log_problems(), *self._failures()]
 
+    def take_longest_append_s(self) -> float:
+        """Return the duration of the longest WAL append since the last call."""
+        return self._log.take_longest_append_s()
+
     def log_problems(self) -> list[str]:
         """Return the reasons why points currently cannot be stored, or an empty list if there are none."""
         return [*self._disks.problems(*_DISKS), *self._log.problems()] if self._is_recovered else []

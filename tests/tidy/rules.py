@@ -39,6 +39,8 @@ PURE_MODULES = (
     "dsdbd/cluster/rpc/circuit_breaker.py",
     "dsdbd/cluster/membership/peer_state.py",
     "dsdbd/cluster/membership/link_reports.py",
+    "dsdbd/cluster/membership/outages.py",
+    "dsdbd/cluster/membership/slowness.py",
     "dsdbd/cluster/rpc/link_quality.py",
     "dsdbd/cluster/clocks/hybrid_logical_clock.py",
     "dsdbd/replication/handoff/coalesce.py",

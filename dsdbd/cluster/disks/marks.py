@@ -106,6 +106,11 @@ class DiskMarks:
         return self._record is not None and self._record.refill
 
     @property
+    def may_have_lost_data(self) -> bool:
+        """Whether this node was started on empty or outdated directories, or with permission to use such."""
+        return bool(self._accepted) or self.is_accepted_copy or self.refill or self.older
+
+    @property
     def older(self) -> bool:
         """Whether the storage directories are an outdated copy, such as a restored snapshot."""
         return self._record is not None and self._record.older

@@ -17,13 +17,13 @@ class ByteBudget:
     """
 
     def __init__(self, limit_bytes: int, what: str) -> None:
-        self._limit_bytes = limit_bytes
+        self.limit_bytes = limit_bytes
         self._what = what
         self.held_bytes = 0
 
     def fit_into(self, memory: MemoryBudget, share: Share) -> None:
         """Charge the reserved bytes to one share of the node's memory budget, and cap them at half that share."""
-        self._limit_bytes = min(self._limit_bytes, memory.limit_bytes(share, 0.5))
+        self.limit_bytes = min(self.limit_bytes, memory.limit_bytes(share, 0.5))
         memory.track(share, lambda: self.held_bytes)
 
     def take(self, size_bytes: int, own_bytes: int) -> None:
@@ -32,7 +32,7 @@ class ByteBudget:
         ``own_bytes`` is the amount that the calling request has already reserved. A request is always admitted if no
         other request holds a reservation, because request size is limited separately.
         """
-        if self.held_bytes > own_bytes and self.held_bytes + size_bytes > self._limit_bytes:
+        if self.held_bytes > own_bytes and self.held_bytes + size_bytes > self.limit_bytes:
             raise Overloaded(
                 f"this node has reached its buffer limit with {self.held_bytes >> 20} MB of {self._what}; retry "
                 "the request shortly, using fewer connections"

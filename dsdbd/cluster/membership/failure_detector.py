@@ -2,6 +2,9 @@
 
 ``peer_state`` interprets the responses. A node that is down receives no writes, reads or shard transfers until it
 responds again, so that requests do not wait for timeouts. Services can register callbacks for a node's recovery.
+
+A slow peer (``slowness``) is set aside in two steps. A probe first tells the peer, which stops serving its replicas.
+Only after its response do writes stop waiting for it, so that no read misses an acknowledged write.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from dsdbd.cluster.clocks.agreed_time import AgreedTime, agreed_time, correction
 from dsdbd.cluster.disks.identity import RememberedPeer
 from dsdbd.cluster.membership.link_reports import LinkReport, LinkReports
 from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.outages import Outages
 from dsdbd.cluster.membership.peer_state import (
     LAG_S,
     NOT_REPORTED_S,
@@ -31,10 +35,11 @@ from dsdbd.cluster.membership.peer_state import (
     clock_problems,
 )
 from dsdbd.cluster.membership.protections import own_protections, protection_gaps
+from dsdbd.cluster.membership.slowness import SLOW_ROUND_TRIP_S, SLOW_SYNC_S, Latency, LatencyWindow, SlowNodes
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
 from dsdbd.cluster.rpc.link_quality import LinkQuality
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, ForeignCluster, StartError
+from dsdbd.errors import DSDBError, ForeignCluster, StartError, Unavailable
 from dsdbd.meta.state import FEATURE_LEVEL
 from dsdbd.meta.state.lineage import has_diverged
 from dsdbd.system.clock import elapsed_s, until_next_period_s
@@ -55,6 +60,8 @@ _ELECTION_S = 10.0
 
 An election takes up to three seconds, and restarting the only meta node takes longer.
 """
+_MAX_DELAY_S = 2.0
+"""The longest round-trip time by which a slow link extends timeouts."""
 _START_S = 5.0
 """The period after startup during which this node assumes that newly discovered peers consider it down."""
 
@@ -103,6 +110,18 @@ class WatchedPeer(msgspec.Struct):
     protections: dict[str, bool] = {}
     cluster_file: str = ""
     """The digest of the peer's cluster file, or "" if it has none."""
+    round_trips: LatencyWindow = msgspec.field(default_factory=LatencyWindow)
+    sync: Latency | None = None
+    can_stand_aside: bool = False
+    is_set_aside: bool = False
+    """Whether the peer has reported that any node has set it aside."""
+    aside_since_s: float | None = None
+    """When this node decided to set the peer aside, or None if writes wait for the peer."""
+    has_yielded: bool = False
+    """Whether this node refrains from setting the peer aside, because each of the two finds the other slow."""
+    sets_us_aside: bool = False
+    set_us_aside_s: float = float("-inf")
+    """When a probe from the peer last announced that it sets this node aside."""
 
     @property
     def may_restrict_series(self) -> bool:
@@ -119,9 +138,20 @@ class WatchedPeer(msgspec.Struct):
         self.accepts_batch_lists, self.series_epoch = answer.accepts_batch_lists, answer.series_epoch
         self.expects_leader, self.protections = answer.expects_leader, answer.protections
 
+    def note_speed(self, answer: ProbeResponse, began_s: float, now_s: float, own_lag_s: float) -> None:
+        """Store the duration of a probe, and what the peer has reported about slow nodes."""
+        lag_s = own_lag_s + (answer.lag_s or 0.0)
+        self.round_trips.record(began_s, now_s, lag_s)
+        delay_s = now_s - began_s - lag_s
+        self.state.delay_s = min(delay_s, _MAX_DELAY_S) if delay_s >= SLOW_ROUND_TRIP_S else 0.0
+        self.sync, self.is_set_aside, self.can_stand_aside = answer.sync, answer.is_set_aside, answer.lag_s is not None
+        # The peer's announcement may have overtaken this response.
+        self.sets_us_aside = answer.sets_aside or began_s <= self.set_us_aside_s
+
     def is_silent(self, now_s: float) -> bool:
         """Return True if writes may not reach the peer. A link can already be broken when this node starts."""
-        return self.state.is_down or now_s - self.state.seen_s > (UNREACHABLE_S if self.started_ns else PROBE_PERIOD_S)
+        longest_s = UNREACHABLE_S + self.state.delay_s if self.started_ns else PROBE_PERIOD_S
+        return self.state.is_down or now_s - self.state.seen_s > longest_s
 
     def figures(self, now_s: float) -> dict[str, float]:
         """Return the ``dsdb_peer`` metrics for this peer and its link."""
@@ -161,6 +191,15 @@ class FailureDetector:
         """The groups of data nodes that have all missed the writes of a member that is now down. Thread-safe."""
         self.diverged_peers: list[str] = []
         """The addresses of the running peers that have applied other metadata commands than this node."""
+        self.outages = Outages(node.uuid)
+        self._slow = SlowNodes()
+        self.sync: Latency | None = None
+        """The latency of this node's disk, while ``own_slowness`` measures it."""
+        self.aside: set[int] = set()
+        """The slow data nodes that know that this node's writes do not wait for them."""
+        self.is_set_aside = False
+        """Whether the writes of any peer may not wait for this node."""
+        self.set_aside_by_most = asyncio.Event()
         self._on_missed_writes: list[Callable[[], None]] = []
         self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
@@ -169,6 +208,7 @@ class FailureDetector:
         self._on_process_lost: list[Callable[[int, float], None]] = []
         self._on_version: list[Callable[[int], None]] = []
         node.statistics.register("detector", self.counters)
+        node.health.register_warnings("slow", self._slow_problems)
         node.health.register_warnings("network", self.link_problems)
         node.health.register_warnings("clock", lambda: [f"{one}: correct the clock" for one in self.clock_problems()])
 
@@ -182,6 +222,46 @@ class FailureDetector:
     def down(self) -> set[int]:
         """Return the IDs of the data nodes that are down."""
         return {number for number, watched in self._by_data_id.items() if watched.state.is_down}
+
+    def slow(self) -> set[int]:
+        """Return the IDs of the running data nodes, including this one, that are slow or that a node has set aside."""
+        found = set(filter(self.is_slow, self._by_data_id))
+        if self._node.data_id is not None and (self.is_set_aside or self._node.uuid in self._slow.reasons):
+            found.add(self._node.data_id)
+        return found
+
+    def is_slow(self, data_id: int) -> bool:
+        """Return True if another data node is running, but is slow or has been set aside by any node."""
+        peer = self._by_data_id.get(data_id)
+        return peer is not None and (peer.is_set_aside or peer.uuid in self._slow.reasons) and not peer.state.is_down
+
+    def round_trip_s(self, data_id: int) -> float:
+        """Return the shortest recent round-trip time to a data node, or 0 if it is unknown."""
+        peer = self._by_data_id.get(data_id)
+        return 0.0 if peer is None or peer.round_trips.latency is None else peer.round_trips.latency.least_s
+
+    def knows_slow_sync(self) -> bool:
+        """Return True if a recent sync on any running node was slow."""
+        syncs = [self.sync, *(one.sync for one in self._watched.values() if one.sync and not one.state.is_down)]
+        return any(one and one.most_s >= SLOW_SYNC_S for one in syncs)
+
+    def sets_aside(self, uuid: str) -> bool:
+        """Return True if this node has set a peer aside, or is about to."""
+        return uuid in self._watched and self._watched[uuid].aside_since_s is not None
+
+    def note_set_aside_by(self, uuid: str) -> None:
+        """Stop trusting the local replicas, because a peer's writes will not wait for them. Raises Unavailable."""
+        if (watched := self._watched.get(uuid)) is None:
+            raise Unavailable("this node does not know the probing node yet")
+        watched.sets_us_aside, watched.set_us_aside_s = True, time.monotonic()
+        self._sum_up_reports()
+
+    def _slow_problems(self) -> list[str]:
+        return [
+            f"node {peer.address} is slow{' and has been set aside' if peer.data_id in self.aside else ''}: {reason}"
+            for uuid, reason in self._slow.reasons.items()
+            if (peer := self._watched.get(uuid)) is not None and not peer.state.is_down
+        ]
 
     def full(self) -> set[int]:
         """Return the IDs of the other data nodes that last reported a full disk."""
@@ -234,9 +314,17 @@ class FailureDetector:
         """Return True if peers may hold writes that have not reached this node yet. Thread-safe."""
         return self._is_excluded or self._misses_writes or self.was_paused()
 
+    def outlived(self) -> set[int]:
+        """Return the data nodes that are down, if none of them has stored anything since this node was up to date."""
+        down = {uuid for uuid, one in self._watched.items() if one.state.is_down}
+        if not down or self.may_have_missed_writes() or self._marks.may_have_lost_data:
+            return set()
+        return self.down() if self.outages.has_outlived(down, self._watched.keys() - down) else set()
+
     def link_reports(self, prober: str, owed: Collection[int]) -> list[LinkReport]:
         """Return the reports for a probe response. ``owed`` lists the data nodes with queued or lost hints."""
         reports = self._links.to_relay(prober, time.monotonic())
+        owed = self.aside.union(owed)
         if owed or self._silent:
             uuids = tuple(self._by_data_id[one].uuid for one in owed if one in self._by_data_id)
             reports.append(LinkReport(self._node.uuid, tuple(self._silent), uuids))
@@ -249,6 +337,7 @@ class FailureDetector:
     def metadata_sources(self) -> list[str]:
         """Return the address of one peer whose links are intact or, if there is none, of every reachable peer."""
         reachable = [one for one in self._watched.values() if one.uuid not in self._silent]
+        reachable = [one for one in reachable if not one.is_set_aside] or reachable
         ends = self._links.link_ends()
         intact = [one.address for one in reachable if one.uuid not in ends and one.expects_leader]
         return intact[:1] or [one.address for one in reachable]
@@ -448,6 +537,7 @@ class FailureDetector:
         if watched is None:
             return
         watched.state.requested(time.monotonic())
+        self.outages.note_alive(uuid, watched.state.heard_s)
         if watched.state.is_down:
             watched.probe_now.set()
 
@@ -496,6 +586,7 @@ class FailureDetector:
                 lag_s = self._ticks.late_s(now_s)
                 if self._ticks.was_paused(gone_s):
                     log.warning("process was paused", lag_s=round(gone_s - self._ticks.elapsed_s, 1))
+                    self.outages.note_pause(gone_s - self._ticks.elapsed_s, now_s)
                     for watched in list(self._watched.values()):
                         # Treat each peer as if it had been down, because its activity during the pause is unknown.
                         watched.excludes_us = True
@@ -511,6 +602,7 @@ class FailureDetector:
                     self._tick(watched, now_s)
                 self._silent = {one.uuid: one.state.seen_s for one in self._watched.values() if one.is_silent(now_s)}
                 self._links.expire(now_s)
+                self._judge_speeds(now_s)
                 self._sum_up_reports()
                 self._correct_clock()
                 self.leaderless_s()
@@ -520,6 +612,41 @@ class FailureDetector:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _judge_speeds(self, now_s: float) -> None:
+        """Decide which peers are slow, and which of them to set aside."""
+        running = [one for one in self._watched.values() if not one.state.is_down]
+        syncs = {one.uuid: one.sync for one in running if one.sync}
+        if self.sync:
+            syncs[self._node.uuid] = self.sync
+        had_slow = bool(self._slow.reasons)
+        self._slow.judge(
+            syncs, {one.uuid: one.round_trips.latency for one in running if one.round_trips.latency}, now_s
+        )
+        if not (had_slow or self._slow.reasons):
+            return
+        needed = self._last_owners()
+        for peer in self._watched.values():
+            reason = self._slow.reasons.get(peer.uuid)
+            peer.has_yielded = bool(reason) and (peer.has_yielded or (peer.sets_us_aside and peer.data_id in needed))
+            is_possible = peer.can_stand_aside and not peer.has_yielded and self._node.config.hinted_handoff.enabled
+            if reason and is_possible and peer.data_id not in needed:
+                if peer.aside_since_s is None:
+                    log.warning("slow node is set aside", address=peer.address, reason=reason)
+                    peer.aside_since_s = now_s
+                    peer.probe_now.set()
+            elif peer.aside_since_s is not None:
+                log.info("node is no longer set aside", address=peer.address)
+                peer.aside_since_s = None
+        self.aside &= {number for number, peer in self._by_data_id.items() if peer.aside_since_s is not None}
+
+    def _last_owners(self) -> set[int]:
+        """Return the owners of the replicated shards that have no healthy owner, because reads need these nodes."""
+        impaired = self.down() | self.slow()
+        if len(impaired) < 2:
+            return set()
+        groups = {place.shard.owners for place in self._node.shards.all().values()}
+        return {owner for owners in groups if len(owners) > 1 and impaired.issuperset(owners) for owner in owners}
 
     def _has_reports(self) -> bool:
         """Return True if ``_sum_up_reports`` last found anything that a healthy response could clear."""
@@ -542,7 +669,19 @@ class FailureDetector:
             if origin in self._watched
         ]
         self.diverged_peers = [one.address for one in others if one.has_diverged]
-        self._misses_writes = bool(bypassing) or any(one.owes_writes for one in others)
+        now_s = time.monotonic()
+        # A peer that seems to be down may still be able to announce it.
+        setting_aside = sum(
+            not one.state.is_down or now_s - one.set_us_aside_s < WEDGED_S
+            for one in self._watched.values()
+            if one.sets_us_aside
+        )
+        self.is_set_aside = setting_aside > 0
+        if 2 * setting_aside > len(others):
+            self.set_aside_by_most.set()
+        else:
+            self.set_aside_by_most.clear()
+        self._misses_writes = self.is_set_aside or bool(bypassing) or any(one.owes_writes for one in others)
         self.has_broken_link = self._links.has_broken_link(self._silent)
 
     def _correct_clock(self) -> None:
@@ -583,6 +722,7 @@ class FailureDetector:
             self._node.peers.set_down(watched.address, reason)
             self._note_series_epoch(watched)
             watched.downs += 1
+            watched.round_trips = LatencyWindow()
             self.counters["downs"] += 1
             limit = watched.limit
             if limit is not None and not limit.expired() and not state.is_heard(now_s):
@@ -641,7 +781,8 @@ class FailureDetector:
         while (watched := self._watched.get(uuid)) is not None:
             await self._probe(watched)
             # Probe again promptly, so that a peer that still considers this node down notices that it is up.
-            at_once = watched.excludes_us and not watched.state.is_down
+            # A slow probe has already taken the place of the pause.
+            at_once = (watched.excludes_us or watched.state.delay_s) and not watched.state.is_down
             pause_s = _MIN_PROBE_INTERVAL_S if at_once else until_next_period_s(PROBE_PERIOD_S)
             timer = asyncio.get_running_loop().call_later(pause_s, watched.probe_now.set)
             await watched.probe_now.wait()
@@ -652,14 +793,18 @@ class FailureDetector:
         node, state = self._node, watched.state
         began_s = time.monotonic()
         timeout_s = _DOWN_PROBE_S if state.is_down and not state.is_heard(began_s) else WEDGED_S
-        if watched.link.is_doubtful:
+        timeout_s += node.peers.patience_s(watched.address)
+        aside_since_s = watched.aside_since_s
+        path = "/cluster/pulse" if aside_since_s is None else "/cluster/pulse?aside=1"
+        # On a very slow link, the handshakes of a new connection would make the peer seem unreachable.
+        if watched.link.is_doubtful and state.delay_s < PROBE_PERIOD_S:
             node.peers.renew(watched.address, Lane.PULSE)
         self.counters["looks"] += 1
         sent_ns, sent_s = node.clock.host_ns(), elapsed_s()
         try:
             async with asyncio.timeout(timeout_s) as watched.limit:
                 try:
-                    raw = await node.peers.call(watched.address, "GET", "/cluster/pulse", timeout_s=timeout_s)
+                    raw = await node.peers.call(watched.address, "GET", path, timeout_s=timeout_s)
                 finally:
                     watched.limit = None
             answer = decode_json(raw, ProbeResponse)
@@ -677,6 +822,12 @@ class FailureDetector:
                 return
             self._note_response(watched, answer, began_s, sent_ns, sent_s)
             self._check_link(watched, time.monotonic())
+            if aside_since_s is not None and aside_since_s == watched.aside_since_s and watched.data_id is not None:
+                self.aside.add(watched.data_id)
+            elif state.delay_s:
+                self._judge_speeds(time.monotonic())  # Otherwise the announcement would wait for another slow probe.
+            return
+        self.outages.note_failed_probe(watched.uuid, began_s)
 
     def _note_response(
         self, watched: WatchedPeer, answer: ProbeResponse, began_s: float, sent_ns: int, sent_s: float
@@ -685,6 +836,9 @@ class FailureDetector:
         node, state = self._node, watched.state
         was_open = watched.serves
         watched.note(answer)
+        self._note_outages(watched, answer, began_s)
+        watched.note_speed(answer, began_s, time.monotonic(), node.loop_lag.recent_s())
+        node.peers.set_delay(watched.address, state.delay_s)
         if (differs := has_diverged(node.metadata.state, answer.lineage)) is not None:
             watched.has_diverged = differs
         # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
@@ -703,7 +857,8 @@ class FailureDetector:
         self._silent.pop(watched.uuid, None)
         self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
         # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
-        if answer.left_out or answer.owes or watched.has_diverged or answer.links != [] or self._has_reports():
+        is_behind = answer.left_out or answer.owes or answer.sets_aside
+        if is_behind or watched.has_diverged or answer.links != [] or self._has_reports():
             self._sum_up_reports()
         if is_up_again:
             log.info("node is up again", address=watched.address, data_id=watched.data_id)
@@ -717,6 +872,17 @@ class FailureDetector:
             self._notify(self._on_up, watched)
         if answer.serves and (is_up_again or is_another or not was_open):
             self._notify(self._on_serving, watched)
+
+    def _note_outages(self, watched: WatchedPeer, answer: ProbeResponse, began_s: float) -> None:
+        uuid, outages = watched.uuid, self.outages
+        bypassed = [peer for one in answer.links or () if one.origin == uuid for peer in one.unreachable + one.owed]
+        outages.note_alive(uuid, time.monotonic())
+        outages.note_response(uuid, began_s, answer.outlived, bypassed)
+        if answer.lost_data:
+            outages.note_lost_data(uuid)
+        # A peer that was unreachable until now may not know yet that it has missed writes.
+        elif answer.serves and answer.settled and uuid not in self._silent:
+            outages.note_complete(uuid, began_s)
 
     def _note_other_node(self, watched: WatchedPeer, reason: str) -> None:
         """Count a response from another node like a refused connection, because its traffic prevents a timeout."""

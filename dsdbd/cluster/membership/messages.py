@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from dsdbd.cluster.membership.link_reports import LinkReport
+from dsdbd.cluster.membership.slowness import Latency
 from dsdbd.meta.state.lineage import Lineage
 
 PROTOCOL = 1
@@ -299,6 +300,18 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     """A number that changes when the node may have lost series. Releases before 0.4.0 omit this field."""
     generation: tuple[int, int] | None = None
     """The responder's ``DiskMarks.last_step``. Releases before 0.4.0 omit this field."""
+    lag_s: float | None = None
+    """The recent lag of the node's event loop. Releases before 0.4.0 omit this field, and cannot be set aside."""
+    sync: Latency | None = None
+    """The latency of the node's disk, if it is being measured."""
+    sets_aside: bool = False
+    """Whether the node's writes may not wait for the probing node, because that node is slow."""
+    is_set_aside: bool = False
+    """Whether any peer has set the node aside."""
+    outlived: list[str] = []
+    """The stopped nodes that have not run since the probing node was last up to date (``outages``)."""
+    lost_data: bool = False
+    """The responder's ``DiskMarks.may_have_lost_data``."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

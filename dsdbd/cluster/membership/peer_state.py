@@ -58,6 +58,8 @@ class PeerState(msgspec.Struct):
     """The peer's clock offset in seconds (positive if ahead), excluding the uncertainty due to round-trip time."""
     first_request_s: float = float("-inf")
     last_request_s: float = float("-inf")
+    delay_s: float = 0.0
+    """The last round-trip time if the link is slow, and otherwise 0. It extends the timeouts."""
 
     @classmethod
     def begin(cls, now_s: float) -> PeerState:
@@ -108,7 +110,7 @@ class PeerState(msgspec.Struct):
 
     def tick(self, now_s: float) -> bool:
         """Check the timeouts and return True if the peer has just gone down."""
-        longest_s = WEDGED_S if self.is_heard(now_s) else SILENT_S
+        longest_s = WEDGED_S if self.is_heard(now_s) else SILENT_S + self.delay_s
         if self.is_down or (now_s - self.seen_s < longest_s and self.refused < MAX_REFUSED_CONNECTIONS):
             return False
         self.is_down = True

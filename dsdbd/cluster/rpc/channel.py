@@ -93,6 +93,8 @@ class Channel:
         self.breaker = CircuitBreaker()
         self.busy = 0
         """The number of requests that are in flight or queued."""
+        self.patience_s = 0.0
+        """The additional time that a new connection may take on a slow link."""
         self._security = security
         self._slots = FairSlots(connections, spare=connections if lane is Lane.READ else 0)
         self._waiting = 0
@@ -114,7 +116,7 @@ class Channel:
             except ConnectionError:
                 if not may_repeat:
                     raise
-        connection = await connect(self.address, self._security, PeerConnection)
+        connection = await connect(self.address, self._security, PeerConnection, self.patience_s)
         self._connections.add(connection)
         return await self._send_over(connection, parts, silence_s)
 

@@ -100,6 +100,8 @@ _CLOSED = (ConnectionError, aiohttp.ServerDisconnectedError, aiohttp.ClientPaylo
 """The exceptions that indicate that the peer has closed or reset the connection."""
 _AWAY_S = 2.0
 """How long a peer is avoided after a connection to it failed."""
+_ROUND_TRIPS_PER_REQUEST = 3
+"""The round trips of a request on a new, encrypted connection."""
 _MOVED_S = 10.0
 """How long requests are redirected to a peer's new address. The peer repeats its announcement while needed."""
 
@@ -128,6 +130,8 @@ class PeerClient:
         self._channels: dict[tuple[str, Lane], Channel] = {}
         self._away_since_s: dict[str, float] = {}
         self._down: dict[str, str] = {}
+        self.delays_s: dict[str, float] = {}
+        """The round-trip time of each slow link."""
         self._moved: dict[str, tuple[str, float]] = {}
         self.secret_verdicts = SecretVerdicts(time.monotonic)
         self.answered_s: dict[str, float] = {}
@@ -161,6 +165,17 @@ class PeerClient:
         # recovery.
         return line is not None and line.breaker.refuses(time.monotonic())
 
+    def set_delay(self, address: str, delay_s: float) -> None:
+        """Record the round-trip time of a slow link, or 0 for a normal link."""
+        if delay_s:
+            self.delays_s[address] = delay_s
+        else:
+            self.delays_s.pop(address, None)
+
+    def patience_s(self, address: str) -> float:
+        """Return the time to add to a short timeout because the link to a peer is slow, which is normally 0."""
+        return _ROUND_TRIPS_PER_REQUEST * self.delays_s.get(address, 0.0)
+
     def set_down(self, address: str, reason: str) -> None:
         """Mark a peer as down and cancel its requests; further writes and transfers fail immediately.
 
@@ -184,6 +199,7 @@ class PeerClient:
         self._down.pop(address, None)
         self._away_since_s.pop(address, None)
         self.answered_s.pop(address, None)
+        self.delays_s.pop(address, None)
         for key in [key for key in self._channels if key[0] == address]:
             self._channels.pop(key).close()
 
@@ -222,6 +238,7 @@ class PeerClient:
                         self._channels.pop(key).close()
             connections = self._write_connections if lane is Lane.WRITE else limits.MAX_PEER_CONNECTIONS
             line = self._channels[address, lane] = Channel(address, lane, connections, self.security)
+        line.patience_s = self.patience_s(address) if self.delays_s else 0.0
         return line
 
     async def call(

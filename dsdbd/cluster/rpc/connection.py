@@ -122,10 +122,12 @@ class PeerConnection(asyncio.Protocol):
         self._fail(exc if isinstance(exc, OSError) else ConnectionResetError("the connection was closed"))
 
 
-async def connect(address: str, security: LinkSecurity, make_protocol: Callable[[socket.socket], P]) -> P:
+async def connect(
+    address: str, security: LinkSecurity, make_protocol: Callable[[socket.socket], P], patience_s: float = 0.0
+) -> P:
     """Open a connection to a peer. Raises NoConnection, or SecretRejected from ``dial``."""
     try:
         host, port = split_address(address)
-        return await dial(host, port, make_protocol, Purpose.HTTP, security, limits.PEER_CONNECT_TIMEOUT_S)
+        return await dial(host, port, make_protocol, Purpose.HTTP, security, limits.PEER_CONNECT_TIMEOUT_S + patience_s)
     except (OSError, ValueError) as error:  # a TimeoutError is an OSError
         raise NoConnection from error

@@ -17,7 +17,7 @@ Replica selection: ``ReplicaHealth.preferred_owners`` ranks the owners of a shar
 possibly stale replicas rank just above them. A replica may be stale after a restart, an outage, corruption or a
 rejected write, while hints are queued for it, or during a takeover. A stale replica rejects the read
 (``ReplicaHealth.wait_until_caught_up``). If all reachable owners reject it, one replica is repaired as for a quorum
-read.
+read. Slow nodes rank below other up-to-date owners, and ``hedging`` asks a second replica if the first is late.
 
 If an owner fails, the read is retried on the next owner. If a shard has no owner left, the query fails with an error
 that identifies the shard, or omits the shard if the client allows partial results.

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.metadata_relay import MetadataRelay
+from dsdbd.coordinator.reads.hedging import Hedging
 from dsdbd.errors import ReplicaBehind
 from dsdbd.meta.state import lookups
 
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
     from dsdbd.replication.takeovers import PendingTakeovers
+
+_SIMILAR_FACTOR, _SIMILAR_S = 2.0, 0.02
+"""Owners share the reads if their round-trip times are within this factor of the shortest one, plus this margin."""
 
 
 class ReplicaHealth:
@@ -44,18 +48,30 @@ class ReplicaHealth:
         self._repair = repair
         self._takeovers = takeovers
         self.metadata = MetadataRelay(node, detector)
+        self.hedging = Hedging()
+        node.statistics.register("hedgedReads", self.hedging.counters)
 
     def preferred_owners(self, place: ShardPlace, owners: Sequence[int]) -> Sequence[int]:
         """Return the owners of a shard that are best suited for a read."""
         own = self._node.data_id
         if own is not None and own in owners and self.is_clean_locally(place):
             return (own,)
-        return best_by_rank(
+        best = best_by_rank(
             owners,
             distance=self._distance,
             is_clean=lambda owner: self._is_clean(owner, place),
             is_unavailable=lambda owner: self._is_unavailable(owner, place),
         )
+        if len(best) < 2 or max(times_s := list(map(self._detector.round_trip_s, best))) <= _SIMILAR_S:
+            return best
+        limit_s = _SIMILAR_FACTOR * min(times_s) + _SIMILAR_S
+        return [owner for owner, time_s in zip(best, times_s, strict=True) if time_s <= limit_s]
+
+    def alternatives(self, place: ShardPlace, late: int) -> Sequence[int]:
+        """Return the best remote owners to ask in addition to a late one. All of them are reachable and up to date."""
+        others = [owner for owner in place.shard.owners if owner not in (late, self._node.data_id)]
+        ready = [owner for owner in others if self._is_clean(owner, place) and not self._is_unavailable(owner, place)]
+        return self.preferred_owners(place, ready)
 
     def is_read_locally(self, place: ShardPlace) -> bool:
         """Return True if this node has a replica of the shard that can be read immediately. Thread-safe."""
@@ -121,15 +137,19 @@ class ReplicaHealth:
         """Return True unless there is reason to believe that the owner's replica is missing points."""
         if owner == self._node.data_id:
             return self.is_clean_locally(place)
+        if owner in self._detector.aside:
+            return False
         return not self._handoff.may_miss_points(owner, place.shard.id) and self._detector.is_clean(owner)
 
     def _distance(self, owner: int) -> int:
         """Rank an owner by distance: 0 for this node, 1 for the same zone, 2 for other zones.
 
-        A paused or unknown node ranks 3, because a paused node may stop at any moment.
+        A paused or unknown node ranks 3, because a paused node may stop at any moment. A slow node ranks 4.
         """
         if owner == self._node.data_id:
             return 0
+        if self._detector.is_slow(owner) or self.hedging.was_late(owner):
+            return 4
         peer = lookups.data_node(self._node.metadata.state, owner)
         if peer is None or (peer.paused_until_ns and peer.paused_until_ns > self._node.clock.now_ns()):
             return 3

@@ -2,6 +2,7 @@
 
 If an owner fails, only its shards are retried, immediately, on the next owner. If a shard has no owner left, the query
 fails with an error that identifies the shard, or omits the shard with a warning if the client allows partial results.
+If a remote owner is late, other owners are asked as well (``hedging``).
 
 An owner whose replica may be missing points rejects the read. If all reachable owners reject it, one of them first
 fetches the requested range from a majority, as in a quorum read. If that repair fails or is slow, the result has a
@@ -20,6 +21,7 @@ import enum
 import math
 import random
 from collections import Counter
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
@@ -45,7 +47,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Iterable, Sequence
+    from collections.abc import Awaitable, Coroutine, Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -252,6 +254,9 @@ class ScatterGather:
                 response = self._salvage(owner, part, places, cancelled, reason)
             else:
                 response = self._read_from_owner(owner, part, places, cancelled, is_behind=is_behind)
+                if owner != self._node.data_id and not failures.reasons and cancelled.observer is None:
+                    second = partial(self._read_elsewhere, owner, part, places, cancelled)
+                    return await self._health.hedging.read(owner, part.request.kind, response, second)
             return [await cancelled.observed(owner, part.request.kind, places, response)]
         except Unavailable as error:
             if isinstance(error, ReplicaCorrupt) and (half := len(places) // 2):
@@ -269,6 +274,30 @@ class ScatterGather:
             current = {one.shard.id: one for one in lookups.current_places(self._node.metadata.state, places)}
             places = [current.get(place.shard.id, place) for place in places]
         return await self._gather(part, places, failures, cancelled)
+
+    def _read_elsewhere(
+        self, late: int, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation
+    ) -> Coroutine[None, None, Responses] | None:
+        """Return a read of the shards from other up-to-date owners, or None if any shard has no such owner.
+
+        The read does not fail over, so it adds no warning and omits no shard.
+        """
+        candidates = [(place.shard.id, self._health.alternatives(place, late)) for place in places]
+        if not all(owners for _, owners in candidates):
+            return None
+        by_owner: dict[int, list[ShardPlace]] = {}
+        for place, owner in zip(places, fewest_owners(candidates), strict=True):
+            by_owner.setdefault(owner, []).append(place)
+
+        async def read() -> Responses:
+            async with asyncio.TaskGroup() as group:
+                tasks = [
+                    group.create_task(self._read_from_owner(owner, part, some, cancelled, is_behind=False))
+                    for owner, some in by_owner.items()
+                ]
+            return [task.result() for task in tasks]
+
+        return read()
 
     async def _current_places(self, owner: int, places: Sequence[ShardPlace]) -> list[ShardPlace]:
         """Return the shards with their current owners, after a node has responded that it is no longer an owner."""

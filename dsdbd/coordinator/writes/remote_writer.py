@@ -12,7 +12,7 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.client import error_from_body
 from dsdbd.cluster.rpc.outcomes import batch_errors
-from dsdbd.errors import DSDBError, OutcomeUnknown, Unavailable
+from dsdbd.errors import DSDBError, OutcomeUnknown, Overloaded, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.system.memory.memory_budget import Share
 
@@ -37,6 +37,11 @@ _MAX_WAIT_S = 0.01
 
 The limit prevents a distant or slow owner from capping throughput.
 """
+_SLOW_WAIT_S = 0.25
+"""The same limit if the owner or the link to it is known to be slow, so that the connections are not exhausted."""
+_MAX_ASIDE_REQUESTS = 10
+_MAX_ASIDE_SHARE = 0.125
+"""The requests in flight, and the share of the buffer, above which an owner that is set aside gets hints."""
 _encode = msgspec.msgpack.Encoder().encode
 
 
@@ -68,11 +73,13 @@ class _Waiting(msgspec.Struct):
 class _OwnerQueue:
     """The batches queued for one owner, and the number of in-flight requests to that owner."""
 
-    __slots__ = ("in_flight", "size_bytes", "timer", "waiting")
+    __slots__ = ("held_bytes", "in_flight", "size_bytes", "timer", "waiting")
 
     def __init__(self) -> None:
         self.waiting: list[_Waiting] = []
         self.size_bytes = self.in_flight = 0
+        self.held_bytes = 0
+        """The size of the queued batches and of those in flight."""
         self.timer: asyncio.TimerHandle | None = None
 
 
@@ -88,22 +95,36 @@ class RemoteWriter:
         self._bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points in flight to other owners")
         self._bytes.fit_into(node.memory, Share.REQUESTS)
 
-    def store(self, owner: int, batches: Sequence[ShardBatch], done: Callable[[Results], None]) -> None:
+    def store(
+        self, owner: int, batches: Sequence[ShardBatch], done: Callable[[Results], None], *, can_wait: bool = False
+    ) -> None:
         """Send one or more batches to an owner, and call ``done`` with the results after this method has returned.
 
-        Raises Overloaded if too many bytes are in flight.
+        ``can_wait`` means that no client waits for this owner. Raises Overloaded if too many bytes are in flight.
         """
         size_bytes = sum([len(one.encoded) for one in batches])
-        self._bytes.take(size_bytes, 0)
         queue = self._queues.get(owner)
+        if can_wait and queue is not None and self._is_backlogged(queue):
+            raise Overloaded(f"data node {owner} is slow, and has not stored the earlier points yet")
+        self._bytes.take(size_bytes, 0)
         if queue is None:
             queue = self._queues[owner] = _OwnerQueue()
         queue.waiting.append(_Waiting(batches, size_bytes, done))
         queue.size_bytes += size_bytes
+        queue.held_bytes += size_bytes
         if not queue.in_flight or queue.size_bytes >= _MAX_REQUEST_BYTES:
             self._flush(owner, queue)
         elif queue.timer is None:
-            queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._flush, owner, queue)
+            wait_s = _SLOW_WAIT_S if self._is_paced(owner, queue) else _MAX_WAIT_S
+            queue.timer = asyncio.get_running_loop().call_later(wait_s, self._flush, owner, queue)
+
+    def _is_paced(self, owner: int, queue: _OwnerQueue) -> bool:
+        return queue.in_flight > 1 and (
+            self._detector.is_slow(owner) or self._detector.round_trip_s(owner) >= _SLOW_WAIT_S
+        )
+
+    def _is_backlogged(self, queue: _OwnerQueue) -> bool:
+        return queue.in_flight >= _MAX_ASIDE_REQUESTS or queue.held_bytes > _MAX_ASIDE_SHARE * self._bytes.limit_bytes
 
     def _flush(self, owner: int, queue: _OwnerQueue) -> None:
         if queue.timer is not None:
@@ -128,8 +149,9 @@ class RemoteWriter:
         finally:
             self._bytes.give_back(size_bytes)
             queue.in_flight -= 1
+            queue.held_bytes -= size_bytes
             self._tasks.discard(asyncio.current_task())
-        if queue.waiting:
+        if queue.waiting and not self._is_paced(owner, queue):
             self._flush(owner, queue)
         elif not queue.in_flight:
             del self._queues[owner]

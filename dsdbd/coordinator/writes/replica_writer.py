@@ -106,6 +106,8 @@ class ReplicaWriter:
         self._node = node
         self._clock = clock
         self._local = local
+        self._detector = detector
+        self._handoff = handoff
         self._remote = RemoteWriter(node, detector, handoff)
         self._hints = HintWriter(node, detector, handoff)
         self.stats = WriteStats()
@@ -163,11 +165,23 @@ class ReplicaWriter:
         )
         if waits_for_all_owners(consistency):
             write.waiting_for = write.sent_to - self._slow_owners.keys()
+        if self._detector.aside:
+            self._skip_owners_set_aside(write)
         if shard.incoming:
             receivers = lookups.write_targets(shard)[owners:]
             write.receivers = [asyncio.create_task(self._store_at_receiver(node, write)) for node in receivers]
         self._in_flight.add(write)
         return write
+
+    def _skip_owners_set_aside(self, write: ReplicatedBatch) -> None:
+        """Stop waiting for the owners that are set aside, if the other owners can meet the consistency level."""
+        aside = write.sent_to & self._detector.aside
+        healthy = [owner for owner in write.sent_to - aside if not self._detector.is_down(owner)]
+        # Read repair relies on every majority having an owner that the write has waited for.
+        if len(healthy) >= write.count.required and 2 * len(aside) <= len(write.sent_to) and self._handoff.is_open:
+            write.skipped = frozenset(aside)
+            if write.waiting_for:
+                write.waiting_for -= aside
 
     def _send_to_owners(self, writes: Sequence[ReplicatedBatch]) -> None:
         """Send each batch of a write to every owner of its shard for the first time, grouping the batches by owner."""
@@ -182,6 +196,8 @@ class ReplicaWriter:
     async def _wait(self, ready: asyncio.Future[None], writes: Sequence[ReplicatedBatch], timeout_s: float) -> None:
         """Wait until the outcome of every batch is known, or until the timeout expires."""
         loop, slow_s = asyncio.get_running_loop(), min(_SLOW_OWNER_TIMEOUT_S, timeout_s / 2)
+        if self._node.peers.delays_s:
+            slow_s = min(slow_s + max(self._patience_s(owner) for one in writes for owner in one.sent_to), timeout_s)
 
         def on_timeout() -> None:
             if not ready.done():
@@ -203,6 +219,14 @@ class ReplicaWriter:
             for write in writes:
                 write.client_waits = False
 
+    def _patience_s(self, owner: int) -> float:
+        """Return how much longer an owner may take because the link to it is slow.
+
+        Without this, a coordinator with a slow network would declare all healthy owners to be behind.
+        """
+        peer = lookups.data_node(self._node.metadata.state, owner) if self._node.peers.delays_s else None
+        return 0.0 if peer is None or owner in self._detector.aside else self._node.peers.patience_s(peer.tcp_addr)
+
     def _count_first_results(
         self, owner: int, pairs: Sequence[tuple[ReplicatedBatch, ShardBatch]], results: Results
     ) -> None:
@@ -216,9 +240,12 @@ class ReplicaWriter:
 
     def may_miss_writes(self, owner: int) -> bool:
         """Return True if an owner may be missing an in-flight or acknowledged batch that has no hint yet."""
-        late_s, stuck_s = time.monotonic() - SLOW_STORE_S, time.monotonic() - _SLOW_OWNER_TIMEOUT_S
+        # Part of the patience is left for this report to reach the owner before the write stops waiting.
+        due_s = time.monotonic() - min(self._patience_s(owner) * 2 / 3, self._node.config.cluster.write_timeout_s / 2)
+        late_s, stuck_s = due_s - SLOW_STORE_S, due_s - _SLOW_OWNER_TIMEOUT_S
         return owner in self._slow_owners or any(
             owner in write.missed_by
+            or owner in write.skipped
             or (write.started_s < late_s and owner in (write.waiting_for or ()))
             # After a link heals, an acknowledged quorum write can wait seconds for its TCP retransmission.
             or (
@@ -246,6 +273,8 @@ class ReplicaWriter:
         """Record that an owner has acknowledged or failed, and finish the write if it was the last one pending."""
         if write.waiting_for:
             write.waiting_for.discard(owner)
+        if owner in write.skipped:
+            write.skipped -= {owner}
         if owner in write.slow:
             write.slow.discard(owner)
             self._slow_owners[owner] -= 1
@@ -423,7 +452,8 @@ class ReplicaWriter:
                 self._local.store([LocalBatch(write.key, write.batch, write.encoded) for write, _ in pairs], done)
                 self.stats.point_req_local += rows
             else:
-                self._remote.store(owner, [batch for _, batch in pairs], done)
+                can_wait = owner in self._detector.aside and all(owner in write.skipped for write, _ in pairs)
+                self._remote.store(owner, [batch for _, batch in pairs], done, can_wait=can_wait)
                 self.stats.point_req_remote += rows
         except DSDBError as error:
             results: Results = [error] * len(pairs)

@@ -30,7 +30,8 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     need to check again. ``client_waits`` is True while the client is waiting for the outcome.
 
     ``waiting_for`` holds the owners that must respond before the write is acknowledged, or is None if the write waits
-    only for its consistency level. ``slow`` holds the owners that did not respond in time.
+    only for its consistency level. ``slow`` holds the owners that did not respond in time. ``skipped`` holds the
+    owners that were set aside, are not needed for the consistency level, and have not responded yet.
 
     ``unanswered`` is the number of attempts in progress. ``takes_hints`` is False if the coordinator is the only owner,
     because a local hint would be no safer than the WAL. ``on_decided`` is called once, when ``decided`` is done.
@@ -57,6 +58,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     client_waits: bool = True
     waiting_for: set[int] | None = None
     slow: set[int] = msgspec.field(default_factory=set)
+    skipped: frozenset[int] = frozenset()
     version_lock: asyncio.Lock | None = None
     started_s: float = msgspec.field(default_factory=lambda: time.monotonic())
 

@@ -47,11 +47,14 @@ class MembershipHandlers:
 
     async def probe(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Respond to a peer's probe with this node's heartbeat."""
-        return web.Response(body=self.heartbeat(request.headers.get(signing.SENDER_HEADER, "")), content_type=JSON)
+        body = self.heartbeat(request.headers.get(signing.SENDER_HEADER, ""), sets_aside="aside" in request.query)
+        return web.Response(body=body, content_type=JSON)
 
-    def heartbeat(self, sender: str) -> bytes:
+    def heartbeat(self, sender: str, *, sets_aside: bool = False) -> bytes:
         """Return the encoded heartbeat: this node's clock, and the state that peers need to route reads and writes."""
         services, node = self._services, self._node
+        if sets_aside:
+            services.detector.note_set_aside_by(sender)
         prober_disk = services.marks.others.get(sender)
         reply = ProbeResponse(
             node.uuid,
@@ -81,6 +84,12 @@ class MembershipHandlers:
             accepts_batch_lists=True,
             lineage=lineage_of(node.metadata.state),
             links=services.detector.link_reports(sender, services.handoff.owed_nodes()),
+            lag_s=round(node.loop_lag.recent_s(), 3),
+            sync=services.detector.sync,
+            sets_aside=services.detector.sets_aside(sender),
+            is_set_aside=services.detector.is_set_aside,
+            outlived=services.detector.outages.outlived_by(sender),
+            lost_data=services.marks.may_have_lost_data,
         )
         return encode(reply)
 

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
+_PROBE = re.compile(r"/cluster/pulse(\?aside=1)?")
 _READ = re.compile(rf"/internal/read(?:\?({WhenBehind.REFUSE}|{WhenBehind.READ})(&.*)?)?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
@@ -143,7 +144,7 @@ class NodeApi:
         """Return the server that handles other nodes' writes, reads and probes without aiohttp."""
         writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._start_write)
         batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._start_batches)
-        probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._start_probe, is_probe=True)
+        probes = NodeRoute("GET", _PROBE, "/cluster/pulse", self._start_probe, is_probe=True)
         reads = NodeRoute("POST", _READ, "/internal/read", self._start_read, is_read=True)
         # Read repairs share connections with reads, so they must be served here or the connection would move to
         # aiohttp.
@@ -173,11 +174,11 @@ class NodeApi:
         self._check_member(headers)
         return self._repair.serve_complete
 
-    def _start_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+    def _start_probe(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
 
         async def answer(_: bytes) -> bytes:
-            return self._membership.heartbeat(headers.get(signing.SENDER_HEADER, ""))
+            return self._membership.heartbeat(headers.get(signing.SENDER_HEADER, ""), sets_aside=bool(path[1]))
 
         return answer
 

@@ -337,6 +337,15 @@ class RepairSchedule:
         """Return True if every local replica is up to date with a majority of its owners."""
         return self._is_initialized and not self._unclean
 
+    def waiting_only_for(self, nodes: set[int]) -> list[int]:
+        """Return the shards that are not known to be up to date, and whose other owners are all among ``nodes``."""
+        return [shard for shard in self._unclean if nodes.issuperset(self._others[shard])]
+
+    def record_complete(self, shard: int) -> None:
+        """Record that a replica has everything that the other owners have. Its comparisons remain due."""
+        for pair, _ in self._pairs_of([shard]):
+            self._set_outcome(pair, complete=True, equal=False)
+
     def unverified(self) -> Collection[int] | None:
         """Return the shards that have not been clean since startup, or None if the shards are not known yet."""
         return self._unverified if self._is_initialized else None

@@ -7,6 +7,7 @@ between acknowledging a write and storing its hints. After a crash, a node compa
 from __future__ import annotations
 
 import asyncio
+import time
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -194,6 +195,15 @@ class AntiEntropy:
         """Schedule a repair of replicas that rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
             self._schedule.suspect_after_failed_write(shard_id, self._now_s())
+        self._trust_last_replicas()
+
+    def _trust_last_replicas(self) -> None:
+        """Mark the intact replicas whose other owners are all down as up to date, if they have missed nothing."""
+        if self._schedule.all_clean() or not (outlived := self._detector.outlived()):
+            return
+        for shard_id in self._schedule.waiting_only_for(outlived):
+            if self._corruptions(shard_id) is None and not self._gaps.open_in(shard_id):
+                self._schedule.record_complete(shard_id)
 
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
@@ -278,6 +288,9 @@ class AntiEntropy:
             self._seen_changes = {one: seen for one, seen in self._seen_changes.items() if one in owned}
             self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
         self._note_changes(self._storage.opened)
+        self._trust_last_replicas()
+        if self.is_all_clean():
+            self._detector.outages.note_complete(self._node.uuid, time.monotonic())
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
         self.counters["unverified"] = len(self._schedule.unverified() or ())
@@ -405,7 +418,9 @@ class AntiEntropy:
                 pair, comparison.result(own.tombstone_ids, own.took_s, equal=True), self._now_s()
             )
             return
-        self._schedule.record_difference(pair)
+        # A slow owner is expected to lag, and this replica may be the only one that can serve reads meanwhile.
+        if not self._detector.is_slow(node_id):
+            self._schedule.record_difference(pair)
         if self._schedule.leave_to_handoff(pair, queued_bytes, self._now_s()):
             return
         self.counters["different"] += 1

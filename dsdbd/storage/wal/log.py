@@ -61,6 +61,7 @@ class LogWriter:
         self._fd: int | None = None
         self._good = 0
         self._append_started_s: float | None = None
+        self._longest_append_s = 0.0
         self.ends: list[int] = []
         """The end offset, in the newest WAL file, of each record written by the last ``append``."""
         self.full = ""
@@ -72,7 +73,7 @@ class LogWriter:
         Raises DiskFull if space runs out, in which case nothing is stored. Any other OSError means that the WAL can no
         longer be trusted.
         """
-        self._append_started_s = time.monotonic()
+        self._append_started_s = started_s = time.monotonic()
         try:
             number = self._append(records)
         except DiskFull as error:
@@ -80,8 +81,14 @@ class LogWriter:
             raise
         finally:
             self._append_started_s = None
+        self._longest_append_s = max(self._longest_append_s, time.monotonic() - started_s)
         self.full = ""
         return number
+
+    def take_longest_append_s(self) -> float:
+        """Return the duration of the longest append since the last call, including one in progress. Thread-safe."""
+        started_s, longest_s, self._longest_append_s = self._append_started_s, self._longest_append_s, 0.0
+        return longest_s if started_s is None else max(longest_s, time.monotonic() - started_s)
 
     def problems(self) -> list[str]:
         """Return messages about a full or unresponsive disk that is blocking writes. Thread-safe."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
+from collections import deque
 
 from dsdbd.system.clock import until_next_period_s
 
 _SLEEP_S = 0.2
 _SLEEPS_PER_PERIOD = 50
+_RECENT_SLEEPS = 4
 
 
 class LoopLag:
@@ -16,6 +19,12 @@ class LoopLag:
 
     def __init__(self) -> None:
         self.longest_s = 0.0
+        self._recent_s = deque([0.0], _RECENT_SLEEPS)
+        self._due_s = math.inf
+
+    def recent_s(self) -> float:
+        """Return the longest delay of the last few wake-ups, including one that is overdue."""
+        return max(0.0, *self._recent_s, asyncio.get_running_loop().time() - self._due_s)
 
     async def watch(self) -> None:
         """Measure the event loop's lag until cancelled."""
@@ -23,9 +32,10 @@ class LoopLag:
         longest_s = previous_s = 0.0
         for count in itertools.count():
             pause_s = until_next_period_s(_SLEEP_S)
-            due_s = loop.time() + pause_s
+            self._due_s = loop.time() + pause_s
             await asyncio.sleep(pause_s)
-            longest_s = max(longest_s, loop.time() - due_s)
+            self._recent_s.append(loop.time() - self._due_s)
+            longest_s = max(longest_s, self._recent_s[-1])
             self.longest_s = max(longest_s, previous_s)
             if count % _SLEEPS_PER_PERIOD == 0:
                 longest_s, previous_s = 0.0, longest_s
