@@ -44,7 +44,7 @@ class TransferHandlers:
         """List a shard's files for a transfer, and take a lease that keeps the files until they have been copied."""
         wanted = decode_request(body, ListRequest)
         try:
-            listing = await self._files.list_files(wanted.shard_id)
+            listing = await self._files.list_files(wanted.shard_id, must_flush=wanted.must_flush)
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be flushed or read: {error.strerror}") from error
         return web.Response(body=encode(listing))

@@ -39,9 +39,9 @@ _SYNC_BYTES = 16 << 20
 async def listing(peers: PeerClient, address: str, shard_id: int) -> AsyncIterator[Listing]:
     """List a shard's files on an owner, which keeps them from being deleted during the ``with`` block.
 
-    Raises PeerUnreachable or the owner's error.
+    The files lack any rows that the owner cannot flush. Raises PeerUnreachable or the owner's error.
     """
-    body = encode(ListRequest(shard_id))
+    body = encode(ListRequest(shard_id, must_flush=False))
     raw = await peers.call(address, "POST", "/internal/files", body, timeout_s=_LIST_TIMEOUT_S)
     found = decode_response(raw, Listing, address)
     try:

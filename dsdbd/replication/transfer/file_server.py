@@ -76,7 +76,7 @@ class FileServer:
         self._reading = low_priority_executor(_READERS, "dsdb-copy")
         self._listing = low_priority_executor(_LISTERS, "dsdb-copy")
 
-    async def list_files(self, shard_id: int) -> Listing:
+    async def list_files(self, shard_id: int, *, must_flush: bool = True) -> Listing:
         """Flush a shard's head and list its files, which are retained until ``close`` is called.
 
         The listing is empty if this node owns the shard but has no data for it. Raises ShardUnavailable if this node
@@ -97,7 +97,7 @@ class FileServer:
         self._opening += 1
         try:
             found = await asyncio.get_running_loop().run_in_executor(
-                self._listing, _hold_files, store, key, *place.group.digest_range
+                self._listing, _hold_files, store, key, *place.group.digest_range, must_flush
             )
         finally:
             self._opening -= 1
@@ -170,10 +170,10 @@ class FileServer:
         task.add_done_callback(self._closing.discard)
 
 
-def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int) -> _OpenListing:
+def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int, must_flush: bool) -> _OpenListing:
     """List and pin the files of a shard. Blocks while the head is flushed."""
     with contextlib.ExitStack() as stack:
-        listing = stack.enter_context(store.make_replica(key, start_ns, end_ns).files())
+        listing = stack.enter_context(store.make_replica(key, start_ns, end_ns).files(must_flush=must_flush))
         paths = [one.path for one in listing.files]
         entries, left_bytes = [], _MAX_LISTED_DIGEST_BYTES
         for one in listing.files:

@@ -47,6 +47,8 @@ class ListRequest(msgspec.Struct, frozen=True, array_like=True):
     """Body of ``POST /internal/files``: the shard whose files to list."""
 
     shard_id: int
+    must_flush: bool = True
+    """False if the requester also compares rows, so that a shard can leave a disk that is too full for a flush."""
 
 
 class Listing(msgspec.Struct, frozen=True, array_like=True):

@@ -209,7 +209,7 @@ class Balancer(LeaderJob):
             Check(
                 "balancing",
                 WARN if disks[one.id].above(0) < 0 else NOTICE,
-                f"the disk of {one.tcp_addr} is filling up, and no other node has room for its shards: "
+                f"balancing cannot relieve the disk of {one.tcp_addr}, because no other node has room for its shards: "
                 f"{size_text(plan.shortages[one.id] + 999_999)} more space is needed; expand the disk, or add a node"
                 + (f" in zone {one.zone}" if one.zone else ""),
             )

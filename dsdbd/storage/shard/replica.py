@@ -393,13 +393,17 @@ class Replica:
     # --- files
 
     @contextlib.contextmanager
-    def files(self) -> Iterator[PinnedFiles]:
+    def files(self, *, must_flush: bool = True) -> Iterator[PinnedFiles]:
         """Flush the shard and yield its segment files, pinned for the duration of the ``with`` block.
 
-        The files contain every row acknowledged before the call. If a file disappears, the shard was removed. Raises
-        OSError.
+        The files contain every row acknowledged before the call, unless the flush fails and ``must_flush`` is false.
+        If a file disappears, the shard was removed. Raises OSError.
         """
-        self.shard.flush()
+        try:
+            self.shard.flush()
+        except OSError:
+            if must_flush:
+                raise
         with contextlib.ExitStack() as stack:
             pinned = self._pin_unloaded(stack) or stack.enter_context(self.shard.files.pinned_files())
             yield pinned._replace(files=tuple(map(self._with_stored_sums, pinned.files)))

@@ -61,3 +61,11 @@ def test_full_nodes_report_the_missing_space_and_new_nodes_take_the_writes(set_f
     world.write(0, consistency="all")
     wait_until(lambda: world.replicas()[:3] == [0, 0, 0], "the shards move", 120, 0.5)
     world.check_points()
+
+
+def test_shards_leave_a_disk_that_has_no_space_to_flush_them(set_free, cluster):
+    world = Growing(cluster, 2, "WITH REPLICATION 1")
+    world.write_weeks(3)
+    set_free(world.nodes[1], 1_500_000)
+    wait_until(lambda: world.replicas() == [6, 0], "the shards move", 90, 0.5)
+    world.check_points()
