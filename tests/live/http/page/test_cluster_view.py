@@ -66,6 +66,27 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
     page.wait_text("All 3 nodes are up and every shard is fully replicated.")
 
 
+def test_balancing_is_turned_off_and_a_drain_lowers_the_replication_factor(cluster: Cluster, page: Page) -> None:
+    first, _ = cluster.grow(2)
+    first.query("CREATE DATABASE home")
+    assert first.write("air celsius=21 1", db="home").status == 204
+    page.open(first.url("/") + "#cluster")
+    page.wait_text("All 2 nodes are up")
+    page.choose("#order-op", "balancing-off")
+    page.click_text("Preview")
+    page.click_text("Apply")
+    page.wait_text("Off: to turn it on")
+
+    page.choose("#order-op", "drain")
+    page.choose("#order-node", str(first.status()["nodes"][1]["data_id"]))
+    page.click_text("Preview")
+    page.wait_text("The replication factor of home · autogen would fall from 2 to 1.")
+    page.click_text("Apply")
+    page.wait_text("Drain a node: node")
+    page.until("document.querySelector('.run').innerText.includes('Done.')", "the drain is done")
+    assert first.rows("SHOW RETENTION POLICIES ON home")[0][3] == 1
+
+
 def test_only_administrators_see_the_cluster(cluster: Cluster, page: Page) -> None:
     node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     node.query("CREATE USER root WITH PASSWORD 'r' WITH ALL PRIVILEGES")
