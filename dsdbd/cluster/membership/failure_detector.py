@@ -148,6 +148,12 @@ class WatchedPeer(msgspec.Struct):
         # The peer's announcement may have overtaken this response.
         self.sets_us_aside = answer.sets_aside or began_s <= self.set_us_aside_s
 
+    def link_problem(self) -> str:
+        """Describe a lossy or slow link. A very slow link gets no new connections for the kernel to time."""
+        if self.link.is_doubtful and self.state.delay_s >= PROBE_PERIOD_S:
+            return self.link.problem() or f"high latency: the round-trip time is {self.state.delay_s * 1e3:.0f} ms"
+        return self.link.problem()
+
     def is_silent(self, now_s: float) -> bool:
         """Return True if writes may not reach the peer. A link can already be broken when this node starts."""
         longest_s = UNREACHABLE_S + self.state.delay_s if self.started_ns else PROBE_PERIOD_S
@@ -528,7 +534,7 @@ class FailureDetector:
 
     def link_problems(self) -> list[str]:
         """Return warnings about slow or lossy links to live peers."""
-        found = {one.address: one.link.problem() for one in self._watched.values() if not one.state.is_down}
+        found = {one.address: one.link_problem() for one in self._watched.values() if not one.state.is_down}
         return [f"{address}: {problem}" for address, problem in sorted(found.items()) if problem]
 
     def request_received(self, uuid: str) -> None:

@@ -236,16 +236,20 @@ def remote_reads(cluster):
     return Client(cluster, owners[0], 2), reader, owners
 
 
-def hedges(node):
-    return node.call(lambda services: services.reader.health.hedging.counters["sent"])
+def hedges(node, counter="sent"):
+    return node.call(lambda services: services.reader.health.hedging.counters[counter])
 
 
 @pytest.mark.parametrize("language", ["influxql", "promql", "sql_scan", "sql_aggregate"])
 def test_second_replica_is_asked_if_the_first_is_late(cluster, remote_reads, language):
     client, reader, owners = remote_reads
     with cluster.network.block(reader, owners[0], "/internal/read") as fault:
-        wait_until(lambda: client.read(reader, language) is not None and fault.hits, "the late owner is chosen", 120)
-        assert hedges(reader)
+
+        def is_hedged():
+            client.read(reader, language)
+            return fault.hits and hedges(reader, "won")
+
+        wait_until(is_hedged, "the second replica responds", 120)
 
 
 def test_late_replica_is_avoided(cluster, remote_reads):
