@@ -20,7 +20,7 @@ FACTOR = 4.0
 """How many times longer than the median node a slow node takes."""
 WINDOW_S = 1.5
 """How long every operation must have been slow."""
-RECOVERY_S = 3.0
+RECOVERY_S = 2.0
 """How long a slow node must have been normal before it returns."""
 _LOOP_ITERATIONS = 3
 """How often a timed operation waits for a busy event loop."""

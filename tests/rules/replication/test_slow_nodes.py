@@ -122,8 +122,9 @@ def test_slow_node_returns_every_write_while_it_leaves_and_returns(cluster, faul
     first, _, slow = cluster.grow(3)
     client = Client(cluster, first, 3)
     # The slow node learns late what the responses to its own probes say, and receives writes late throughout.
-    cluster.network.delay(first, slow, 0.3, "/internal/shards")
-    cluster.network.delay(slow, None, 0.15, "/cluster/pulse", responses=True)
+    cluster.network.delay(first, slow, 0.15, "/internal/shards")
+    cluster.network.delay(slow, None, 1.9, "/cluster/pulse", responses=True)
+    cluster.advance(10)
     for condition, waits in ((lambda: fault(cluster, slow), False), (contextlib.nullcontext, True)):
         with condition():
             end_s = cluster.now_s + 7
