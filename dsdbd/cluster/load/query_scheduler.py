@@ -26,8 +26,13 @@ if TYPE_CHECKING:
 
 _SHORT_S = 0.25
 """The age up to which a query is short."""
-_MIN_LEAD_S = 0.01
-"""A query pauses only for queries that started at least this much later, so that similar queries run in parallel."""
+_FREE_S = 0.01
+"""The age up to which a query needs no turn."""
+_MIN_LEAD_S = 0.1
+"""How far the load of a tenant must exceed twice that of another before its short queries pause too.
+
+Every report starts as a short query, and must not pause the panels that are already running.
+"""
 _TURN_S, _TICK_S = 0.1, 0.025
 _MAX_CREDIT_S = 1.0
 """How long short queries can keep the others paused without a break."""
@@ -98,7 +103,7 @@ class QueryScheduler:
         self._credit_s = min(self._credit_s + (-passed_s if self._is_yielding else passed_s), _MAX_CREDIT_S)
         yielding = self._yielding(now_s) if self._credit_s > 0 else set()
         self._is_yielding = bool(yielding)
-        started = (job for job in self._computing if is_shared and now_s - job.started_s > _MIN_LEAD_S)
+        started = (job for job in self._computing if is_shared and now_s - job.started_s > _FREE_S)
         ready = {job for job in started if not job.is_waiting}
         self._pass_turns(ready, now_s)
         for job in self._computing:
@@ -117,12 +122,12 @@ class QueryScheduler:
 
     def _yielding(self, now_s: float) -> set[QueryJob]:
         """Return the queries that give way to a tenant whose queries are all short."""
-        newest_s, tenant = max(
-            ((next(iter(jobs)).started_s, one) for one, jobs in self._jobs.items()), default=(-math.inf, None)
-        )
-        if now_s - newest_s > _SHORT_S:
+        ages_s = {tenant: now_s - next(iter(jobs)).started_s for tenant, jobs in self._jobs.items()}
+        loads_s = {tenant: age_s * len(self._jobs[tenant]) for tenant, age_s in ages_s.items() if age_s <= _SHORT_S}
+        if not loads_s:
             return set()
-        return {job for job in self._computing if job.tenant != tenant and job.started_s < newest_s - _MIN_LEAD_S}
+        max_load_s = 2 * min(loads_s.values()) + _MIN_LEAD_S
+        return {job for job in self._computing if loads_s.get(job.tenant, math.inf) > max_load_s}
 
     def _pass_turns(self, ready: set[QueryJob], now_s: float) -> None:
         """Give the turns that have ended to the databases, and then to the queries, that have waited longest."""

@@ -13,7 +13,7 @@ from dsdbd.limits import SMALL_QUERY_VALUES
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.system.memory.query_memory import QueryMemory
 from dsdbd.system.process.control_group import cpu_count
-from dsdbd.system.process.query_job import current_job
+from dsdbd.system.process.query_job import Tenant, current_job
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -35,6 +35,8 @@ _WAITS_IN_PLACE = 8
 
 Reports thus finish and free their results before further reports begin, but long exports do not block the queue.
 """
+_HANDOVER_ITERATIONS = 6
+"""The iterations of the event loop in which a query can queue its next step before its thread is given away."""
 
 
 class QueryThreads:
@@ -70,13 +72,19 @@ class QueryThreads:
         def finish(work: Future[_Result]) -> None:
             if not work.cancelled():
                 work.exception()  # Nothing else retrieves the error of a cancelled query.
-            self._slots.release(job.tenant)
+            self._release(job.tenant, _HANDOVER_ITERATIONS)
             self._scheduler.note_work(job, -1)
 
         self._scheduler.note_work(job, 1)
         work = asyncio.get_running_loop().run_in_executor(self._threads, self.memory.run, call, job)
         work.add_done_callback(finish)
         return asyncio.shield(work)
+
+    def _release(self, tenant: Tenant, iterations: int) -> None:
+        if iterations and self._slots.has_waiting:
+            asyncio.get_running_loop().call_soon(self._release, tenant, iterations - 1)
+        else:
+            self._slots.release(tenant)
 
     async def step(self, call: Callable[[], _Result], cancelled: Cancellation, *, may_be_small: bool) -> _Result:
         """Run an idempotent step of a query and return its result. Raises QueryCancelled or the step's own errors.

@@ -39,6 +39,20 @@ def test_reports_pause_only_while_the_node_is_shared():
     run_simulated(scenario())
 
 
+def test_new_reports_do_not_pause_a_running_panel():
+    async def scenario():
+        scheduler, _ = await with_reports()
+        scheduler.note_work(panel := scheduler.begin(VIEWER), 1)
+        await asyncio.sleep(0.03)
+        for job in (reports := [scheduler.begin(ANALYST) for _ in range(40)]):
+            scheduler.note_work(job, 1)
+        assert running([panel])
+        await asyncio.sleep(0.06)
+        assert running([panel, *reports]) == [panel]
+
+    run_simulated(scenario())
+
+
 def test_incessant_panels_leave_half_of_the_time():
     async def scenario():
         scheduler, reports = await with_reports(ANALYST)
