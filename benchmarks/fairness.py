@@ -131,6 +131,7 @@ def main() -> None:
         "DSDB_HTTP_AUTH_ENABLED": "true",
         "DSDB_ADMIN_PASSWORD": _PASSWORD,
         "DSDB_DATA_MAX_MEMORY": "2g",
+        "DSDB_CLUSTER_BALANCING_DELAY": "1h",
     }
     with tempfile.TemporaryDirectory() as root:
         owner = Daemon(Path(root, "owner"), options.host, environ=environ)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 _SHORT_S = 0.25
 """The age up to which a query is short."""
+_LATE_S, _LATE_FACTOR = 2.0, 16
+"""Up to this age, a query still pauses tenants with this many times its load, which may be the reason for its age."""
 _FREE_S = 0.01
 """The age up to which a query needs no turn."""
 _MIN_LEAD_S = 0.1
@@ -102,7 +104,7 @@ class QueryScheduler:
         passed_s, self._decided_s = now_s - self._decided_s, now_s
         self._credit_s = min(self._credit_s + (-passed_s if self._is_yielding else passed_s), _MAX_CREDIT_S)
         yielding = self._yielding(now_s) if self._credit_s > 0 else set()
-        self._is_yielding = bool(yielding)
+        self._is_yielding = self.turns.is_contended = bool(yielding)
         started = (job for job in self._computing if is_shared and now_s - job.started_s > _FREE_S)
         ready = {job for job in started if not job.is_waiting}
         self._pass_turns(ready, now_s)
@@ -121,13 +123,14 @@ class QueryScheduler:
             self._timer = asyncio.get_running_loop().call_later(_TICK_S, self._tick)
 
     def _yielding(self, now_s: float) -> set[QueryJob]:
-        """Return the queries that give way to a tenant whose queries are all short."""
+        """Return the queries that give way to a tenant with a light load, which is its queries times their age."""
         ages_s = {tenant: now_s - next(iter(jobs)).started_s for tenant, jobs in self._jobs.items()}
-        loads_s = {tenant: age_s * len(self._jobs[tenant]) for tenant, age_s in ages_s.items() if age_s <= _SHORT_S}
-        if not loads_s:
-            return set()
-        max_load_s = 2 * min(loads_s.values()) + _MIN_LEAD_S
-        return {job for job in self._computing if loads_s.get(job.tenant, math.inf) > max_load_s}
+        loads_s = {tenant: age_s * len(self._jobs[tenant]) for tenant, age_s in ages_s.items()}
+        if short := {tenant: loads_s[tenant] for tenant, age_s in ages_s.items() if age_s <= _SHORT_S}:
+            max_load_s = 2 * min(short.values()) + _MIN_LEAD_S
+            return {job for job in self._computing if short.get(job.tenant, math.inf) > max_load_s}
+        late_s = min((loads_s[tenant] for tenant, age_s in ages_s.items() if age_s <= _LATE_S), default=math.inf)
+        return {job for job in self._computing if loads_s[job.tenant] > _LATE_FACTOR * late_s}
 
     def _pass_turns(self, ready: set[QueryJob], now_s: float) -> None:
         """Give the turns that have ended to the databases, and then to the queries, that have waited longest."""

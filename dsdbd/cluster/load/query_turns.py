@@ -37,6 +37,8 @@ class QueryTurns:
 
     def __init__(self, is_cluster: Callable[[], bool]) -> None:
         self._is_cluster = is_cluster
+        self.is_contended = False
+        """Whether a short query is overtaking others. Each of its steps then waits for only one other query."""
         self._writes = 0
         self._started = 0
         """The number of queries in the current turn, which includes its pause."""
@@ -73,6 +75,8 @@ class QueryTurns:
         return _CLUSTER if self._is_cluster() else _SINGLE_NODE
 
     def _is_full(self) -> bool:
+        if self.is_contended:
+            return self._started > 0
         return self._started >= (self._pace().queries if self._writes else _QUERIES_PER_TURN)
 
     def _end_turn(self) -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dsdbd import limits
 from dsdbd.cluster.load.fair_slots import FairSlots
 from dsdbd.cluster.rpc.circuit_breaker import CircuitBreaker
-from dsdbd.cluster.rpc.connection import PeerConnection, connect
+from dsdbd.cluster.rpc.connection import PeerConnection, ReadPacer, connect
 from dsdbd.errors import ShardUnavailable, WrongNode
 from dsdbd.system.process.query_job import current_job
 
@@ -97,6 +97,7 @@ class Channel:
         """The additional time that a new connection may take on a slow link."""
         self._security = security
         self._slots = FairSlots(connections, spare=connections if lane is Lane.READ else 0)
+        self._pacer = ReadPacer() if lane is Lane.READ else None
         self._waiting = 0
         self._in_flight: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()
@@ -117,6 +118,7 @@ class Channel:
                 if not may_repeat:
                     raise
         connection = await connect(self.address, self._security, PeerConnection, self.patience_s)
+        connection.pacer = self._pacer
         self._connections.add(connection)
         return await self._send_over(connection, parts, silence_s)
 

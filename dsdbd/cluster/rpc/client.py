@@ -21,7 +21,7 @@ from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
 from dsdbd.cluster.rpc.outcomes import refined_class
 from dsdbd.cluster.rpc.rejected_peers import SecretVerdicts
-from dsdbd.cluster.rpc.response_reader import MalformedResponse, ResponseTooLarge
+from dsdbd.cluster.rpc.response_reader import KEPT_ALIVE, MalformedResponse, ResponseTooLarge
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Unavailable
 
@@ -86,12 +86,6 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
     return found(decoded.error)
 
 
-KEPT_ALIVE = "application/x-dsdb-kept-alive"
-"""The content type of a node-to-node response that is kept alive while the peer computes the result.
-
-The response consists of NUL bytes as keep-alives, then a byte that indicates success or an error, and then the body.
-"""
-TAG_ALIVE, TAG_ANSWER, TAG_ERROR = b"\0", b"\1", b"\2"
 _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
 """The kinds of traffic whose requests to a peer that is down fail immediately, unless they are a last resort."""
 _PROBE_TIMEOUT_S = 1.0
@@ -294,7 +288,7 @@ class PeerClient:
             if error is not None:
                 raise error
             if answer.content_type == KEPT_ALIVE:
-                return _unwrap_kept_alive(answer.body, address)
+                raise error_from_body(500, answer.body[1:], address)
             return answer.body
 
     def _note_verdict(self, address: str, secrets: tuple[bytes, ...], *, accepted: bool) -> None:
@@ -445,13 +439,6 @@ class BodyChunks:
                 return piece
             if not ends_chunk:
                 raise StopAsyncIteration
-
-
-def _unwrap_kept_alive(answer: bytes, address: str) -> bytes:
-    tagged = answer.lstrip(TAG_ALIVE)
-    if tagged[:1] == TAG_ANSWER:
-        return tagged[1:]
-    raise error_from_body(500, tagged[1:], address)
 
 
 def _too_long(address: str) -> Unavailable:

@@ -10,8 +10,10 @@ import asyncio
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from dsdbd import limits
+from dsdbd.cluster.load.fair_slots import FairQueue
 from dsdbd.cluster.rpc.response_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
 from dsdbd.config import split_address
+from dsdbd.system.process.query_job import Tenant, current_job
 from dsdbd.system.tls.dialing import Purpose, dial
 
 if TYPE_CHECKING:
@@ -27,6 +29,52 @@ class NoConnection(Exception):
     """A connection attempt failed; ``__cause__`` holds the OSError or TimeoutError."""
 
 
+_UNPACED_BYTES = 2 << 20
+_GAP_S, _CONTENDED_S = 0.004, 0.1
+"""The pause between two pieces after another tenant has sent a request, and how long such pauses continue."""
+
+
+class ReadPacer:
+    """Lets the large responses of a peer arrive in turn, one piece in each iteration of the event loop.
+
+    Otherwise, every step of a small query would wait until all available bytes of all responses have been copied.
+    """
+
+    def __init__(self) -> None:
+        self._queue = FairQueue()
+        self._paused: set[asyncio.Transport] = set()
+        self._requested = Tenant(), 0.0
+
+    def note_request(self, tenant: Tenant) -> None:
+        """Record a read. Unless its tenant is receiving large responses, these slow down for a moment."""
+        if not self._queue or tenant not in self._queue.tenants():
+            self._requested = tenant, asyncio.get_running_loop().time()
+
+    def note_piece(self, transport: asyncio.Transport, tenant: Tenant) -> None:
+        """Stop reading from a connection until the next turn of its tenant."""
+        if transport not in self._paused:
+            if not self._queue:
+                self._schedule(tenant)
+            self._paused.add(transport)
+            self._queue.add(tenant).add_done_callback(lambda _: self._resume(transport))
+            transport.pause_reading()
+
+    def _serve_next(self) -> None:
+        self._queue.serve(next(self._queue.tenants()))
+        if self._queue:
+            self._schedule(next(self._queue.tenants()))
+
+    def _schedule(self, tenant: Tenant) -> None:
+        loop, (other, requested_s) = asyncio.get_running_loop(), self._requested
+        is_contended = other != tenant and loop.time() - requested_s < _CONTENDED_S
+        loop.call_later(_GAP_S if is_contended else 0, self._serve_next)
+
+    def _resume(self, transport: asyncio.Transport) -> None:
+        self._paused.remove(transport)
+        if not transport.is_closing():
+            transport.resume_reading()
+
+
 class PeerConnection(asyncio.Protocol):
     """An HTTP connection to a peer, created by ``connect``.
 
@@ -38,9 +86,11 @@ class PeerConnection(asyncio.Protocol):
         self.socket = sock
         self.is_open = False
         self.used_s = 0.0
+        self.pacer: ReadPacer | None = None
         self._transport: asyncio.Transport | None = None
         self._reader: ResponseReader | None = None
         self._answered: asyncio.Future[PeerResponse] | None = None
+        self._tenant, self._received_bytes = Tenant(), 0
         self._active_s = 0.0
         self._unsent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
@@ -55,6 +105,9 @@ class PeerConnection(asyncio.Protocol):
         if self._transport is None:
             raise ConnectionResetError("the connection was closed")
         self._reader = ResponseReader(limits.MAX_INTERNAL_BODY_BYTES)
+        self._tenant, self._received_bytes = current_job.get().tenant, 0
+        if self.pacer is not None:
+            self.pacer.note_request(self._tenant)
         self._answered = loop.create_future()
         self._transport.writelines(parts)
         self._active_s, self._unsent_bytes = loop.time(), self._transport.get_write_buffer_size()
@@ -107,6 +160,7 @@ class PeerConnection(asyncio.Protocol):
             self.close()  # no request is in flight
             return
         self._active_s = asyncio.get_running_loop().time()
+        self._received_bytes += len(data)
         try:
             answer = self._reader.feed(data)
         except (MalformedResponse, ResponseTooLarge) as error:
@@ -114,6 +168,8 @@ class PeerConnection(asyncio.Protocol):
             return
         if answer is not None:
             self._answered.set_result(answer)
+        elif self._received_bytes > _UNPACED_BYTES and self.pacer is not None and self._transport is not None:
+            self.pacer.note_piece(self._transport, self._tenant)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Mark the connection as closed and fail any request in flight."""

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import io
 import re
 from typing import NamedTuple
 
+KEPT_ALIVE = "application/x-dsdb-kept-alive"
+"""The content type of a node-to-node response that is kept alive while the peer computes the result.
+
+The response consists of NUL bytes as keep-alives, then a byte that indicates success or an error, and then the body.
+"""
+TAG_ALIVE, TAG_ANSWER, TAG_ERROR = b"\0", b"\1", b"\2"
 _HEAD_END = b"\r\n\r\n"
 _LINE_END = b"\r\n"
 _MAX_HEAD_BYTES = 16 << 10
@@ -47,7 +54,8 @@ class ResponseReader:
         self._missing_bytes = 0
         """The bytes still expected for the body or the current chunk."""
         self._follows_chunk = False
-        self._parts: list[bytes] = []
+        self._body = io.BytesIO()
+        """The body so far. Joining a large body at its end would stall the event loop."""
         self._size_bytes = 0
 
     def feed(self, data: bytes) -> PeerResponse | None:
@@ -71,8 +79,18 @@ class ResponseReader:
         if not (self._read_chunks(data) if self._is_chunked else self._read_plain(data)):
             return None
         status, content_type, keeps_open = self._head
-        body = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
-        return PeerResponse(status, content_type, body, keeps_open)
+        self._body.truncate()
+        return PeerResponse(status, content_type, self._body.getvalue(), keeps_open)
+
+    def _append(self, part: bytes) -> None:
+        """Add to the body. A kept-alive response that succeeds becomes a plain response, which saves a copy."""
+        if self._head is not None and self._head[1] == KEPT_ALIVE and not self._body.tell():
+            part = part.lstrip(TAG_ALIVE)
+            if part.startswith(TAG_ANSWER):
+                part, self._head = part[1:], (self._head[0], "", self._head[2])
+        if part and not self._body.tell():
+            self._body = io.BytesIO(bytes(self._missing_bytes))  # Growing the buffer would copy it.
+        self._body.write(part)
 
     def _read_head(self, head: bytes) -> tuple[int, str, bool]:
         first, *lines = head.decode("latin-1").split("\r\n")
@@ -95,8 +113,7 @@ class ResponseReader:
         """Consume bytes of a fixed-length body, and return True if the body is complete."""
         if len(data) > self._missing_bytes:
             raise MalformedResponse("the response is longer than its Content-Length")
-        if data:
-            self._parts.append(data)
+        self._append(data)
         self._missing_bytes -= len(data)
         return not self._missing_bytes
 
@@ -107,7 +124,7 @@ class ResponseReader:
         while True:
             if self._missing_bytes:
                 part = data[at : at + self._missing_bytes]
-                self._parts.append(part)
+                self._append(part)
                 self._missing_bytes -= len(part)
                 at += len(part)
                 if self._missing_bytes:

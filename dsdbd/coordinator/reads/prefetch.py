@@ -18,6 +18,7 @@ from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSel
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.meta.state import lookups
 from dsdbd.model.memo import BoundedCache
+from dsdbd.system.memory.large_buffers import copied
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -133,7 +134,7 @@ def split_responses(
         elif isinstance(response, bytes):
             decoded = decode_response(response, SchemaAndResult, "a shard owner")
             schemas.append(query.decode_schema(decoded.schema))
-            partials.append(read_result(decoded.partial))
+            partials.append(read_result(copied(decoded.partial)))
         else:
             return None
     return query.merge_schemas(schemas), partials

@@ -49,7 +49,7 @@ class SchemaAndResult(msgspec.Struct, array_like=True):
     """
 
     schema: bytes
-    partial: bytes
+    partial: memoryview
 
 
 def shards_between(

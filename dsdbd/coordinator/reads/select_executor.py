@@ -309,7 +309,9 @@ class SelectExecutor:
         places = self.cluster.places(request, both, cancelled.options, wanted)
         combined = prefetch.combined_request(request, times, step)
         points = cancelled.points.used
-        split = prefetch.split_responses(await self.cluster.gather(combined, step.plan, both, cancelled, places))
+        answers = await self.cluster.gather(combined, step.plan, both, cancelled, places)
+        is_small = sum(len(one) for one in answers if isinstance(one, bytes)) <= MAX_INLINE_BYTES
+        split = await self._threads.step(partial(prefetch.split_responses, answers), cancelled, may_be_small=is_small)
         if split is None:
             cancelled.points.used = points
             return None

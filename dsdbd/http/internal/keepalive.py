@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
+from dsdbd.cluster.rpc.response_reader import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.errors import DSDBError
 from dsdbd.http.server.responses import error_body
 from dsdbd.http.server.streaming import finish_stream, start_stream

@@ -14,8 +14,7 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc import signing, tcp_info
-from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
-from dsdbd.cluster.rpc.response_reader import NO_CONTENT
+from dsdbd.cluster.rpc.response_reader import KEPT_ALIVE, NO_CONTENT, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.errors import TOO_LARGE, DSDBError, MaxBodySizeExceeded
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.internal.keepalive import KEEPALIVE_S
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
+_MAX_COPIED_BYTES = 256 << 10
 _MAX_EARLY_BYTES = 64 << 10
 """The maximum number of bytes that a node may send ahead while its previous request is still being served.
 
@@ -178,7 +178,7 @@ class NodeConnection(asyncio.Protocol):
     async def _serve(self) -> None:
         """Process the current request, send its response, and start the next request."""
         assert self._route is not None, "a request is in progress"
-        status, response, is_probe = 500, b"", self._route.is_probe
+        status, response, is_probe = 500, [b""], self._route.is_probe
         if self._route.is_read:
             self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
         try:
@@ -193,7 +193,7 @@ class NodeConnection(asyncio.Protocol):
             self._task = self._route = self._handle_body = None
             early, self._early = self._early, b""
             if self._transport is not None:
-                self._transport.write(response)
+                self._transport.writelines(response)
                 if is_probe:
                     tcp_info.acknowledge_promptly(self._transport.get_extra_info("socket"))
                 if self._shared.stopping:
@@ -226,14 +226,21 @@ class NodeConnection(asyncio.Protocol):
         return 200 if content else 204, content
 
 
-def _response(status: int, body: bytes) -> bytes:
+def _response(status: int, body: bytes) -> list[bytes]:
     if status == 204:
-        return NO_CONTENT
+        return [NO_CONTENT]
     reason = "OK" if status == 200 else "Error"
-    return f"HTTP/1.1 {status} {reason}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
+    head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n"
+    return _buffers(head.encode(), body)
 
 
-def _late_response(status: int, body: bytes) -> bytes:
+def _late_response(status: int, body: bytes) -> list[bytes]:
     """Return the final chunks of a response for which keep-alive bytes have already been sent."""
     tag = TAG_ANSWER if status < 300 else TAG_ERROR
-    return b"".join((b"%x\r\n" % (len(tag) + len(body)), tag, body, b"\r\n0\r\n\r\n"))
+    return _buffers(b"%x\r\n" % (len(tag) + len(body)) + tag, body, b"\r\n0\r\n\r\n")
+
+
+def _buffers(head: bytes, body: bytes, *rest: bytes) -> list[bytes]:
+    """Join the parts of a response, unless copying its body would stall the event loop."""
+    parts = [head, body, *rest]
+    return parts if len(body) > _MAX_COPIED_BYTES else [b"".join(parts)]

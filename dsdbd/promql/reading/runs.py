@@ -22,6 +22,7 @@ from dsdbd.model.metric_storage import (
     nonfinite_values,
 )
 from dsdbd.promql.labels import Labels, Matcher, label_value
+from dsdbd.system.memory.large_buffers import copied, packed
 
 Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
@@ -88,10 +89,10 @@ class FoundSamples(msgspec.Struct):
     def encode(self) -> bytes:
         """Encode the samples for the coordinator."""
         runs, histograms = (
-            [(one.labels, *[np.ascontiguousarray(array).data for array in one[1:]]) for one in part]
+            [(_encoded(one.labels), *[np.ascontiguousarray(array).data for array in one[1:]]) for one in part]
             for part in (self.runs, self.histograms)
         )
-        return msgspec.msgpack.encode((runs, histograms, self.native_histograms, self.downsampled_ns))
+        return packed((runs, histograms, self.native_histograms, self.downsampled_ns), self.size_bytes())
 
     @staticmethod
     def decode(data: bytes) -> FoundSamples:
@@ -105,12 +106,17 @@ class FoundSamples(msgspec.Struct):
             raise CorruptData(f"samples of {len(data)} bytes cannot be decoded: {error}") from error
 
 
-_EncodedRuns = tuple[list[Labels], bytes, bytes, bytes, bytes]
+_EncodedRuns = tuple[list[Labels], memoryview, memoryview, memoryview, memoryview]
+
+
+def _encoded(labels: list[Labels]) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.msgpack.encode(labels))
 
 
 def _decode_runs(encoded: _EncodedRuns) -> Runs:
-    starts, ends, time_ns = (np.frombuffer(array, np.int64) for array in encoded[1:4])
-    runs = Runs(encoded[0], starts, ends, time_ns, np.frombuffer(encoded[4], np.float64))
+    # The arrays are copied because they are not aligned in the message.
+    starts, ends, time_ns = (np.frombuffer(copied(array), np.int64) for array in encoded[1:4])
+    runs = Runs(encoded[0], starts, ends, time_ns, np.frombuffer(copied(encoded[4]), np.float64))
     if not len(runs.labels) == len(starts) == len(ends) or len(time_ns) != len(runs.values):
         raise ValueError("the arrays have different lengths")
     if ((starts < 0) | (ends <= starts) | (ends > len(time_ns))).any():

@@ -16,6 +16,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.table import Table
+from dsdbd.system.memory.large_buffers import copied, packed
 
 
 class _Wire(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
@@ -28,10 +29,9 @@ class _Wire(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     groups: bytes
     texts: list[bytes]
     series_keys: bytes
-    rows: bytes
+    rows: memoryview
 
 
-_encoder = msgspec.msgpack.Encoder()
 _decoder = msgpack_decoder(tuple[_Wire | None, list[_Wire | None]])
 
 
@@ -39,7 +39,8 @@ def encode_parts(states: AggregateStates | None, tables: Sequence[Table | None])
     """Encode the aggregate states and tables of a partial result."""
     encoded_states = None if states is None else _wire(states, b"", {"group": states.group, "bucket": states.bucket})
     encoded_tables = [None if table is None else _table_wire(table) for table in tables]
-    return _encoder.encode((encoded_states, encoded_tables))
+    size_bytes = sum(len(wire.rows) for wire in (encoded_states, *encoded_tables) if wire is not None)
+    return packed((encoded_states, encoded_tables), size_bytes)
 
 
 def decode_parts(data: bytes) -> tuple[AggregateStates | None, list[Table | None]]:
@@ -65,17 +66,20 @@ def _wire(part: Table | AggregateStates, members: bytes, keys: Mapping[str, Any]
     for name, column in part.columns.items():
         coded = column.type is FieldType.STRING and pa.types.is_dictionary(column.values.type)
         rows["c:" + name] = column.values if coded else column.to_arrow()
-    return _Wire(_stream(codes), texts, members, _stream(rows))
+    return _Wire(_stream(codes), texts, members, _stream_view(rows))
 
 
 def _stream(columns: Mapping[str, Any]) -> bytes:
+    return copied(_stream_view(columns))
+
+
+def _stream_view(columns: Mapping[str, Any]) -> memoryview:
     arrays = [pa.array(column) if isinstance(column, np.ndarray) else column for column in columns.values()]
     batch = pa.RecordBatch.from_arrays(arrays, names=list(columns))
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, batch.schema) as writer:
         writer.write_batch(batch)
-    encoded: bytes = sink.getvalue().to_pybytes()
-    return encoded
+    return memoryview(sink.getvalue())
 
 
 def _columns(data: bytes) -> dict[str, Any]:
@@ -125,13 +129,13 @@ def _column(array: Any) -> Column:
 
 
 def _states(wire: _Wire) -> AggregateStates:
-    groups, arrays = _groups(wire), _columns(wire.rows)
+    groups, arrays = _groups(wire), _columns(copied(wire.rows))
     group = _checked_indices(arrays["group"], len(groups))
     return AggregateStates(groups, group, _numbers(arrays["bucket"]), _row_columns(arrays))
 
 
 def _table(wire: _Wire) -> Table:
-    groups, arrays = _groups(wire), _columns(wire.rows)
+    groups, arrays = _groups(wire), _columns(copied(wire.rows))
     members = _columns(wire.series_keys)[""]
     if not pa.types.is_binary(members.type) or members.null_count:
         raise CorruptData("a partial query result has series without keys")

@@ -15,7 +15,7 @@ from tests.live.daemons import wait_until
 
 PASSWORD = "secret"
 QUERIES = {
-    "influxql": ("/query", {"q": "SELECT median(value) FROM m"}),
+    "influxql": ("/query", {"q": "SELECT median(value), mode(value) FROM m"}),
     "promql": ("/prometheus/d/api/v1/query", {"query": "sum(sum_over_time(m[1d]))", "time": "70000"}),
     "sql": ("/sql", {"q": "SELECT sum(value) FROM m"}),
 }
@@ -27,7 +27,7 @@ def start(cluster: InProcessCluster, *settings: str) -> Node:
     login = {"u": "analyst", "p": PASSWORD}
     node.rows(f"CREATE USER viewer WITH PASSWORD '{PASSWORD}' WITH ALL PRIVILEGES", **login)
     node.rows("CREATE DATABASE d WITH REPLICATION 1", **login)
-    too_many_for_the_event_loop = "\n".join(f"m value=1 {at}" for at in range(70_000))
+    too_many_for_the_event_loop = "\n".join(f"m value={at} {at}" for at in range(70_000))
     assert node.write(too_many_for_the_event_loop, db="d", precision="s", **login).status == 204
     return node
 
@@ -63,6 +63,19 @@ def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster
     assert not any(report.done() for report in reports)
     owner.call(lambda _: is_done.set())
     assert all(report.result() for report in reports)
+
+
+def test_large_concurrent_responses_arrive_intact(cluster: InProcessCluster) -> None:
+    owner = start(cluster)
+    node = cluster.add(join=[owner.meta_address], settings=owner.settings).start()
+
+    def results(one: Node) -> list[bytes]:
+        queries = QUERIES["influxql"], QUERIES["promql"]
+        return [one.get(path, db="d", u="viewer", p=PASSWORD, **params).body for path, params in queries]
+
+    expected = results(owner)
+    assert b"34999.5" in expected[0]
+    assert list(cluster.map(results, [node] * 4)) == [expected] * 4
 
 
 def test_one_user_cannot_use_up_the_concurrency_limit(cluster: InProcessCluster) -> None:

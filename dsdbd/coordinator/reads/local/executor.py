@@ -30,6 +30,7 @@ from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
+from dsdbd.system.memory.large_buffers import packed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -294,4 +295,4 @@ def encode_response(
     if isinstance(answer, query.PartialResult):
         return query.encode_partial(answer)
     partial = ENCODED_NO_RESULT if answer.partial is None else query.encode_partial(answer.partial, compact=True)
-    return encode(SchemaAndResult(query.encode_schema(answer.schema), partial))
+    return packed(SchemaAndResult(query.encode_schema(answer.schema), memoryview(partial)), len(partial))
