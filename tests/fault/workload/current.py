@@ -10,7 +10,8 @@ import time
 
 from tests.fault.checks.verdict import Verdict
 from tests.fault.nodes.cluster import FaultCluster
-from tests.fault.nodes.node import FaultNode
+from tests.fault.nodes.node import READY_TIMEOUT_S, FaultNode
+from tests.live.daemons import wait_until
 
 _SERIES = 20
 _PAUSE_S = 0.2
@@ -33,9 +34,10 @@ class CurrentWrites:
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
-        """Create the database and start writing."""
+        """Create the database, start writing, and wait for the first acknowledgement."""
         self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION {min(3, len(self._cluster.nodes))}")
         self._thread.start()
+        wait_until(lambda: self._acknowledged, "a current write is acknowledged", READY_TIMEOUT_S)
 
     def stop(self) -> None:
         """Stop writing."""
@@ -50,8 +52,6 @@ class CurrentWrites:
                 self._read(node, 0, timeout_s=60)
             except _FAILURES as error:
                 self._problems.append(f"the final read on node {node.number} failed: {error}")
-        if not self._acknowledged:
-            self._problems.append("no write was acknowledged")
         figures = {"acknowledged": len(self._acknowledged), "reads": self._reads}
         return Verdict("current", self._problems[:_MAX_PROBLEMS], figures)
 
