@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import Counter
 from statistics import median_high, median_low
 from typing import TYPE_CHECKING, Any
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.transfer.receiver import ShardReceiver
 
 _STATUS_TIMEOUT_S = 1.0
+_SLOW_NODE = re.compile(r"\S+: (node (\S+) is slow.*)")
 
 
 class ClusterStatus:
@@ -289,7 +291,13 @@ def _reachable_node_fields(response: StatusResponse, newest: int, *, is_self: bo
 
 def _distinct(problems: Collection[str]) -> list[str]:
     """Remove duplicate problems, including per-node reports of a problem that is also listed cluster-wide."""
-    return [one for one in dict.fromkeys(problems) if one.partition(": ")[2] not in problems]
+    found: dict[str, str] = {}
+    for one in problems:
+        if slow := _SLOW_NODE.fullmatch(one):  # Every other node reports it, each with its own measurement.
+            found[slow[2]] = max(found.get(slow[2], ""), slow[1], key=len)
+        elif one.partition(": ")[2] not in problems:
+            found[one] = one
+    return list(found.values())
 
 
 def _unreachable_message(row: Mapping[str, Any], reason: str) -> str:

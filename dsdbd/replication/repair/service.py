@@ -162,13 +162,19 @@ class AntiEntropy:
     def problems(self) -> list[str]:
         """Return a message for ``dsdb status`` while replicas await their first comparison since startup.
 
-        Later differences are not reported, because repair removes them routinely.
+        Repair removes later differences routinely, so they are reported only if all other owners are down.
         """
         if not self._enabled:
             return []
         shards = self._schedule.unverified()
         if shards is None:
             shards = [shard_id for shard_id, others in self._other_owners().items() if others]
+        if not shards and (down := self._detector.down()) and (stranded := self._schedule.waiting_only_for(down)):
+            message = (
+                "this node's replicas may lack writes that only unreachable owners have, so queries warn or fail until "
+                f"one of those owners returns: {shard_list(sorted(stranded))}"
+            )
+            return [message]
         if not shards:
             return []
         count = "1 replica is" if len(shards) == 1 else f"{len(shards)} replicas are"

@@ -117,8 +117,8 @@ class Balancer(LeaderJob):
         if state.feature_level < 6:
             return _UPGRADE
         full = full_nodes(node, detector)
-        if (slow := detector.slow()) and not full:
-            return f"data node {min(slow)} is slow"
+        if not full and (slow := lookups.data_node(state, min(detector.slow(), default=0))):
+            return f"{slow.tcp_addr} is slow"
         if any(not is_automatic and move.node_id not in full for move, is_automatic in pending_moves(state).items()):
             return "other shard transfers are in progress"
         if replica_counts.has_missing_replicas(state, (), full):

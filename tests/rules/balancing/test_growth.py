@@ -124,7 +124,7 @@ def test_nothing_moves_during_an_outage_or_a_pause(world, cluster):
 def test_nothing_moves_to_a_slow_node(world, cluster):
     with cluster.network.delay(None, world.join(), 0.6):
         cluster.advance(25)
-        assert world.first.status()["balancing"]["message"] == f"data node {data_id(world.nodes[2])} is slow"
+        assert world.first.status()["balancing"]["message"] == f"{world.nodes[2].address} is slow"
         assert world.replicas() == [6, 6, 0]
     world.wait()
     assert world.replicas() == [4, 4, 4]

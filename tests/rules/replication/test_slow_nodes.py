@@ -103,6 +103,7 @@ def test_slow_node_is_set_aside_and_returns(cluster, fault, size, replicas, posi
             f"node {slow.address} is slow and has been set aside"
             in run_cli("status", "-host", others[0].address).stdout
         )
+        assert sum(f"{slow.address} is slow" in one for one in others[0].status()["problems"]) == 1
         assert {row["state"] for row in others[0].status()["nodes"]} == {"up"}
         for language in ("influxql", "promql"):
             client.write(others[0])
@@ -286,3 +287,18 @@ def test_reads_that_are_slow_everywhere_are_rarely_repeated(cluster, remote_read
         for _ in range(2):
             cluster.map(client.read, [reader] * 20)
     assert 0 < hedges(reader) <= 6
+
+
+def test_the_status_reports_a_slow_replica_whose_partner_has_died(cluster):
+    first, second, slow = cluster.grow(3)
+    client = Client(cluster, first, 2)
+    with slow_disk(cluster, slow):
+        client.work([first, second], 6)
+        client.write(second)
+        second.kill()
+        cluster.advance(5)
+    cluster.advance(10)
+    assert f"{slow.address}: this node's replicas may lack writes" in " ".join(first.status()["problems"])
+    second.start()
+    wait_for_recovery([first, second, slow])
+    client.read(first, "promql")
