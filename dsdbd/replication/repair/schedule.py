@@ -142,9 +142,9 @@ class RepairSchedule:
         for pair in ((shard, node) for shard in changed for node in after[shard]):
             if pair not in self._states:
                 # Replicas created after startup are initially consistent: they are either empty or fully transferred.
-                self._states[pair] = _PairState(
-                    now_s, next(self._turns), complete=self._is_initialized, is_suspect=not self._is_initialized
-                )
+                # A new peer does not vouch for a local replica that was already behind.
+                complete = self._is_initialized and pair[0] not in self._unclean
+                self._states[pair] = _PairState(now_s, next(self._turns), complete=complete, is_suspect=not complete)
                 self._set_due(pair, now_s)
                 self._unequal.add(pair)
         # Other threads read both dictionaries, so the states must exist before the pairs are published.

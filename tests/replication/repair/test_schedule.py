@@ -144,7 +144,7 @@ def test_replicas_created_while_the_node_runs_are_clean() -> None:
     plan.record_difference((2, 3))
     assert not plan.is_clean(2)
     plan.set_pairs({2: [5]}, 2.0)
-    assert plan.is_clean(2)
+    assert not plan.is_clean(2), "the new owner may have the rows that differed"
     assert plan.due(2.0) == {5: [2]}, "a removed shard is not compared any more"
 
 
@@ -311,3 +311,12 @@ def test_schedule_follows_random_changes_of_owners() -> None:
         assert schedule.unequal_count() == len(pairs)
         assert schedule.all_clean() == all(map(schedule.is_clean, others))
         schedule.suspect(0.0, shards={rng.randrange(12)})
+
+
+def test_a_move_between_other_nodes_does_not_make_a_lagging_replica_up_to_date():
+    schedule = RepairSchedule(60)
+    schedule.set_pairs({}, 0)
+    schedule.set_pairs({1: [2, 3], 2: [2, 3]}, 0)
+    schedule.suspect(0, shards=[1])
+    schedule.set_pairs({1: [2, 4], 2: [4, 5]}, 1)
+    assert (schedule.is_clean(1), schedule.is_clean(2)) == (False, True)
