@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.coordinator.balancing.survey import SurveyRequest, survey
-from dsdbd.errors import DSDBError, Unavailable
+from dsdbd.errors import DSDBError, MetaRejected, Unavailable
 from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites
 from dsdbd.meta.placement.balancing import MIN_REMAINDER_NS, uneven_groups
 from dsdbd.meta.show_tables import time_text
@@ -57,19 +57,24 @@ class GroupEnds:
         """Return a message for each retention policy whose current writes remain uneven."""
         return [message for _, message in self._postponed.values()]
 
+    def forget(self) -> None:
+        """Discard the outcomes of earlier attempts, because the cluster or its leader has changed."""
+        self._postponed = {}
+
     async def run(self, crowded: Collection[int], full: Collection[int]) -> float:
         """End some of the uneven groups. Return the seconds until their writes move, or 0 if none was ended."""
         uneven = list(uneven_groups(self._node.metadata.state, self._node.clock.now_ns(), crowded, full))
         ids = {one.group.id for one, _ in uneven}
         self._postponed = {key: value for key, value in self._postponed.items() if key in ids}
-        due = [one for one in uneven if self._postponed.get(one[0].group.id, (0.0, ""))[0] <= elapsed_s()]
-        due = due[:_MAX_GROUPS]
+        due = [one for one in uneven if self._is_due(one[0])][:_MAX_GROUPS]
         try:
             return await self._attempt(due) if due else 0.0
         except DSDBError as error:
             log.info("shard groups not ended early", reason=error.message)
             for one, _ in due:
-                self._postpone(one, _RETRY_S, error.message)
+                place = self._node.shards.get(one.group.shards[0].id)
+                if place is not None and place.group.end_ns == one.group.end_ns and self._is_due(one):
+                    self._postpone(one, _RETRY_S, error.message)
             return 0.0
         finally:
             await self._release()
@@ -80,6 +85,9 @@ class GroupEnds:
         held = [(one.name, name) for one in databases for name, policy in one.policies.items() if policy.pending_end]
         if held:
             await self._node.metadata.propose(HoldWrites(tuple(held), None))
+
+    def _is_due(self, one: CurrentGroup) -> bool:
+        return one.group.id not in self._postponed or self._postponed[one.group.id][0] <= elapsed_s()
 
     def _postpone(self, one: CurrentGroup, delay_s: float, reason: str) -> None:
         message = (
@@ -121,7 +129,12 @@ class GroupEnds:
         for (one, advice), end_ns in zip(ready, await self._earliest_ends(groups, from_ns), strict=True):
             if end_ns < one.group.end_ns:
                 successor = CreateShardGroups(one.database, one.policy, (end_ns,), advice.avoid, advice.partition)
-                await metadata.propose(EndShardGroup(held.index, one.group.shards, successor))
+                try:
+                    await metadata.propose(EndShardGroup(held.index, one.group.shards, successor))
+                except MetaRejected as error:
+                    # The delay exceeds the wait for the other groups, so that shards can move in the meantime.
+                    self._postpone(one, _SEARCH_INTERVAL_S, error.message)
+                    continue
                 self._counters["groupsEnded"] += 1
                 self._postponed.pop(one.group.id, None)
                 log.info("shard group ended early", database=one.database, policy=one.policy, end=time_text(end_ns))

@@ -82,7 +82,7 @@ class Balancer(LeaderJob):
         progress = done, done + len(left), sum(queue.sizes.get(move.shard_id, 0) for move in left)
         if reason := self._obstacle() or self._failure:
             return BalancingStatus("paused", reason, *progress)
-        if left:
+        if left and self._planned is not None:
             return BalancingStatus("moving", "", *progress)
         if self._planned is None or queue.started or self._members != self._current_members():
             return BalancingStatus("planning", "", *progress)
@@ -140,6 +140,7 @@ class Balancer(LeaderJob):
             delay_s = self._node.config.cluster.balancing_delay_s
             self._check_s = min(now_s + delay_s, self._changed_s + 2 * delay_s)
             self._members, self._failure, self._shortages = members, "", []
+            self._ends.forget()
             self._discard_plan()
             return False
         if self._planned is not None and self._queue.started and not self._queue.unfinished(state):

@@ -85,6 +85,18 @@ def test_a_write_cancels_the_attempt_of_a_dead_leader(cluster):
     world.check_points()
 
 
+def test_a_cancelled_end_does_not_affect_other_databases(cluster):
+    world = grown(cluster)
+    world.first.rows("CREATE DATABASE other WITH REPLICATION 2")
+    assert world.first.write("m v=1", db="other").status == 204
+    wait_for_hold(world)
+    world.first.rows("DROP MEASUREMENT m", db="d")
+    world.wait("limited")
+    (notice,) = (one for one in world.status()["notices"] if "uneven" in one)
+    assert "d.autogen" in notice
+    assert [row[1] for row in world.first.rows("SHOW SHARD GROUPS")] == ["d", "other", "other"]
+
+
 def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(cluster):
     world = grown(cluster)
     second = world.nodes[1]
