@@ -10,10 +10,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Int32s, Int64s
+from dsdbd.system.memory import query_memory
 from dsdbd.system.process.query_job import checkpoint
 
 _KEY_BOUND = 1 << 62
 _STRINGS_PER_BATCH = 10_000
+_MAX_UNMEASURED_STRINGS, _SAMPLED_STRINGS, _MAX_UNRESERVED_BYTES = 2000, 16, 16 << 20
 
 
 def run_starts(*keys: Any) -> Int64s:
@@ -98,8 +100,18 @@ def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int
     return order[starts], number, len(starts)
 
 
+def reserve_strings(values: Sequence[str] | Sequence[bytes], positions: Int64s) -> None:
+    """Reserve query memory before many tag values or series keys are copied, which can outweigh their points."""
+    if len(positions) > _MAX_UNMEASURED_STRINGS:
+        sample = positions[:: len(positions) // _SAMPLED_STRINGS].tolist()
+        size_bytes = sum(len(values[at]) for at in sample) * len(positions) // len(sample)
+        if size_bytes > _MAX_UNRESERVED_BYTES:
+            query_memory.reserve(size_bytes * 3 // 4)  # Sorting needs three copies instead of the usual four.
+
+
 def take_strings(values: Sequence[str], positions: Int64s) -> Any:
     """Return the strings at the given indices as an Arrow array, built in batches to hold the GIL only briefly."""
+    reserve_strings(values, positions)
     parts = [
         pa.array([values[place] for place in positions[start : start + _STRINGS_PER_BATCH].tolist()], _STRING)
         for start in range(0, max(len(positions), 1), _STRINGS_PER_BATCH)

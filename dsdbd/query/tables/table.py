@@ -14,7 +14,13 @@ from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.scan import KeyColumn
 from dsdbd.query.tables.column_ops import concat, is_dictionary
 from dsdbd.query.tables.groups import GroupSet, merge_groups
-from dsdbd.query.tables.sorting import merge_sorted_dictionaries, number_distinct_rows, run_starts, sorted_dictionary
+from dsdbd.query.tables.sorting import (
+    merge_sorted_dictionaries,
+    number_distinct_rows,
+    reserve_strings,
+    run_starts,
+    sorted_dictionary,
+)
 from dsdbd.system.process.query_job import checkpoint
 
 _KEY_BYTES = 24
@@ -140,6 +146,7 @@ def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int
     """
     representatives, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
     distinct = numbers[representatives]
+    reserve_strings(keys, distinct)
     if isinstance(keys, KeyColumn) and len(distinct) > _MAX_KEYS_BUILT_INDIVIDUALLY:
         keys_array = keys.array(distinct).cast(pa.binary())
     else:
