@@ -306,7 +306,7 @@ class ClusterReader:
 
     # --- reading local shards
 
-    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind, origin: str) -> bytes:
+    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind, origin: str = "") -> bytes:
         """Respond to another coordinator's request for shards that this node owns. Raises Unavailable.
 
         ``origin`` is the part of the query string that tells whose query the request belongs to.

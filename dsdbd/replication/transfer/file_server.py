@@ -118,6 +118,8 @@ class FileServer:
         try:
             async for piece in file_chunks(found.paths[index], size, offset, self._reading):
                 yield piece
+        except FileNotFoundError:
+            raise NotFound("the shard has left this node since its files were listed; request a new listing") from None
         finally:
             found.readers -= 1
             self._start_lease(token, found)

@@ -86,9 +86,11 @@ def test_a_write_cancels_the_attempt_of_a_dead_leader(cluster):
 
 
 def test_a_cancelled_end_does_not_affect_other_databases(cluster):
-    world = grown(cluster)
+    world = Growing(cluster, 2, "WITH REPLICATION 2")
+    world.write(0)
     world.first.rows("CREATE DATABASE other WITH REPLICATION 2")
     assert world.first.write("m v=1", db="other").status == 204
+    world.join()
     wait_for_hold(world)
     world.first.rows("DROP MEASUREMENT m", db="d")
     world.wait("limited")
