@@ -154,3 +154,19 @@ def test_shrinking_lowers_only_automatic_replication_factors_after_a_confirmatio
     world.dsdb("node", "cancel", last)
     wait_until(lambda: world.replicas() == [1, 1, 1], "the replication factor is raised again", 60)
     world.check_points()
+
+
+def test_a_continuous_query_counts_late_points_across_an_early_end(cluster):
+    world = Growing(cluster, 2, "WITH REPLICATION 2")
+    world.write(0)
+    world.first.rows("CREATE CONTINUOUS QUERY c ON d BEGIN SELECT count(v) INTO n FROM m GROUP BY time(10s), * END")
+    cluster.advance(25)
+    since_ns = (max(world.points)[0] // 10**10 + 1) * 10**10
+    world.join(3)
+    for step in range(30):
+        world.write(0, -12, node=world.nodes[step % 5], hosts=5)
+        cluster.advance(1)
+    world.wait()
+    assert len(world.groups()) > 1
+    query = f"SELECT sum(count) FROM n WHERE time >= {since_ns}"
+    wait_until(lambda: world.first.rows(query, db="d")[0][1] == 300, "all points are counted", 300, 2)
