@@ -212,7 +212,7 @@ class Daemon:
             # The first release (tests.live.released) rejects unknown sections.
             del sections["sql"]
         elif not self.balanced:
-            sections["cluster"] = ['balancing-delay = "87600h"']
+            sections["coordinator" if "coordinator" in self.settings else "cluster"] = ['balancing-delay = "87600h"']
         top: list[str] = []
         for section, lines in self.settings.items():
             if section:
