@@ -111,7 +111,7 @@ class Balancer(LeaderJob):
         for one in lookups.paused_nodes(state, node.clock.now_ns()):
             return f"{one.tcp_addr} is paused for maintenance"
         if down := detector.down_reasons():
-            return f"{min(down)} is unreachable"
+            return f"waiting for {min(down)} to return"
         if detector.knows_broken_link():
             return "some nodes cannot reach each other"
         if state.feature_level < 6:

@@ -111,7 +111,7 @@ def test_nothing_moves_during_an_outage_or_a_pause(world, cluster):
     second.kill()
     world.join()
     cluster.advance(25)
-    assert world.status()["balancing"]["message"] == f"{second.address} is unreachable"
+    assert world.status()["balancing"]["message"] == f"waiting for {second.address} to return"
     second.start()
     world.dsdb("node", "pause", data_id(second))
     cluster.advance(25)
