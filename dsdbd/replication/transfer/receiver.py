@@ -272,7 +272,7 @@ class ShardReceiver:
         """Copy a shard's files and missing rows, and return its owners. Raises DSDBError or OSError."""
         store = self._store()
         key = key_of(place)
-        replica = await asyncio.to_thread(store.make_replica, key, place.group.start_ns, place.group.end_ns)
+        replica = await asyncio.to_thread(store.make_replica, key, *place.group.digest_range)
         work = Workspace(replica.shard.directory)
         await asyncio.to_thread(work.open)
         progress.state = COPYING
