@@ -74,6 +74,15 @@ class MovePlan(NamedTuple):
             yield BeginMoves(self.moves[start : start + MAX_MOVES_PER_COMMAND])
 
 
+def largest_sizes(by_node: Iterable[Mapping[int, int]]) -> dict[int, int]:
+    """Return the size in bytes of each shard's largest replica, given the shard sizes on each node."""
+    found: dict[int, int] = {}
+    for sizes in by_node:
+        for shard_id, size_bytes in sizes.items():
+            found[shard_id] = max(size_bytes, found.get(shard_id, 0))
+    return found
+
+
 def safe_removals(
     removals: Sequence[tuple[int, int]], planned: MetaState, find: Callable[[int], ShardPlace | None]
 ) -> Iterator[tuple[int, int]]:

@@ -80,11 +80,7 @@ class StoredShards(msgspec.Struct, frozen=True):
 
     def shard_bytes(self) -> dict[int, int]:
         """Return the size in bytes of each shard's largest replica."""
-        found: dict[int, int] = {}
-        for response in self.by_node.values():
-            for shard_id, size in response.sizes.items():
-                found[shard_id] = max(size, found.get(shard_id, 0))
-        return found
+        return move_plans.largest_sizes(response.sizes for response in self.by_node.values())
 
 
 class Registrations(msgspec.Struct, frozen=True):

@@ -20,6 +20,7 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.errors import DSDBError, Unavailable
 from dsdbd.meta.commands import BeginMoves, CancelMoves
 from dsdbd.meta.placement.balancing import plan_balancing
+from dsdbd.meta.placement.move_plans import largest_sizes
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.layout import same_layout
 from dsdbd.services.leader_job import LeaderJob
@@ -201,9 +202,7 @@ class Balancer(LeaderJob):
         state, disks = node.metadata.state, {node_id: one.disk for node_id, one in found.items()}
         if state.data_nodes != nodes:
             raise Unavailable("the data nodes have just changed")
-        sizes: dict[int, int] = {}
-        for one in found.values():
-            sizes.update({shard_id: max(size, sizes.get(shard_id, 0)) for shard_id, size in one.sizes.items()})
+        sizes = largest_sizes(one.sizes for one in found.values())
         plan = await asyncio.to_thread(
             plan_balancing, state, sizes, disks, full, node.clock.now_ns(), has_started=bool(queue.unfinished(state))
         )

@@ -170,11 +170,7 @@ class ReplicationFactor(LeaderJob):
         """Return the size in bytes of each shard's largest replica, ignoring nodes that are unreachable."""
         down = self._detector.down()
         asked = [node for node in self._node.metadata.state.data_nodes if node.id not in down]
-        sizes: dict[int, int] = {}
-        for answer in await asyncio.gather(*(self._sizes_at(node) for node in asked)):
-            for shard_id, size_bytes in answer.items():
-                sizes[shard_id] = max(size_bytes, sizes.get(shard_id, 0))
-        return sizes
+        return move_plans.largest_sizes(await asyncio.gather(*(self._sizes_at(node) for node in asked)))
 
     async def _sizes_at(self, node: DataNode) -> dict[int, int]:
         try:
