@@ -111,7 +111,8 @@ class Importer:
         """
         key = shard.reader.key
         live = self._live.get(key.shard_id)
-        if live is None or shard.min_ns < live.start_ns or shard.max_ns >= live.end_ns:
+        ends = self._before.original_ends
+        if live is None or shard.min_ns < live.start_ns or shard.max_ns >= ends.get(live.id, live.end_ns):
             return None
         names = self._before.stored_names.get(live.id, (live.database, live.policy))
         return live if names == (key.database, key.policy) else None

@@ -257,8 +257,14 @@ class CreateShardGroups(_Command, frozen=True):
     until_ns: Int64 | None = None
 
 
+class PrepareSuccessor(_Command, frozen=True):
+    """Create the group that EndShardGroup will make live, from the only time of ``successor``. Needs level 7."""
+
+    successor: CreateShardGroups
+
+
 class HoldWrites(_Command, frozen=True):
-    """Hold back points from ``from_ns`` on until EndShardGroup, or release them (None). Needs feature level 6.
+    """Cancel the early ends of shard groups. Only logs from feature level 6 announce an end by setting ``from_ns``.
 
     ``policies`` lists pairs of a database name and a retention policy name.
     """
@@ -268,9 +274,9 @@ class HoldWrites(_Command, frozen=True):
 
 
 class EndShardGroup(_Command, frozen=True):
-    """End the group of ``shards`` at the only time of ``successor``, and create that group. Needs feature level 6.
+    """End the group of ``shards`` at the only time of ``successor``, which becomes live. Needs feature level 6.
 
-    The command is rejected unless the HoldWrites command at the Raft index ``held_index`` is still in effect.
+    The command is rejected unless the announcement at the Raft index ``held_index`` is still in effect.
     """
 
     held_index: Int64
@@ -566,6 +572,7 @@ Command = (
     | CreateShardGroups
     | HoldWrites
     | EndShardGroup
+    | PrepareSuccessor
     | DeleteShardGroup
     | StartDownsampling
     | FinishDownsampling

@@ -35,7 +35,10 @@ def detached(
         database = with_shards(
             database, lambda shard, _: Shard(shard.id, (data.id,) if is_live or data.id in shard.owners else ())
         )
-        policies = {name: replace(one, subscriptions=(), replica_n=1) for name, one in database.policies.items()}
+        policies = {
+            name: replace(one, subscriptions=(), replica_n=1, pending_end=None)
+            for name, one in database.policies.items()
+        }
         return replace(database, policies=policies)
 
     state = replace(

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from types import MappingProxyType
-from typing import Any, NamedTuple, overload
+from typing import Any, NamedTuple, TypeVar, overload
 
 import msgspec
 import numpy as np
@@ -303,3 +303,11 @@ class MeasurementSummary(NamedTuple):
     tags: AbstractSet[str]
     extents: tuple[Extent, ...]
     changed: Mapping[str, Mapping[str, FieldType]] = MappingProxyType({})
+
+
+_Request = TypeVar("_Request", ScanRequest, MultiScanRequest)
+
+
+def until(request: _Request, max_ns: int | None) -> _Request:
+    """Return a request without the rows after ``max_ns``, unless that is None. Its time range may be empty."""
+    return request if max_ns is None or request.max_ns <= max_ns else msgspec.structs.replace(request, max_ns=max_ns)

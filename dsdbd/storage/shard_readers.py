@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 from dsdbd.storage.cold.cold_shard import ColdShard
@@ -18,10 +18,17 @@ StoredReader: TypeAlias = ShardSet | ColdShard
 class ShardReaders:
     """Some shards of a store, each with the half-open time range of its shard group.
 
+    ``last_visible_ns`` maps shard IDs to the time after which scans ignore their rows.
     Queries may share an instance until the store resets its ``shard_lookups``.
     """
 
-    def __init__(self, store: Store, shards: Sequence[tuple[Shard, int, int]]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        shards: Sequence[tuple[Shard, int, int]],
+        last_visible_ns: Mapping[int, int | None] | None = None,
+    ) -> None:
+        self._last_visible_ns = last_visible_ns or {}
         self._store = store
         self._shards = shards
         self._sets: list[ShardSet] | None = None
@@ -37,11 +44,11 @@ class ShardReaders:
         for shard, start_ns, end_ns in reversed(self._shards):
             if not shard.state.is_numbered:
                 store.index.residency.index_if_small(shard)
-            span = ShardSpan(shard, start_ns, end_ns)
+            span = ShardSpan(shard, start_ns, end_ns, self._last_visible_ns.get(shard.shard_id))
             if span.state.is_numbered and (span.state.is_resident or span.state.heads()):
                 indexed.append(span)
             else:
-                cold.append(ColdShard(shard, start_ns, end_ns, store.manifest_cache, shared))
+                cold.append(ColdShard(shard, start_ns, end_ns, store.manifest_cache, shared, span.last_visible_ns))
         sets = ShardSet.group(reversed(indexed), store.measurement_cache)
         if not cold:
             self._sets = [one.renewed() for one in sets]

@@ -15,7 +15,7 @@ COMMANDS = """
     DropUser SetPrivilege RevokePrivilege SetAdminPrivilege CreateContinuousQuery DropContinuousQuery
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
-    CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup
+    CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

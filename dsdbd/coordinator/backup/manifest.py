@@ -159,6 +159,8 @@ class Contents(msgspec.Struct, frozen=True):
     finished_changes: list[ChangeEntry] = []
     retired: list[RetiredEntry] = []
     undrops: list[UndropMove] = []
+    original_ends: dict[int, int] = {}
+    """The end of the time range that a shard's files can cover, if its group has ended early."""
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
@@ -375,6 +377,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
         ],
         list(_retired(state, Scope(scope.database, policy, scope.shard))),
         [one for one in state.undrops if not one.shards or scope.database in ("", one.source[0])],
+        {one.shard.id: one.group.original_end_ns for one in lookups.all_shards(state) if one.group.original_end_ns},
     )
 
 
@@ -406,7 +409,7 @@ def _retired(state: MetaState, scope: Scope) -> Iterator[RetiredEntry]:
 
     moved = {number for one in state.undrops if is_selected(*one.source) for number in one.shards}
     for entry in state.dropped:
-        if entry.kind is not DroppedKind.SUMMARIES:
+        if not entry.kind.is_hidden:
             dropped_ns = None if entry.kind is DroppedKind.RAW_POINTS else entry.dropped_ns
             expiries = _expiry_times(state, entry.content) if entry.kind is DroppedKind.GROUPS else {}
             for place in lookups.shards_of(entry.content):

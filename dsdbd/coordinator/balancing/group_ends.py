@@ -1,28 +1,27 @@
 """Ends current shard groups early, so that new groups distribute the writes over today's nodes.
 
-Queries select shard groups by time, so a group must not end before any of its points. The leader therefore:
+Queries select shard groups by time, so the successor must have every point beyond the new end. The leader therefore:
 
-1. commits a time a few seconds ahead, from which all coordinators hold back points (``writes.holds``);
+1. creates the successor as a hidden group, after which coordinators send writes and deletes to both groups;
 2. waits until every node has finished its earlier writes and delivered its hints;
-3. asks every data node for the group's newest point;
-4. ends the group after that point and creates its successor in one command, which releases the writes.
+3. has one owner of each shard copy the rows beyond the new end (``later_rows``);
+4. shortens the group and makes the successor live in one command.
 
-No point is rewritten, and any node can cancel the attempt until the last step.
+No request waits for these steps, and an attempt can be abandoned at any time.
 """
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
 
 from dsdbd.coordinator.balancing.survey import SurveyRequest, survey
 from dsdbd.errors import DSDBError, MetaRejected, Unavailable
-from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites
-from dsdbd.meta.placement.balancing import MIN_REMAINDER_NS, uneven_groups
+from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites, PrepareSuccessor
+from dsdbd.meta.placement.balancing import uneven_groups
 from dsdbd.meta.show_tables import time_text
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state.group_ends import pending_ends
 from dsdbd.system.clock import elapsed_s
 
 if TYPE_CHECKING:
@@ -34,12 +33,11 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("balancing")
 _SECOND_NS = 10**9
-_MIN_LEAD_S, _MAX_LEAD_S = 3.0, 30.0
-"""The time for an attempt, after which it would delay current writes. It doubles after each timeout."""
+_LEAD_S = 3
+"""How far ahead a group ends, so that current points are rarely stored twice."""
 _MAX_GROUPS = 20
-_RETRY_S = 5.0
-_SEARCH_INTERVAL_S, _SEARCH_TIME_SHARE = 60.0, 0.01
-"""Limits on repeating the search of a group with future points, which may have been deleted since."""
+_RECHECK_S, _RETRY_S = 5.0, 60.0
+"""The delays after an obstacle was found, and after an attempt has failed. Shards can move in the meantime."""
 
 
 class GroupEnds:
@@ -49,7 +47,6 @@ class GroupEnds:
         self._node = node
         self._partitions = partitions
         self._counters = counters
-        self._lead_s = _MIN_LEAD_S
         self._postponed: dict[int, tuple[float, str]] = {}
         """The time of the next attempt for each shard group, and a message with the reason."""
 
@@ -68,23 +65,21 @@ class GroupEnds:
         self._postponed = {key: value for key, value in self._postponed.items() if key in ids}
         due = [one for one in uneven if self._is_due(one[0])][:_MAX_GROUPS]
         try:
-            return await self._attempt(due) if due else 0.0
+            return _LEAD_S + 2 if due and await self._attempt(due) else 0.0
         except DSDBError as error:
             log.info("shard groups not ended early", reason=error.message)
             for one, _ in due:
                 place = self._node.shards.get(one.group.shards[0].id)
                 if place is not None and place.group.end_ns == one.group.end_ns and self._is_due(one):
-                    self._postpone(one, _RETRY_S, error.message)
+                    self._postpone(one, _RETRY_S if place.policy.pending_end else _RECHECK_S, error.message)
             return 0.0
         finally:
-            await self._release()
+            await self.abandon()
 
-    async def _release(self) -> None:
-        """Release the writes that this attempt or an earlier leader still holds back."""
-        databases = self._node.metadata.state.databases.values()
-        held = [(one.name, name) for one in databases for name, policy in one.policies.items() if policy.pending_end]
-        if held:
-            await self._node.metadata.propose(HoldWrites(tuple(held), None))
+    async def abandon(self) -> None:
+        """Cancel the ends that this attempt or an earlier leader has left unfinished."""
+        if policies := pending_ends(self._node.metadata.state):
+            await self._node.metadata.propose(HoldWrites(policies, None))
 
     def _is_due(self, one: CurrentGroup) -> bool:
         return one.group.id not in self._postponed or self._postponed[one.group.id][0] <= elapsed_s()
@@ -96,62 +91,57 @@ class GroupEnds:
         )
         self._postponed[one.group.id] = elapsed_s() + delay_s, message
 
-    async def _attempt(self, due: Sequence[tuple[CurrentGroup, tuple[int, ...]]]) -> float:
-        node, started_s = self._node, elapsed_s()
-        # A first search, which holds back no write, rules out the groups that cannot end.
-        ends = await self._earliest_ends([one for one, _ in due], node.clock.now_ns())
-        search_s, ready = elapsed_s() - started_s, []
-        for (one, avoid), end_ns in zip(due, ends, strict=True):
-            if one.group.end_ns - end_ns < MIN_REMAINDER_NS:
-                delay_s = max(_SEARCH_INTERVAL_S, search_s / _SEARCH_TIME_SHARE)
-                self._postpone(one, delay_s, "it has points with timestamps up to that time")
-            else:
-                command = CreateShardGroups(one.database, one.policy, (end_ns,), avoid)
-                ready.append((one, await self._partitions.complete(command, reshuffles=True)))
-        if not ready:
-            return 0.0
-        lead_s = self._lead_s + 2 * search_s
-        try:
-            async with asyncio.timeout(lead_s):
-                await self._end(ready, node.clock.now_ns() + int(lead_s * _SECOND_NS))
-        except TimeoutError:
-            self._lead_s = min(2 * self._lead_s, _MAX_LEAD_S)
-            raise Unavailable("the nodes did not finish their pending writes in time") from None
-        self._lead_s = _MIN_LEAD_S
-        return lead_s + 1
-
-    async def _end(self, ready: Sequence[tuple[CurrentGroup, CreateShardGroups]], from_ns: int) -> None:
-        metadata, groups = self._node.metadata, [one for one, _ in ready]
-        held = await metadata.propose(HoldWrites(tuple((one.database, one.policy) for one in groups), from_ns))
+    async def _attempt(self, due: Sequence[tuple[CurrentGroup, tuple[int, ...]]]) -> bool:
+        """Return True if any of the groups has ended."""
+        node, prepared = self._node, {}
+        ready = await self._without_obstacles([one for one, _ in due], copies=False)
+        for one, avoid in due:
+            if one.group.id in ready and (command := await self._prepare(one, avoid)):
+                prepared[one.group.id] = command
+        if not (groups := [ready[group_id] for group_id in prepared]):
+            return False
         # A write can leave its only copy as a hint on a node that has already responded.
         for _ in range(2):
-            await survey(self._node, metadata.state.nodes, SurveyRequest(held.index, drains=True))
-        for (one, advice), end_ns in zip(ready, await self._earliest_ends(groups, from_ns), strict=True):
-            if end_ns < one.group.end_ns:
-                successor = CreateShardGroups(one.database, one.policy, (end_ns,), advice.avoid, advice.partition)
-                try:
-                    await metadata.propose(EndShardGroup(held.index, one.group.shards, successor))
-                except MetaRejected as error:
-                    # The delay exceeds the wait for the other groups, so that shards can move in the meantime.
-                    self._postpone(one, _SEARCH_INTERVAL_S, error.message)
-                    continue
+            await survey(node, node.metadata.state.nodes, SurveyRequest(node.metadata.state.index, drains=True))
+        has_ended = False
+        for one in (await self._without_obstacles(groups, copies=True)).values():
+            if await self._propose(one, command := prepared[one.group.id]):
+                has_ended, end = True, time_text(command.successor.times_ns[0])
                 self._counters["groupsEnded"] += 1
                 self._postponed.pop(one.group.id, None)
-                log.info("shard group ended early", database=one.database, policy=one.policy, end=time_text(end_ns))
+                log.info("shard group ended early", database=one.database, policy=one.policy, end=end)
+        return has_ended
 
-    async def _earliest_ends(self, groups: Sequence[CurrentGroup], from_ns: int) -> list[int]:
-        """Return for each group the first whole second after ``from_ns`` and after all of its points."""
-        state = self._node.metadata.state
-        shards = {one.group.id: [shard.id for shard in one.group.shards] for one in groups}
-        # UNDROP can put a dropped shard back into its group.
-        for place in lookups.dropped_shards(state):
-            shards.get(place.group.id, []).append(place.shard.id)
-        searched = tuple(shard_id for ids in shards.values() for shard_id in ids)
-        found = await survey(self._node, state.nodes, SurveyRequest(state.index, searched=searched, from_ns=from_ns))
-        if any(one.has_hints for one in found.values()):
+    async def _prepare(self, one: CurrentGroup, avoid: tuple[int, ...]) -> EndShardGroup | None:
+        """Create the hidden successor of a group, and return the command that makes it live."""
+        end_ns = (self._node.clock.now_ns() // _SECOND_NS + _LEAD_S + 1) * _SECOND_NS
+        successor = CreateShardGroups(one.database, one.policy, (end_ns,), avoid)
+        successor = await self._partitions.complete(successor, reshuffles=True)
+        index = await self._propose(one, PrepareSuccessor(successor))
+        return EndShardGroup(index, one.group.shards, successor) if index else None
+
+    async def _propose(self, one: CurrentGroup, command: PrepareSuccessor | EndShardGroup) -> int:
+        """Return the Raft index of a command. If it is rejected, postpone the group and return 0."""
+        try:
+            return (await self._node.metadata.propose(command)).index
+        except MetaRejected as error:
+            self._postpone(one, _RETRY_S, error.message)
+            return 0
+
+    async def _without_obstacles(self, groups: Sequence[CurrentGroup], *, copies: bool) -> dict[int, CurrentGroup]:
+        """Return the groups that can end by ID, after optionally copying their later rows, and postpone the others."""
+        state, shards = self._node.metadata.state, [shard for one in groups for shard in one.group.shards]
+        copied: dict[int, list[int]] = {}
+        for shard in shards if copies else ():
+            copied.setdefault(shard.owners[0], []).append(shard.id)
+        request = SurveyRequest(state.index, checked=tuple(shard.id for shard in shards), copied=copied)
+        found = (await survey(self._node, state.nodes, request)).values()
+        if not copies and any(one.has_hints for one in found):
             raise Unavailable("hints are waiting to be delivered")
-        newest = (
-            max(one.newest_ns.get(shard_id, from_ns) for one in found.values() for shard_id in ids)
-            for ids in shards.values()
-        )
-        return [(time_ns // _SECOND_NS + 1) * _SECOND_NS for time_ns in newest]
+        obstacles, ready = {key: reason for one in found for key, reason in one.obstacles.items()}, {}
+        for one in groups:
+            if reasons := [obstacles[shard.id] for shard in one.group.shards if shard.id in obstacles]:
+                self._postpone(one, _RETRY_S if copies else _RECHECK_S, reasons[0])
+            else:
+                ready[one.group.id] = one
+        return ready

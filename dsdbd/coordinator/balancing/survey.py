@@ -10,6 +10,7 @@ import msgspec
 
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
+from dsdbd.coordinator.balancing.later_rows import copy_later_rows, copy_obstacle
 from dsdbd.errors import DSDBError, ShardUnavailable, Unavailable
 from dsdbd.meta.placement.balancing import DiskRoom
 from dsdbd.replication.transfer.file_server import tree_bytes
@@ -38,25 +39,26 @@ class SurveyRequest(msgspec.Struct, frozen=True):
         drains: Finish all writes that began before ``metadata_index``, and never again write with older metadata.
         measures: Report the sizes of all shards.
         flushes: First flush the shards of past groups, so that their sizes are exact.
-        searched: The shards to search for points at or after ``from_ns``.
+        checked: The shards for which to report an obstacle to the early end of their group.
+        copied: For each data node, the shards whose later rows it copies to their successors.
     """
 
     metadata_index: int
     drains: bool = False
     measures: bool = False
     flushes: bool = False
-    searched: tuple[int, ...] = ()
-    from_ns: int = 0
+    checked: tuple[int, ...] = ()
+    copied: dict[int, list[int]] = {}
 
 
 class Survey(msgspec.Struct):
-    """A node's response. ``newest_ns`` has the last timestamp of each searched shard that has such points."""
+    """A node's response. ``obstacles`` has the reason for each checked or copied shard whose group cannot end."""
 
     version: str
     has_hints: bool
     disk: DiskRoom = DiskRoom(0, 0, 0)
     sizes: dict[int, int] = {}
-    newest_ns: dict[int, int] = {}
+    obstacles: dict[int, str] = {}
 
 
 async def survey(node: LocalNode, members: Iterable[Node], request: SurveyRequest) -> dict[int, Survey]:
@@ -81,9 +83,14 @@ async def serve_survey(services: Services, body: bytes) -> bytes:
     found = Survey(VERSION, bool(services.handoff.queued()))
     try:
         if request.drains:
-            await services.writer.holds.require_index(request.metadata_index)
+            await services.writer.metadata_floor.require_index(request.metadata_index)
             await services.schema_changes.fence.drain()
         elif node.data_id is not None:
+            for shard_id in request.copied.get(node.data_id, ()):
+                try:
+                    await copy_later_rows(services, shard_id)
+                except DSDBError as error:
+                    found.obstacles[shard_id] = error.message
             await asyncio.to_thread(_inspect, services, request, found)
     except OSError as error:
         raise ShardUnavailable(str(error)) from error
@@ -92,9 +99,7 @@ async def serve_survey(services: Services, body: bytes) -> bytes:
 
 def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
     node, store = services.node, services.storage.require()
-    for shard_id in request.searched:
-        if (newest_ns := _newest_ns(services, shard_id, request.from_ns)) is not None:
-            found.newest_ns[shard_id] = newest_ns
+    found.obstacles |= {one: reason for one in request.checked if (reason := copy_obstacle(services, one))}
     for shard in store.unflushed_shards() if request.flushes else ():
         place = node.shards.get(shard.shard_id)
         if place is not None and place.group.end_ns < node.clock.now_ns() and not node.fatal.done():
@@ -111,16 +116,3 @@ def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
     found.disk = DiskRoom(
         free + leaving_bytes, total, warn_below(total, reserve_of(total, node.config.data.reserve_bytes))
     )
-
-
-def _newest_ns(services: Services, shard_id: int, from_ns: int) -> int | None:
-    """Return a shard's last timestamp if it is at least ``from_ns``. The files of a former owner also count."""
-    place = services.node.shards.get(shard_id)
-    replica = None if place is None else services.repair.digest_server.replica(place)
-    if replica is None:
-        return None
-    newest_ns = None
-    for name in replica.measurements():
-        for points in replica.export(name, min_ns=from_ns):
-            newest_ns = from_ns = int(points.time_ns.max(initial=from_ns))
-    return newest_ns

@@ -107,8 +107,11 @@ class _LocalStep:
     def _replica(self, place: ShardPlace) -> Replica:
         return self._store.make_replica(key_of(place), *place.group.digest_range)
 
+    def _reader(self, place: ShardPlace) -> ShardSet:
+        return ShardSet([ShardSpan(self._replica(place).shard, *place.group.digest_range, place.group.last_visible_ns)])
+
     def _summarizers(self, interval_ns: int) -> Iterator[Summarizer]:
-        reader, schema = _reader(self._replica(self._source)), self._source.policy.schema
+        reader, schema = self._reader(self._source), self._source.policy.schema
         for name in reader.measurements():
             yield Summarizer(reader, name, schema.get(name) or {}, interval_ns, self._check)
 
@@ -139,7 +142,9 @@ class _LocalStep:
         self._store.flush(target.shard.id)
         summaries.shard.merge(full=True)
         digests = _digest(raw), _digest(summaries)
-        difference = find_difference(_reader(raw), _reader(summaries), target.group.downsampled_ns, self._check)
+        difference = find_difference(
+            self._reader(self._source), self._reader(target), target.group.downsampled_ns, self._check
+        )
         if self._check() or digests != (_digest(raw), _digest(summaries)):
             raise Unavailable(f"shard {self._source.shard.id} changed during verification")
         if difference is not None:
@@ -148,10 +153,6 @@ class _LocalStep:
                 f"{self._node.data_id}; the raw points are kept"
             )
         return digests
-
-
-def _reader(replica: Replica) -> ShardSet:
-    return ShardSet([ShardSpan(replica.shard, replica.start_ns, replica.end_ns)])
 
 
 def _digest(replica: Replica) -> int:

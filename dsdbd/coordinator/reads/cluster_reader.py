@@ -13,6 +13,7 @@ from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, NoResult
+from dsdbd.coordinator.reads.ended_groups import as_chosen
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
@@ -309,23 +310,25 @@ class ClusterReader:
     async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind, origin: str = "") -> bytes:
         """Respond to another coordinator's request for shards that this node owns. Raises Unavailable.
 
-        ``origin`` is the part of the query string that tells whose query the request belongs to.
+        ``origin`` is the part of the query string that describes the query (``read_origin``, ``ended_groups``).
         """
         request, scheduler = decode_request(body, ReadRequest), self._node.scheduler
         job = scheduler.begin(*parse_origin(origin, request.database))
         try:
             if (turn := scheduler.turns.request(is_for_peer=True)) is not None:
                 await cancelled.guard(turn)
-            return await self._serve(request, cancelled, when_behind)
+            return await self._serve(request, cancelled, when_behind, origin)
         finally:
             scheduler.end(job)
 
-    async def _serve(self, request: ReadRequest, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
+    async def _serve(
+        self, request: ReadRequest, cancelled: Cancellation, when_behind: WhenBehind, origin: str
+    ) -> bytes:
         if request.kind == "statement":
             # On an empty response, a coordinator running version 0.2.0 requests the schema and the rows separately.
             return ENCODED_NO_RESULT
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
-        places = requested_shards(self._node.metadata.state, self._node.shards.all(), request)
+        places = as_chosen(requested_shards(self._node.metadata.state, self._node.shards.all(), request), origin)
         if len(places) != len(request.shards):
             raise ShardUnavailable(
                 "some of the requested shards are not in this node's metadata; they may have just been dropped"

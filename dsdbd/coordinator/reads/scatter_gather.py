@@ -30,6 +30,7 @@ from dsdbd import query
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.outcomes import NoResult, UnknownReadKind, read_result
+from dsdbd.coordinator.reads.ended_groups import ended_parameter
 from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
 from dsdbd.coordinator.reads.read_origin import origin_parameters
 from dsdbd.coordinator.reads.replica_health import fewest_owners
@@ -412,9 +413,11 @@ class ScatterGather:
             argument = query.encode_plan(part.plan if is_upgraded else part.plan.for_owners())
         shards = [place.shard.id for place in places]
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
-        return await self.call(owner, request, when_behind)
+        return await self.call(owner, request, when_behind, ended_parameter(places))
 
-    async def call(self, owner: int, request: ReadRequest, when_behind: WhenBehind) -> bytes | NoResult:
+    async def call(
+        self, owner: int, request: ReadRequest, when_behind: WhenBehind, ended: str = ""
+    ) -> bytes | NoResult:
         """Send a read request to another node and return the response. Raises Unavailable or the node's error."""
         node = self._node
         peer = lookups.data_node(node.metadata.state, owner)
@@ -422,7 +425,7 @@ class ScatterGather:
             raise ShardUnavailable(f"data node {owner} is not registered")
         body = encode(msgspec.structs.replace(request, metadata_index=node.metadata.state.index))
         timeout_s = node.config.cluster.shard_mapper_timeout_s
-        path = f"/internal/read?{when_behind}{origin_parameters(node.metadata.state)}"
+        path = f"/internal/read?{when_behind}{origin_parameters(node.metadata.state)}{ended}"
         try:
             response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except UnknownReadKind as error:

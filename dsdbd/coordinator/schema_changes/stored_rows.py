@@ -115,6 +115,7 @@ class StoredRows(NamedTuple):
                 shard.id,
                 measurement,
                 _ALL_CELLS,
+                max_ns=group.end_ns - 1,
                 below=below,
                 must_be_intact=must_be_intact,
             )

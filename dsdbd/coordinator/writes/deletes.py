@@ -29,6 +29,7 @@ from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency,
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.coordinator.writes.downsampled_deletes import after_deleting, delete_despite_downsampling
 from dsdbd.coordinator.writes.in_flight import InFlight
+from dsdbd.coordinator.writes.twin_deletes import with_twins
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
 from dsdbd.influxql import ast
@@ -337,6 +338,7 @@ class Deleter:
         that they coordinate later are newer than the delete.
         """
         state = self._node.metadata.state
+        work = with_twins(state, work)
         found = DeletionRound(
             {data_node.id: DeleteRequest(version, state.index, [], []) for data_node in state.data_nodes}
         )

@@ -23,9 +23,9 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, has_mixed_types
-from dsdbd.coordinator.writes.holds import WriteHolds
 from dsdbd.coordinator.writes.late_points import drop_late_points
 from dsdbd.coordinator.writes.local_writer import LocalBatch
+from dsdbd.coordinator.writes.metadata_floor import MetadataFloor
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
 from dsdbd.coordinator.writes.remote_writer import ShardBatch
@@ -37,7 +37,7 @@ from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Points
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.point_sets import batch_of, count_rows, drop_before, has_few_columns, is_small
+from dsdbd.model.point_sets import batch_of, count_rows, drop_before, drop_by_time, has_few_columns, is_small
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -124,7 +124,7 @@ class PointsWriter:
         self._detector = detector
         self._handoff = handoff
         self._local = local
-        self._replicas = replicas
+        self.replicas = replicas
         self._field_types = field_types
         self.partitions = partitions
         self._forward = forward
@@ -133,7 +133,7 @@ class PointsWriter:
         self.recent = RecentPoints()
         self.in_flight: set[asyncio.Future[None]] = set()
         """One future for each write in progress, which completes when the write succeeds or fails."""
-        self.holds = WriteHolds(node)
+        self.metadata_floor = MetadataFloor(node)
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
         self.admission = SeriesAdmission(node, storage, detector)
@@ -196,7 +196,7 @@ class PointsWriter:
         if not self._handoff.is_open:
             return None
         owner = next((node.id for node in self._node.metadata.state.data_nodes if node.uuid == uuid), None)
-        return owner is not None and (self._replicas.may_miss_writes(owner) or self._handoff.may_miss_points(owner))
+        return owner is not None and (self.replicas.may_miss_writes(owner) or self._handoff.may_miss_points(owner))
 
     async def store_together(
         self,
@@ -238,16 +238,15 @@ class PointsWriter:
 
     async def finish(self) -> None:
         """Wait for replica writes that are still in progress after the client has received its response."""
-        await self._replicas.finish()
+        await self.replicas.finish()
         await self.clock.close()
 
     async def _write(self, write: _Write) -> list[DroppedPoints]:
         """Run all steps of a write, and return the points that were dropped."""
         database, consistency, is_new = write.database, write.consistency, write.kind in _NEW_KINDS
+        if self._node.metadata.state.index < self.metadata_floor.min_index:
+            await self.metadata_floor.catch_up()
         policy = self._policy(database, write.policy)
-        if policy.pending_end is not None or self._node.metadata.state.index < self.holds.min_index:
-            await self.holds.wait(database, policy.name, write.points)
-            policy = self._policy(database, policy.name)
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -265,7 +264,9 @@ class PointsWriter:
             else:
                 parts = await asyncio.to_thread(self._split, database, policy, points, version)
             shard_ids = [part.key.shard_id for part in parts]
-            storing = self._replicas.store(parts, consistency, is_new=is_new)
+            if policy.pending_end is not None:
+                parts += await asyncio.to_thread(self._split_for_successor, database, policy, points, version)
+            storing = self.replicas.store(parts, consistency, is_new=is_new)
             if self._propagated.has_all(shard_ids):
                 await storing
             else:
@@ -386,6 +387,16 @@ class PointsWriter:
                 store.number_series(key, batch.points)
             parts.append(ShardWrite(key, shard, batch, encode_batch(batch, may_pack=is_upgraded)))
         return parts
+
+    def _split_for_successor(
+        self, database: str, policy: RetentionPolicy, points: Sequence[Points], version: int
+    ) -> list[ShardWrite]:
+        """Return the batches for the successor of a shard group that is being ended, unless it has been discarded."""
+        group = None if policy.pending_end is None else policy.pending_end.successor
+        if group is None or all(self._node.shards.get(shard.id) is None for shard in group.shards):
+            return []
+        later, _ = drop_by_time(points, lambda time_ns: (time_ns < group.start_ns) | (time_ns >= group.end_ns))
+        return self._split(database, msgspec.structs.replace(policy, shard_groups=(group,)), later, version)
 
     async def receive(
         self,

@@ -69,6 +69,7 @@ HANDLERS: dict[type, Handler] = {
     commands.SetDefaultRetentionPolicy: databases.set_default_retention_policy,
     commands.DropRetentionPolicy: databases.drop_retention_policy,
     commands.CreateShardGroups: shards.create_shard_groups,
+    commands.PrepareSuccessor: group_ends.prepare_successor,
     commands.HoldWrites: group_ends.hold_writes,
     commands.EndShardGroup: group_ends.end_shard_group,
     commands.DeleteShardGroup: shards.delete_shard_group,

@@ -41,7 +41,7 @@ def without_parts(state: MetaState, database: str, policy: str | None = None) ->
 
 def without_raw_points_of(state: MetaState, purged: DroppedObject) -> MetaState:
     """Purge the raw points of a dropped object that is no longer in ``state``."""
-    if state.feature_level < 4 or purged.kind is DroppedKind.SUMMARIES:
+    if state.feature_level < 4 or purged.kind.is_hidden:
         return state
     places = list(lookups.shards_of(purged.content))
     if purged.kind is DroppedKind.SHARD:

@@ -37,7 +37,7 @@ Groups = tuple[ShardGroup, ...]
 def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
     """Restore a dropped object under its original name or a new name."""
     entry = next((dropped for dropped in state.dropped if dropped.id == command.id), None)
-    if entry is None or entry.kind is DroppedKind.SUMMARIES:
+    if entry is None or entry.kind.is_hidden:
         raise Refusal("dropped_not_found", f"nothing that was dropped has the id {command.id}: see SHOW DROPPED")
     if not state.data_nodes:
         raise refusal("no_data_nodes")

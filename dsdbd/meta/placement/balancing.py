@@ -75,7 +75,7 @@ def uneven_groups(
             group = lookups.group_for_time(policy, now_ns)
             if group is None or group.end_ns - now_ns < MIN_REMAINDER_NS or group.downsampled_ns:
                 continue
-            if any(shard.incoming or not shard.owners for shard in group.shards):
+            if group.original_end_ns is not None or any(shard.incoming or not shard.owners for shard in group.shards):
                 continue
             current = tuple(shard.owners for shard in group.shards)
             avoid = tuple(sorted({*crowded, *full, *pinned.difference(*current)}))

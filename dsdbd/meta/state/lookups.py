@@ -168,7 +168,7 @@ def stored_shards(state: MetaState) -> Iterator[ShardPlace]:
 
 def restorable_objects(state: MetaState) -> list[DroppedObject]:
     """Return the dropped objects that users can see and restore, oldest first."""
-    return [entry for entry in state.dropped if entry.kind is not DroppedKind.SUMMARIES]
+    return [entry for entry in state.dropped if not entry.kind.is_hidden]
 
 
 def restorable_policies(state: MetaState, database_name: str) -> Iterator[RetentionPolicy]:
@@ -178,7 +178,7 @@ def restorable_policies(state: MetaState, database_name: str) -> Iterator[Retent
     was dropped.
     """
     for entry in state.dropped:
-        if entry.kind not in (DroppedKind.DATABASE, DroppedKind.SUMMARIES) and entry.content.name == database_name:
+        if entry.kind is not DroppedKind.DATABASE and not entry.kind.is_hidden and entry.content.name == database_name:
             for part in entry.content.policies.values():
                 groups = (
                     replace(group, shards=tuple(shard for shard in group.shards if shard.owners))
@@ -224,7 +224,8 @@ def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[S
     """Look up each given shard in the newer metadata ``state``, skipping shards that have since been dropped.
 
     A shard that downsampling or its reversal has replaced is still returned, because its points were not deleted.
-    Raises ShardUnavailable if such a shard no longer exists.
+    Raises ShardUnavailable if such a shard no longer exists. A group that has ended early since keeps its time range,
+    because its successor is not among the shards.
     """
     for place in places:
         owner = state.databases.get(place.database.name)
@@ -239,6 +240,8 @@ def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[S
                     raise ShardUnavailable(f"downsampling replaced shard {place.shard.id} during the query; retry it")
                 yield replaced
             elif group is not None:
+                if group.end_ns != place.group.end_ns:
+                    group = replace(place.group, shards=group.shards)
                 same = (shard for shard in group.shards if shard.id == place.shard.id)
                 yield from (ShardPlace(owner, chosen, group, shard) for shard in same)
 

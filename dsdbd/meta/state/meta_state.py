@@ -17,7 +17,7 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 6
+FEATURE_LEVEL = 7
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -27,6 +27,7 @@ Level 4 adds the read consistency of retention policies and the history of rewri
 together with their database or retention policy.
 Level 5 adds partition tags and fixed shard counts, and keeps the owners of shards the same from group to group.
 Level 6 adds automatic balancing, and lets automatic replication factors follow a shrinking cluster.
+Level 7 lets a shard group end before its newest point.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -196,12 +197,19 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """The time range that the digests of the shards divide. It never changes, so that all replicas agree on it."""
         return self.start_ns, self.end_ns if self.original_end_ns is None else self.original_end_ns
 
+    @property
+    def last_visible_ns(self) -> int | None:
+        """The time after which readers must ignore the stored rows (see ``group_ends``), or None."""
+        return None if self.original_end_ns is None or self.downsampled_ns else self.end_ns - 1
+
 
 class PendingEnd(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The announcement, at the Raft index ``index``, that a shard group may end as early as ``from_ns``."""
+    """The announcement, at the Raft index ``index``, that a shard group may end at ``from_ns``."""
 
     from_ns: int
     index: int
+    successor: ShardGroup | None = None
+    """The hidden group that also receives the points from that time on. Needs feature level 7."""
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -316,7 +324,14 @@ class DroppedKind(enum.Enum):
     RAW_POINTS = "raw points"
     """Shard groups that downsampling has replaced."""
     SUMMARIES = "summaries"
-    """Downsampled shard groups that are not live yet, or that UNDROP has replaced. Users cannot see or restore them."""
+    """Downsampled shard groups that are not live yet, or that UNDROP has replaced."""
+    SUCCESSOR = "successor"
+    """A shard group that is not live yet, and will follow a group that ends early."""
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether users can neither see nor restore objects of this kind."""
+        return self in (DroppedKind.SUMMARIES, DroppedKind.SUCCESSOR)
 
 
 class DroppedObject(msgspec.Struct, frozen=True, array_like=True):

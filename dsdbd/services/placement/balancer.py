@@ -22,6 +22,7 @@ from dsdbd.meta.commands import BeginMoves, CancelMoves
 from dsdbd.meta.placement.balancing import plan_balancing
 from dsdbd.meta.placement.move_plans import largest_sizes
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.group_ends import pending_ends
 from dsdbd.meta.state.layout import same_layout
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.services.placement import replica_counts
@@ -115,7 +116,7 @@ class Balancer(LeaderJob):
             return f"waiting for {min(down)} to return"
         if detector.knows_broken_link():
             return "some nodes cannot reach each other"
-        if state.feature_level < 6:
+        if state.feature_level < 7:
             return _UPGRADE
         full = full_nodes(node, detector)
         if not full and (slow := lookups.data_node(state, min(detector.slow(), default=0))):
@@ -131,6 +132,10 @@ class Balancer(LeaderJob):
         return None if raft is None else raft.status().term, self._node.metadata.state.data_nodes
 
     def has_work(self) -> bool:
+        """Return True if balancing can proceed, or if an earlier leader has left the end of a group unfinished."""
+        return self._can_proceed() or bool(pending_ends(self._node.metadata.state))
+
+    def _can_proceed(self) -> bool:
         """Return True if a check is due or moves are under way. Any disturbance discards the plan."""
         state, now_s, members = self._node.metadata.state, elapsed_s(), self._current_members()
         is_paused = not state.balancing or len(state.data_nodes) < 2 or bool(self._obstacle())
@@ -154,11 +159,12 @@ class Balancer(LeaderJob):
     async def run_once(self) -> None:
         """Check the cluster if that is due, and start the next moves."""
         try:
-            if elapsed_s() >= self._check_s:
+            await self._ends.abandon()
+            if self._can_proceed() and elapsed_s() >= self._check_s:
                 self._changed_s, self._check_s = None, elapsed_s() + _CHECK_S
                 await self._check()
                 self._failure = ""
-            if self.has_work() and (moves := self._queue.take(self._node.metadata.state)):
+            if self._can_proceed() and (moves := self._queue.take(self._node.metadata.state)):
                 await self._node.metadata.propose(BeginMoves(moves, is_automatic=True))
                 self._queue.started += len(moves)
                 self.counters["movesStarted"] += len(moves)
@@ -193,7 +199,7 @@ class Balancer(LeaderJob):
             if self._queue.waiting and not filling:
                 await self._plan(full, flushes=True)
             self._planned = state, elapsed_s(), (crowded, filling, full)
-            self._log_plan()
+            self._update_progress()
 
     async def _plan(self, full: Collection[int], *, flushes: bool) -> None:
         node, queue = self._node, self._queue
@@ -219,7 +225,7 @@ class Balancer(LeaderJob):
             if one.id in plan.shortages
         ]
 
-    def _log_plan(self) -> None:
+    def _update_progress(self) -> None:
         queue = self._queue
         if queue.waiting:
             size_bytes = sum(queue.sizes.get(move.shard_id, 0) for move in queue.waiting)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
@@ -45,13 +45,21 @@ _MANY_MEASUREMENTS = 16
 class ColdShard:
     """Reads one shard for one query, with the same results as a ``ShardSet``. It keeps nothing between calls.
 
-    The shard's group covers ``start_ns`` to ``end_ns`` (exclusive). Every method may raise OSError, ShardUnavailable
+    The times have the same meaning as in a ``ShardSpan``. Every method may raise OSError, ShardUnavailable
     and WouldBlock, and RequestError or Overloaded if the selected series do not fit in the query's memory.
     """
 
-    def __init__(self, shard: Shard, start_ns: int, end_ns: int, cache: SizedCache, shared: SharedParts) -> None:
+    def __init__(
+        self,
+        shard: Shard,
+        start_ns: int,
+        end_ns: int,
+        cache: SizedCache,
+        shared: SharedParts,
+        last_visible_ns: int | None = None,
+    ) -> None:
         self.shard, self.start_ns, self.end_ns = shard, start_ns, end_ns
-        self._cache, self._shared = cache, shared
+        self._cache, self._shared, self._last_visible_ns = cache, shared, last_visible_ns
 
     def by_shard(self) -> list[ColdShard]:
         """Return a reader for each shard."""
@@ -143,7 +151,8 @@ class ColdShard:
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in batches, with one row per series and timestamp."""
         name, types = request.measurement, self.snapshot(request.measurement).types
-        if not types:
+        request = until(request, self._last_visible_ns)
+        if not types or request.min_ns > request.max_ns:
             return
         changed = changed_types.summarize(types, frozenset(), ()).changed if has_changed_types(types) else {}
         request = changed_types.with_all_keys(request, changed)
@@ -153,7 +162,8 @@ class ColdShard:
 
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, ColdShard]]:
         """Return the rows of the small measurements, and a reader for each other measurement."""
-        if self.between(request.min_ns, request.max_ns) is None:
+        request = until(request, self._last_visible_ns)
+        if self.between(request.min_ns, request.max_ns) is None or request.min_ns > request.max_ns:
             return [], {}
         small = small_measurements(self.shard, len(request.measurements), self._cache)
         if small is None:

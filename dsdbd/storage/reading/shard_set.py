@@ -11,7 +11,7 @@ import numpy as np
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
 from dsdbd.storage.measurement.memory_block import MemoryBlock
@@ -46,11 +46,12 @@ class ShardSet:
     def __init__(
         self, spans: Sequence[ShardSpan], cache: MeasurementCache | None = None, ids: tuple[int, ...] = ()
     ) -> None:
-        """Create a set of shards that share a catalog. Use ``group`` if the catalogs may differ.
+        """Create a set of shards that share a catalog and ``last_visible_ns``. Use ``group`` if these may differ.
 
         ``ids`` holds the catalog ID followed by the shard IDs, and is computed if omitted.
         """
         self.spans = spans
+        self._last_visible_ns = spans[0].last_visible_ns if spans else None
         self._cache = cache
         self._ids = ids or ((spans[0].state.catalog.id, *map(_SHARD_ID, spans)) if spans else ())
         self._found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
@@ -61,12 +62,12 @@ class ShardSet:
 
     @staticmethod
     def group(spans: Iterable[ShardSpan], cache: MeasurementCache) -> list[ShardSet]:
-        """Partition shards into one ``ShardSet`` per series catalog."""
-        by_catalog: dict[SeriesCatalog, list[ShardSpan]] = {}
+        """Partition shards into one ``ShardSet`` per series catalog and ``last_visible_ns``."""
+        by_catalog: dict[tuple[SeriesCatalog, int | None], list[ShardSpan]] = {}
         for span in spans:
             if not span.state.is_resident:
                 span.state.load()  # this determines the shard's catalog
-            by_catalog.setdefault(span.state.catalog, []).append(span)
+            by_catalog.setdefault((span.state.catalog, span.last_visible_ns), []).append(span)
         return [ShardSet(group, cache) for group in by_catalog.values()]
 
     def renewed(self) -> ShardSet:
@@ -259,8 +260,9 @@ class ShardSet:
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in batches, one row per series and timestamp (see ``shard_scan.scan_shards``)."""
+        request = until(request, self._last_visible_ns)
         within = self.between(request.min_ns, request.max_ns)
-        if within is None:
+        if within is None or request.min_ns > request.max_ns:
             return
         if within._has_changed_types(request.measurement):
             changed = within.summary(request.measurement).changed
@@ -343,8 +345,9 @@ class ShardSet:
 
         Return the rows, and for each measurement the shards that the caller must still scan separately.
         """
+        request = until(request, self._last_visible_ns)
         within = self.between(request.min_ns, request.max_ns)
-        if within is None:
+        if within is None or request.min_ns > request.max_ns:
             return [], {}
         tables, missing = within._join_all()
         changed = {name for table in tables for name in table.values.changed}

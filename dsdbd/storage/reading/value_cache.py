@@ -32,17 +32,21 @@ _MERGE_THRESHOLD_TABLES = 4
 class ShardSpan:
     """A shard and the half-open time range ``start_ns`` to ``end_ns`` of its shard group.
 
-    ``state`` and ``schema`` are fixed when the span is created, so that a query uses one catalog throughout.
+    ``state`` and ``schema`` are fixed when the span is created, so that a query uses one catalog throughout. Scans
+    ignore the rows after ``last_visible_ns``, unless it is None.
     """
 
-    __slots__ = ("end_ns", "schema", "shard_id", "start_ns", "state")
+    __slots__ = ("end_ns", "last_visible_ns", "schema", "shard_id", "start_ns", "state")
 
-    def __init__(self, shard: Shard, start_ns: int = -(1 << 63), end_ns: int = (1 << 63) - 1) -> None:
+    def __init__(
+        self, shard: Shard, start_ns: int = -(1 << 63), end_ns: int = (1 << 63) - 1, last_visible_ns: int | None = None
+    ) -> None:
         self.shard_id = shard.shard_id
         self.schema = shard.schema
         self.state = self.schema.state
         self.start_ns = start_ns
         self.end_ns = end_ns
+        self.last_visible_ns = last_visible_ns
 
 
 class _Contents(NamedTuple):

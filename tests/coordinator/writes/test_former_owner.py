@@ -74,7 +74,7 @@ def test_previous_sole_owner_forwards_batch_to_new_owner(tmp_path: Path) -> None
     before, after = states((1,), (2,))
 
     async def store(services: Services) -> None:
-        owners = services.writer._replicas
+        owners = services.writer.replicas
         try:
             await owners.store(
                 [ShardWrite(KEY, Shard(7, (1,)), BATCH, encode_batch(BATCH))], Consistency.ONE, is_new=True

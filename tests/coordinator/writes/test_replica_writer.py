@@ -57,7 +57,7 @@ class Coordinator:
         self.node.config.meta.dir.mkdir(parents=True)
         self.node.peers.call, self.node.metadata.barrier = self._respond, self._fetch_metadata
         self.services = services_of(self.node, open_store(directory) if scripts.get(1) == "ok" else None)
-        self.writer = self.services.writer._replicas
+        self.writer = self.services.writer.replicas
 
     async def _respond(self, address, _method, path, body, **_):
         peer, query = int(address.removeprefix("peer:")), parse_qs(urlsplit(path).query)

@@ -98,7 +98,7 @@ owners = st.builds(
 
 async def write(services: Services, others: list[Owner], level: Consistency) -> tuple[int, list[int], DSDBError | None]:
     """Write once, and return the initial version, each owner's latest version at response time, and the error."""
-    node, clock, path = services.node, services.versions, services.writer._replicas
+    node, clock, path = services.node, services.versions, services.writer.replicas
     first = await clock.next_reserved()
     for one in others:
         one.seen = first + int(one.ahead_s * 1e9)

@@ -15,7 +15,7 @@ from tests.live.daemons import wait_until
 
 _SERIES = 20
 _PAUSE_S = 0.2
-_AHEAD_NS = 4 * 10**9
+_AHEAD_NS = (4 * 10**9, 600 * 10**9)
 _RECENT_NS = 30 * 10**9
 _MAX_PROBLEMS = 5
 _FAILURES = (OSError, http.client.HTTPException)
@@ -65,14 +65,15 @@ class CurrentWrites:
                     self._write(node)
 
     def _write(self, node: FaultNode) -> None:
-        first_ns = time.time_ns() + (self._chance.randrange(_AHEAD_NS) if self._chance.random() < 0.2 else 0)
+        ahead_ns = self._chance.randrange(self._chance.choice(_AHEAD_NS))
+        first_ns = time.time_ns() + (ahead_ns if self._chance.random() < 0.2 else 0)
         times = range(first_ns, first_ns + _SERIES)
         body = "\n".join(f"m,s=s{time_ns % _SERIES} v=1i {time_ns}" for time_ns in times).encode()
         if node.request("POST", "/write", body, timeout_s=3, db=self._database, consistency="quorum")[0] == 204:
             self._acknowledged += times
 
     def _read(self, node: FaultNode, since_ns: int, timeout_s: float) -> None:
-        statement = f"SELECT v FROM m WHERE time >= {since_ns} AND time < {time.time_ns() + 2 * _AHEAD_NS}"
+        statement = f"SELECT v FROM m WHERE time >= {since_ns} AND time < {time.time_ns() + 2 * max(_AHEAD_NS)}"
         (result,) = node.query(statement, timeout_s=timeout_s, db=self._database, consistency="quorum", epoch="ns")
         found = [row[0] for series in result.get("series", []) for row in series["values"]]
         missing = {one for one in self._acknowledged if one >= since_ns}.difference(found)

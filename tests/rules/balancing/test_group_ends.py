@@ -2,12 +2,16 @@
 
 import random
 import time
+from functools import partial
 
 import pytest
 
+from dsdbd.cluster.shard_map import key_of
 from dsdbd.meta.stored_metadata import CACHE_NAME
+from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
-from tests.rules.balancing.growing import DAY_S, SURVEY, WEEK_S, Growing
+from tests.rules.balancing.growing import DAY_S, SURVEY, WEEK_S, Growing, data_id
+from tests.storage.storage_model import make_batch
 
 
 def grown(cluster, *offsets_s, **options):
@@ -17,26 +21,127 @@ def grown(cluster, *offsets_s, **options):
     return world
 
 
-def wait_for_hold(world):
-    fault = world.cluster.network.delay(None, None, 0.2, SURVEY)
-    wait_until(lambda: all(world.policy(node).pending_end for node in world.nodes), "writes are held", 60, 0.05)
+def wait_for_successor(world, delay_s=0.2):
+    fault = world.cluster.network.delay(None, None, delay_s, SURVEY)
+    wait_until(lambda: all(world.policy(node).pending_end for node in world.nodes), "a successor exists", 60, 0.05)
     assert fault.hits
 
 
-def test_a_group_ends_after_its_future_points_until_they_are_deleted(cluster):
-    world = grown(cluster, DAY_S)
-    world.wait("limited")
-    newest_ns = max(world.points)[0]
-    assert 0 < world.current().end_ns - newest_ns <= 10**9
-    assert "has points with timestamps up to that time" in str(world.status()["notices"])
-    world.check_points()
+def wait_for_end(world, groups=2):
+    wait_until(lambda: len(world.groups()) >= groups, "the group ends", 120, 0.05)
 
-    world.first.rows(f"DELETE FROM m WHERE time = {newest_ns}", db="d")
-    world.points = {key: value for key, value in world.points.items() if key[0] != newest_ns}
+
+def test_future_points_do_not_delay_the_redistribution_of_writes(cluster):
+    world = grown(cluster, 600, DAY_S)
     world.wait()
     assert world.replicas(world.current().shards) == [2, 2, 2]
-    world.write(0, 3600, 2 * DAY_S)
+    world.write(0, 3600)
     world.check_points()
+
+
+def compare_databases(nodes, start_s):
+    """Compare ``d`` with ``plain``, whose only shard cannot be distributed better, in all query languages."""
+    for node in nodes:
+        for statement in (
+            "SELECT * FROM /.*/ GROUP BY *",
+            "SELECT count(*), sum(*), first(*), last(*) FROM /.*/ GROUP BY host",
+            "SELECT * FROM m0 GROUP BY host ORDER BY time DESC LIMIT 2",
+            f"SELECT count(*) FROM m1 WHERE time >= {start_s}s AND time < {start_s + DAY_S}s GROUP BY time(1h)",
+            "SHOW SERIES",
+            "SHOW FIELD KEYS",
+        ):
+            assert node.rows(statement, db="d") == node.rows(statement, db="plain") != [], statement
+        times = {"start": str(start_s), "end": str(start_s + DAY_S), "step": "1800"}
+        for path, params in (
+            ("/sql", {"q": "SELECT host, count(*), max(time) FROM m0 GROUP BY host ORDER BY host"}),
+            ("/sql", {"q": "SELECT * FROM m1 ORDER BY time, host"}),
+            ("/prometheus/{}/api/v1/query_range", {"query": "sum(sum_over_time(m0[1h]))", **times}),
+            ("/prometheus/{}/api/v1/series", {"match[]": '{host=~".+"}', "end": str(start_s + 900)}),
+        ):
+            found, expected = (node.get(path.format(db), db=db, **params) for db in ("d", "plain"))
+            assert found.status == 200
+            key = "rows" if path == "/sql" else "data"
+            assert found.json[key] == expected.json[key] != [], params
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=10)))
+def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
+    world, rng = Growing(cluster, 2, "WITH REPLICATION 2"), random.Random(seed)
+    world.first.rows("CREATE DATABASE plain WITH REPLICATION 2 SHARDS 1")
+    start_s = int(time.time())
+
+    def change():
+        node, name, at_s = rng.choice(world.nodes), f"m{rng.randrange(2)}", start_s + 600 * rng.randrange(12)
+        lines = "\n".join(
+            f"m{rng.choice([0, 1, rng.randrange(20)])},host=h{rng.randrange(8)} value={rng.randrange(20)} {one_s}"
+            for one_s in (int(time.time()), *(start_s + 600 * rng.randrange(12) for _ in range(20)))
+        )
+        condition = rng.choice(["", "", "", f"time = {at_s}s", f"value = {at_s % 19}", f"host = 'h{at_s % 7}'"])
+        for db in ("d", "plain"):
+            assert node.write(lines, db=db, precision="s").status == 204
+            if condition:
+                node.rows(f"DELETE FROM {name} WHERE {condition}", db=db)
+
+    for groups, joining in ((2, 1), (3, 2)):
+        for _ in range(10):
+            change()
+        world.join(joining)
+        wait_for_successor(world, 0.4 + seed % 3)
+        cluster.network.delay(None, None, 0.3, SURVEY, responses=True)
+        while len(world.groups()) < groups:
+            change()
+            cluster.advance(0.2)
+        cluster.network.heal()
+        compare_databases(world.nodes[-1:], start_s)
+        world.wait()
+    for _ in range(10):
+        change()
+    for db in ("d", "plain"):
+        world.first.rows("ALTER MEASUREMENT m1 RENAME FIELD value TO w; ALTER MEASUREMENT m2 RENAME TO n", db=db)
+        world.first.rows(f"DELETE FROM /m1./ WHERE time >= {start_s + 600}s", db=db)
+    assert [row[1] for row in world.first.rows("SHOW SHARD GROUPS")].count("plain") == 1
+    compare_databases(world.nodes[:2], start_s)
+
+
+def test_a_query_that_chose_its_shards_before_the_end_finds_the_future_points(cluster):
+    world = grown(cluster, 600)
+    query = partial(world.nodes[2].rows, "SELECT count(v) FROM m", db="d")
+    assert query()[0][1] == 60
+    wait_for_successor(world)
+    with cluster.network.block(world.nodes[2], None, "/internal/read") as fault:
+        reading = cluster.background(query)
+        wait_for_end(world)
+        cluster.barrier()
+        assert fault.hits and not reading.done()
+    assert reading.result()[0][1] == query()[0][1] == 60
+
+
+def test_a_delete_that_chose_its_shards_before_the_end_removes_the_copies(cluster):
+    world = grown(cluster, 600)
+    wait_for_successor(world)
+    with cluster.network.block(world.nodes[2], None, "/internal/delete") as fault:
+        cluster.advance(0.45)
+        deleting = cluster.background(partial(world.nodes[2].rows, "DELETE FROM m WHERE host = 'h1'", db="d"))
+        wait_for_end(world)
+        assert fault.hits and not deleting.done()
+    deleting.result()
+    world.points = {key: value for key, value in world.points.items() if key[1] != "h1"}
+    world.check_points()
+
+
+def test_a_future_point_that_only_one_replica_has_is_copied(cluster):
+    world = grown(cluster)
+    wait_for_successor(world)
+    (shard,), at_ns = world.current().shards, time.time_ns() + 600 * 10**9
+    (last,) = (node for node in world.nodes if data_id(node) == shard.owners[-1])
+
+    def store(services):
+        batch = make_batch(services.versions.last, [("lone", at_ns, {"f": 1.5})], "other")
+        services.storage.require().submit(key_of(services.node.shards.get(shard.id)), batch)
+
+    last.call(store)
+    wait_for_end(world)
+    assert world.first.rows("SELECT f FROM other", db="d", epoch="ns") == [[at_ns, 1.5]]
 
 
 def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
@@ -46,9 +151,11 @@ def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
     for shard in shards:
         world.first.rows(f"DROP SHARD {shard.id}")
     world.join()
-    wait_until(lambda: len(world.groups()) > 1, "the group ends", 60)
+    world.wait("limited")
+    assert "can still be restored" in str(world.status()["notices"])
     for shard in shards:
         world.first.rows(f"UNDROP SHARD {shard.id}")
+    wait_for_end(world)
     world.check_points()
 
 
@@ -72,16 +179,20 @@ def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world.check_points()
 
 
-def test_a_write_cancels_the_attempt_of_a_dead_leader(cluster):
-    world = grown(cluster, voters=3)
-    wait_for_hold(world)
+def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster):
+    world = grown(cluster, DAY_S, voters=3)
+    wait_for_successor(world)
     leader = world.status()["leader"]["tcp_addr"]
     (dead,) = (node for node in world.nodes if node.address == leader)
     dead.kill()
     world.write(600, node=cluster.running()[0])
-    assert (world.policy().pending_end, len(world.groups())) == (None, 1)
+    wait_until(lambda: not world.policy().pending_end, "the new leader cancels the attempt", 60)
+    assert len(world.groups()) == 1
+    assert not cluster.running()[0].rows("SHOW DROPPED")
     dead.start()
-    world.wait("limited")
+    world.wait()
+    assert len(world.groups()) == 2
+    wait_until(lambda: not dead.call(lambda services: services.node.metadata.state.dropped), "nothing is left", 120)
     world.check_points()
 
 
@@ -91,7 +202,7 @@ def test_a_cancelled_end_does_not_affect_other_databases(cluster):
     world.first.rows("CREATE DATABASE other WITH REPLICATION 2")
     assert world.first.write("m v=1", db="other").status == 204
     world.join()
-    wait_for_hold(world)
+    wait_for_successor(world)
     world.first.rows("DROP MEASUREMENT m", db="d")
     world.wait("limited")
     (notice,) = (one for one in world.status()["notices"] if "uneven" in one)
@@ -104,7 +215,7 @@ def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(c
     second = world.nodes[1]
     cache = second.root / "meta" / CACHE_NAME
     old = cache.read_bytes()
-    wait_until(lambda: len(world.groups()) > 1, "the group ends", 60)
+    wait_for_end(world)
     second.kill()
     cache.write_bytes(old)
     with cluster.network.isolate(second):
@@ -119,7 +230,9 @@ def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(c
 
 
 def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluster, tmp_path):
-    world = grown(cluster, 1, 2, 3)
+    world = grown(cluster, 1, 2, 3, 60, DAY_S)
+    at_ns = time.time_ns() + DAY_S * 10**9
+    assert world.first.write(f"forecast v=1 {at_ns}\nwide a=1\nwide b=1 {at_ns}", db="d").status == 204
     assert world.dsdb("backup", tmp_path / "backup").returncode == 0
     world.wait()
     world.write(0, 1, 2)

@@ -150,6 +150,23 @@ def test_combined_reads_equal_separate_reads(store: Store, tmp_path: Path, monke
     assert combined_rows
 
 
+@pytest.mark.parametrize("is_cold", [False, True])
+def test_rows_beyond_the_end_of_a_group_are_ignored(store: Store, monkeypatch, is_cold: bool) -> None:
+    monkeypatch.setattr(residency, "_MAX_SMALL_SHARD_FILES", -1)
+    for name in NAMES:
+        put(store, 1, [("a", time_ns, {"f": 1.0}) for time_ns in range(10)], measurement=name)
+    expected = scan(store.shard(1), max_ns=4)
+    if is_cold:
+        store.index.unload(store.shards())
+    (reader,) = ShardReaders(store, [(store.shard(1), 0, 10)], {1: 4}).open()
+    assert isinstance(reader, ColdShard) == is_cold
+    assert (scan(reader), scan(reader, min_ns=5), len(expected)) == (expected, [], 5)
+    types = {"f": FieldType.FLOAT}
+    request = MultiScanRequest(measurements=NAMES, types=types, predicate=EVERY_SERIES, min_ns=0, max_ns=9)
+    chunks, left = reader.scan_many(request)
+    assert sum(map(len, chunks)) + sum(len(scan(one, name)) for name, one in left.items()) == 5 * len(NAMES)
+
+
 def test_combined_read_leaves_a_missing_file_to_separate_reads(store: Store) -> None:
     for name in NAMES:
         put(store, 1, [("a", 1, {"f": 1.0})], measurement=name)

@@ -87,5 +87,6 @@ class LocalShards:
 
 def shard_readers(store: Store, places: Iterable[ShardPlace]) -> ShardReaders:
     """Return readers for the given shards, skipping shards that have no local data."""
-    found = [(store.shard(place.shard.id), place.group) for place in places]
-    return ShardReaders(store, [(shard, of.start_ns, of.end_ns) for shard, of in found if shard is not None])
+    found = [(shard, place.group) for place in places if (shard := store.shard(place.shard.id)) is not None]
+    ended = {shard.shard_id: group.last_visible_ns for shard, group in found if group.original_end_ns is not None}
+    return ShardReaders(store, [(shard, *group.digest_range) for shard, group in found], ended)

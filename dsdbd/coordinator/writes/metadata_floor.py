@@ -1,4 +1,4 @@
-"""Holds back the points that could land after the end of their shard group while that group is being ended early."""
+"""Keeps a node that has forgotten the early end of a shard group in a crash from writing to that group alone."""
 
 from __future__ import annotations
 
@@ -6,24 +6,17 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import DSDBError, Unavailable
-from dsdbd.meta.commands import HoldWrites
-from dsdbd.meta.state import lookups
-from dsdbd.model.point_sets import times_of
 from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.model.columns import Points
 
 _FILE_NAME = "write.index"
-_MAX_WAIT_S = 2.0
 _BARRIER_TIMEOUT_S = 5.0
 _UNKNOWN_INDEX = 1 << 63
 
 
-class WriteHolds:
+class MetadataFloor:
     """The coordinator's side of ``coordinator.balancing.group_ends``. Each node has one instance."""
 
     def __init__(self, node: LocalNode) -> None:
@@ -46,23 +39,12 @@ class WriteHolds:
                 await asyncio.to_thread(write_atomic, self._path, b"%d\n" % index, mode=0o600)
                 self.min_index = index
 
-    async def wait(self, database: str, name: str, points: Sequence[Points]) -> None:
-        """Return when the points may be written, cancelling an early end that takes too long. Raises Unavailable."""
-        metadata, clock = self._node.metadata, self._node.clock
-        deadline_s = clock.monotonic_s() + _MAX_WAIT_S
+    async def catch_up(self) -> None:
+        """Wait for the current metadata. Raises Unavailable."""
         try:
-            if metadata.state.index < self.min_index:
-                await metadata.barrier(_BARRIER_TIMEOUT_S)
-                self.min_index = 0
-            while self._is_held(database, name, points):
-                if not await metadata.wait_index(metadata.state.index + 1, deadline_s - clock.monotonic_s()):
-                    await metadata.propose(HoldWrites(((database, name),), None))
+            await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
+            self.min_index = 0
         except DSDBError as error:
             raise Unavailable(
                 f"nothing was stored, because a shard group may just have ended and {error.message}; retry later"
             ) from error
-
-    def _is_held(self, database: str, name: str, points: Sequence[Points]) -> bool:
-        policy = lookups.find_policy(self._node.metadata.state, database, name)
-        pending = None if policy is None else policy.pending_end
-        return pending is not None and bool(points) and bool((times_of(points) >= pending.from_ns).any())
