@@ -1,15 +1,19 @@
 """Ending a shard group early hides no point, whatever happens meanwhile."""
 
 import random
+import shutil
 import time
 from functools import partial
 
 import pytest
 
+from dsdbd import limits
 from dsdbd.cluster.shard_map import key_of
+from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
+from tests.live.offline.imports import run_import
 from tests.rules.balancing.growing import DAY_S, SURVEY, WEEK_S, Growing, data_id
 from tests.storage.storage_model import make_batch
 
@@ -247,3 +251,31 @@ def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluste
     wait_until(lambda: all(group.downsampled_ns for group in world.groups()), "both groups are downsampled", 120)
     query = "SELECT count(v), sum(v), min(v), first(v), last(v) FROM m WHERE host = 'h1' GROUP BY time(1h) fill(none)"
     assert world.first.rows(query, db="d") == world.first.rows(query, db="copy") != []
+
+
+def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_group(cluster, tmp_path, monkeypatch):
+    world = grown(cluster, 600)
+    wait_for_end(world)
+    world.first.stop()
+    shutil.copytree(world.first.root, tmp_path / "old")
+    world.first.start()
+    world.wait()
+    for shard in world.groups()[1].shards:  # This leaves no tombstones, as if they had expired.
+        world.first.rows(f"DROP SHARD {shard.id} NOW")
+    monkeypatch.setattr(limits, "LATE_BATCH_NS", 0)
+    assert "is missing 30 of the shard's 60 rows" in run_import(world.first, tmp_path / "old", code=1)
+    assert world.first.rows("SELECT count(v) FROM m", db="d")[0][1] == 30
+
+
+def test_an_end_without_a_prepared_successor_is_applied_as_at_feature_level_6(cluster):
+    world = Growing(cluster, 1)
+    world.write(0)
+    (group,), end_ns = world.groups(), time.time_ns() + 10**9
+
+    async def end(services):
+        propose = services.node.metadata.propose
+        held = await propose(HoldWrites((("d", "autogen"),), end_ns - 1))
+        await propose(EndShardGroup(held.index, group.shards, CreateShardGroups("d", "autogen", (end_ns,))))
+
+    world.first.call(end)
+    assert [(one.start_ns, one.end_ns) for one in world.groups()] == [(group.start_ns, end_ns), (end_ns, group.end_ns)]

@@ -2,8 +2,11 @@
 
 import pytest
 
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
+from dsdbd.replication.transfer.messages import Listing, ListRequest
 from dsdbd.services.placement.move_queue import MAX_SMALL_MOVES
 from tests.live.daemons import wait_until
+from tests.live.digests import signed_body, signed_request
 from tests.rules.balancing.growing import SURVEY, Growing, data_id
 
 FILES = "/internal/files"
@@ -80,6 +83,23 @@ def test_one_command_turns_balancing_off_for_good(world, cluster):
     assert world.dsdb("node", "balancing", "on").returncode == 0
     world.wait()
     assert world.replicas() == [4, 4, 4]
+
+
+def test_a_new_leader_reports_no_progress_before_it_has_a_plan(world, cluster):
+    stall_moves(world)
+    world.first.stop()
+    world.first.start()
+    world.wait("moving")
+    assert world.status()["balancing"]["bytes_left"] > 0
+
+
+def test_a_listed_file_of_a_shard_that_has_left_is_not_found(world):
+    shard_id = world.shards()[0].id
+    listing = decode_response(signed_body(world.first, "POST", FILES, encode(ListRequest(shard_id))), Listing, "")
+    world.first.rows(f"DROP SHARD {shard_id} NOW")
+    wait_until(lambda: not (world.first.root / f"data/d/autogen/{shard_id}").exists(), "the files are removed", 20)
+    response = signed_request(world.first, "GET", f"{FILES}/{listing.token}/0")
+    assert (response.status, "has left this node" in response.json["error"]) == (404, True)
 
 
 def test_a_cancelled_add_is_not_resumed(world, cluster):
