@@ -72,7 +72,7 @@ def _load(node: Daemon) -> None:
 
 async def _measure(node: Daemon, name: str, reports: int, seconds: float, pause_s: float) -> tuple[list[float], str]:
     """Return the panel's latencies in milliseconds, and a summary of the concurrent reports."""
-    language, outcomes, latencies, rng = LANGUAGES[name], Counter[bool](), [], random.Random(1)
+    language, outcomes, latencies, rng = LANGUAGES[name], Counter[bytes](), [], random.Random(1)
     async with aiohttp.ClientSession() as session:
 
         async def error_of(user: str, params: dict[str, str]) -> bytes:
@@ -83,7 +83,7 @@ async def _measure(node: Daemon, name: str, reports: int, seconds: float, pause_
 
         async def repeat_report() -> None:
             while True:
-                outcomes[not await error_of("analyst", language.report)] += 1
+                outcomes[await error_of("analyst", language.report)] += 1
 
         error = await error_of("analyst", language.report)
         assert not error, error
@@ -101,7 +101,9 @@ async def _measure(node: Daemon, name: str, reports: int, seconds: float, pause_
             assert task.cancel(), task.exception()
         await asyncio.gather(*tasks, return_exceptions=True)
     await asyncio.sleep(1 if reports else 0)
-    return latencies, f"{outcomes[True]} reports finished, {outcomes[False]} failed"
+    finished = outcomes.pop(b"", 0)
+    example = "".join(f", such as {error.decode().strip()}" for error, _ in outcomes.most_common(1))
+    return latencies, f"{finished} reports finished, {outcomes.total()} failed{example}"
 
 
 def _run(node: Daemon, options: argparse.Namespace) -> None:
@@ -124,13 +126,16 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=14, help="duration of each measurement")
     parser.add_argument("--pause-s", type=float, default=0.03, help="mean delay between two panels")
     parser.add_argument("--remote", action="store_true", help="query through a node that owns no shards")
+    parser.add_argument("--encrypted", action="store_true", help="encrypt the links between the nodes of --remote")
+    parser.add_argument("--max-memory", default="2g", help="memory budget of each node")
     parser.add_argument("--host", default="127.0.0.1", help="loopback address of the nodes")
     options = parser.parse_args()
     stop_servers_on_signal()
     environ = {
         "DSDB_HTTP_AUTH_ENABLED": "true",
         "DSDB_ADMIN_PASSWORD": _PASSWORD,
-        "DSDB_DATA_MAX_MEMORY": "2g",
+        "DSDB_DATA_MAX_MEMORY": options.max_memory,
+        "DSDB_CLUSTER_ENCRYPTION": "always" if options.encrypted else "auto",
         "DSDB_CLUSTER_BALANCING_DELAY": "1h",
     }
     with tempfile.TemporaryDirectory() as root:
