@@ -156,9 +156,10 @@ class Channel:
     def request(self, timeout_s: float, *, last_resort: bool = False) -> Request:
         """Return a context that holds a connection slot for one request, and is cancelled when the peer goes down.
 
-        The context waits for a slot for at most ``timeout_s``. The code inside raises PeerUnreachable if the peer did
-        not respond, which the circuit breaker counts; any other outcome is a response. Raises PeerUnreachable
-        immediately if the queue is full, or if the circuit is open and the request is not the caller's ``last_resort``.
+        The context waits for a slot for at most ``timeout_s``, except behind working reads. The code inside raises
+        PeerUnreachable if the peer did not respond, which the circuit breaker counts; any other outcome is a response.
+        Raises PeerUnreachable immediately if the queue is full, or if the circuit is open and the request is not the
+        caller's ``last_resort``.
         """
         if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()) and not last_resort:
             left_s = self.breaker.left_s(time.monotonic())
@@ -205,14 +206,21 @@ class Channel:
             )
         self._waiting += 1
         try:
-            async with asyncio.timeout(timeout_s):
-                await self._slots.acquire(tenant)
-        except TimeoutError:
-            raise PeerUnreachable(
-                f"timed out after {timeout_s:g}s waiting for earlier requests to {self.address} to finish", sent=False
-            ) from None
+            await self._slots.acquire(tenant, lambda turn: self._wait_for_turn(turn, timeout_s))
         finally:
             self._waiting -= 1
+
+    async def _wait_for_turn(self, turn: asyncio.Future[None], timeout_s: float) -> None:
+        """Wait in the queue. Reads can take any time, so a read only gives up if the reads before it are failing."""
+        while not turn.done():
+            failures = self.breaker.failures
+            await asyncio.wait([turn], timeout=timeout_s)
+            is_failing = self.breaker.failures > failures and not self.breaker.is_closed
+            if not turn.done() and (is_failing or self.lane is not Lane.READ):
+                raise PeerUnreachable(
+                    f"timed out after {timeout_s:g}s waiting for earlier requests to {self.address} to finish",
+                    sent=False,
+                )
 
     def went_down(self) -> None:
         """Cancel all requests and close the connections, which may be dead when the peer is up again."""

@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 
 from dsdbd import limits
-from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable, lane_of
+from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.circuit_breaker import FAILURES_TO_OPEN
 from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.system.tls.link_security import LinkSecurity
@@ -119,6 +119,35 @@ def test_queue_for_slow_peer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None
             assert client.breaker_counts(peer.address) == (0, 0), "a queue says nothing of the peer"
             peer.released.set()
             assert await asyncio.gather(*writes) == [b"done"] * 4
+
+    asyncio.run(scenario())
+
+
+def test_a_read_outwaits_its_timeout_behind_working_reads() -> None:
+    async def scenario() -> None:
+        channel = Channel("peer:8088", Lane.READ, 1, LinkSecurity())
+
+        async def read() -> None:
+            async with channel.request(0.001):
+                pass
+
+        async with channel.request(DEADLINE_S):
+            queued = asyncio.create_task(read())
+            await until(lambda: channel.busy == 2 or queued.done())
+            await asyncio.sleep(0.05)
+            assert not queued.done()
+        await queued
+
+    asyncio.run(scenario())
+
+
+def test_queued_reads_give_up_on_a_silent_peer() -> None:
+    async def scenario() -> None:
+        async with peer_and_client() as (peer, client):
+            peer.hanging.add(READ)
+            reads = [call(client, peer, READ, timeout_s=0.05) for _ in range(10 * limits.MAX_PEER_CONNECTIONS)]
+            *_, last = await asyncio.gather(*reads, return_exceptions=True)
+            assert "waiting for earlier requests" in str(last)
 
     asyncio.run(scenario())
 

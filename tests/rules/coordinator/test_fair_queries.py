@@ -60,6 +60,7 @@ def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster
     reports = [cluster.background(succeeds, node, "analyst", language) for language in languages]
     wait_for_queries(node, len(reports))
     assert all(succeeds(node, "viewer", language) for language in QUERIES)
+    cluster.advance(2 * node.call(lambda services: services.node.config.cluster.shard_mapper_timeout_s))
     assert not any(report.done() for report in reports)
     owner.call(lambda _: is_done.set())
     assert all(report.result() for report in reports)
