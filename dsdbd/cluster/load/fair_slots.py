@@ -104,12 +104,13 @@ class FairQueue:
 class FairSlots:
     """A semaphore that serves the tenant with the fewest slots first. Must be used on the event loop.
 
-    See ``Holdings.admits`` for ``spare``.
+    See ``Holdings.admits`` for ``spare``. With ``is_generous``, any tenant without a slot can take a spare one.
     """
 
-    def __init__(self, count: int, spare: int = 0) -> None:
+    def __init__(self, count: int, spare: int = 0, *, is_generous: bool = False) -> None:
         self.count = count
         self.spare = spare
+        self._is_generous = is_generous
         self.held = Holdings()
         self._queue = FairQueue()
 
@@ -120,7 +121,7 @@ class FairSlots:
 
     def try_acquire(self, tenant: Tenant) -> bool:
         """Take a slot and return True, unless the tenant would have to wait."""
-        if is_admitted := self.held.admits(tenant, self.count, self.spare):
+        if is_admitted := self._admits(tenant):
             self.held.add(tenant, 1)
         return is_admitted
 
@@ -147,7 +148,12 @@ class FairSlots:
         while self._queue:
             first = min(self._queue.tenants(), key=lambda one: self.held.of(one)[0])
             first = min((one for one in self._queue.tenants() if one.user == first.user), key=self.held.of)
-            if not self.held.admits(first, self.count, self.spare):
+            if not self._admits(first):
                 return
             if self._queue.serve(first):
                 self.held.add(first, 1)
+
+    def _admits(self, tenant: Tenant) -> bool:
+        if self._is_generous and not self.held.of(tenant)[1]:
+            return self.held.total < self.count + self.spare
+        return self.held.admits(tenant, self.count, self.spare)

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from dsdbd.system.process.query_job import Tenant
 
 _POLL_S = 0.02
+_MEMORY_TIMEOUT_S = 20.0
+"""How long a statement waits for the memory to start a worker while there is no worker that it could take over."""
 IDLE_TIMEOUT_S = 90.0
 """How long an idle worker is kept alive.
 
@@ -63,7 +65,7 @@ class Lease(msgspec.Struct, frozen=True):
     @property
     def has_waiters(self) -> bool:
         """Whether other SQL statements are waiting for a worker process."""
-        return self.pool.slots.has_waiting
+        return self.pool.slots.has_waiting or bool(self.pool.waiting)
 
     def release(self) -> None:
         """Return the worker to the pool for reuse."""
@@ -78,12 +80,21 @@ class WorkerPool:
     """Starts workers on demand and stops them after an idle timeout. Must be used on the event loop."""
 
     def __init__(
-        self, config: Callable[[], Config], budget: MemoryBudget, idle_timeout_s: float = IDLE_TIMEOUT_S
+        self,
+        config: Callable[[], Config],
+        budget: MemoryBudget,
+        idle_timeout_s: float = IDLE_TIMEOUT_S,
+        memory_timeout_s: float = _MEMORY_TIMEOUT_S,
     ) -> None:
         self.budget = budget
         self._config = config
         self._idle_timeout_s = idle_timeout_s
-        self.slots = FairSlots(slot_count(config(), budget), spare=1)
+        self._memory_timeout_s = memory_timeout_s
+        self._retired_s = 0.0
+        count = slot_count(config(), budget)
+        self.slots = FairSlots(count, spare=1, is_generous=count < config().sql.max_concurrent_queries)
+        self.waiting: list[Cancellation] = []
+        """The statements that have a slot but no worker yet, oldest first."""
         self._setups = WorkerSetups(budget)
         self._configs: dict[WorkerProcess, Config] = {}
         """The configuration with which each running worker was started."""
@@ -95,21 +106,24 @@ class WorkerPool:
 
     async def acquire(self, owner: Owner, cancelled: Cancellation) -> Lease:
         """Wait until a statement may run, and lease a worker process to it. Raises QueryCancelled or Unavailable."""
+        began_s = self._loop.time()
         await self.slots.acquire(owner.tenant, cancelled.guard)
+        self.waiting.append(cancelled)
         try:
             cancelled.check()
-            # A statement with the spare slot can also use the next worker that becomes free.
-            while (worker := self._take_idle(owner)) is None and not self.budget.has_room(WORKER_BYTES):
-                if self.slots.held.total <= self.slots.count:
+            while self.waiting[0] is not cancelled or (worker := self._find_worker(owner)) is None:
+                if not self._configs and self._loop.time() > max(began_s, self._retired_s) + self._memory_timeout_s:
                     raise self.budget.rejection("an SQL worker process cannot be started")
                 await asyncio.sleep(_POLL_S)
                 cancelled.check()
-            return Lease(self, worker or self._start(), owner)
+            return Lease(self, worker, owner)
         except BaseException as error:
             self.slots.release(owner.tenant)
             if isinstance(error, OSError):
                 raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
             raise
+        finally:
+            self.waiting.remove(cancelled)
 
     def release(self, worker: WorkerProcess, owner: Owner) -> None:
         """Return a worker that has completed its statement to the pool, and let the next waiting statement run."""
@@ -126,7 +140,7 @@ class WorkerPool:
         ``in_use`` is a future that completes once no thread is using the worker.
         """
         self._retire(worker, in_use)
-        if not self._idle and not self._is_closed and self.budget.has_room(2 * WORKER_BYTES):
+        if not self._idle and not self._is_closed and self._has_spare_memory():
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error
                 self._add_idle(self._start(), None)
         self.slots.release(owner.tenant)
@@ -156,8 +170,12 @@ class WorkerPool:
         self._configs[worker] = config
         return worker
 
-    def _take_idle(self, owner: Owner) -> WorkerProcess | None:
-        """Return the best idle worker, or None if a new one should be started.
+    def _has_spare_memory(self) -> bool:
+        """Return True if an optional worker fits. Asking the budget to make room would stop the idle workers."""
+        return self.budget.free_bytes() >= 2 * WORKER_BYTES
+
+    def _find_worker(self, owner: Owner) -> WorkerProcess | None:
+        """Return the best idle worker or a new one, or None if there is no memory for one.
 
         A worker needs a new DuckDB instance when its user or dialect changes. A dashboard also keeps its worker between
         refreshes, because it would have to wait for a new process if a report took it.
@@ -166,13 +184,15 @@ class WorkerPool:
             if self._configs[idle.worker] is not self._config() or not idle.worker.is_alive:
                 self._retire_idle(idle.worker)
         if not self._idle:
-            return None
+            # The additional worker must leave memory for the statements that are already running.
+            needed_bytes = WORKER_BYTES if len(self._configs) < self.slots.count else 2 * WORKER_BYTES
+            return self._start() if self.budget.has_room(needed_bytes) else None
         found = min(reversed(self._idle), key=lambda idle: _distance(idle.owner, owner))
         if found.owner is not None and found.owner.tenant != owner.tenant:
             is_kept = found.owner.tenant.user != owner.tenant.user or self.slots.held.of(owner.tenant)[1] > 1
-            may_grow = self.slots.count > 1 and len(self._configs) <= self.slots.count
-            if is_kept and may_grow and self.budget.has_room(2 * WORKER_BYTES):
-                return None
+            may_grow = self._config().sql.max_concurrent_queries > 1 and len(self._configs) <= self.slots.count
+            if is_kept and may_grow and self._has_spare_memory():
+                return self._start()
         self._remove_idle(found.worker)
         return found.worker
 
@@ -190,6 +210,7 @@ class WorkerPool:
 
     def _retire(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
         del self._configs[worker]
+        self._retired_s = self._loop.time()
         worker.kill()
         loop = asyncio.get_running_loop()
         if in_use is None:

@@ -146,6 +146,10 @@ class MemoryBudget:
         self.release_if_short(size_bytes)
         return self._used_bytes + size_bytes <= self._threshold_bytes
 
+    def free_bytes(self) -> int:
+        """Return the memory that is available without releasing any."""
+        return self._threshold_bytes - self.measured_bytes()
+
     def release_if_short(self, size_bytes: int = 0) -> None:
         """Release memory if this allocation would bring the node close to its memory budget.
 
