@@ -320,12 +320,17 @@ class FailureDetector:
         """Return True if peers may hold writes that have not reached this node yet. Thread-safe."""
         return self._is_excluded or self._misses_writes or self.was_paused()
 
-    def outlived(self) -> set[int]:
-        """Return the data nodes that are down, if none of them has stored anything since this node was up to date."""
+    def has_current_testimonies(self) -> bool:
+        """Return True if no running peer holds writes for this node, and ``outliving`` is more than a forecast."""
         down = {uuid for uuid, one in self._watched.items() if one.state.is_down}
-        if not down or self.may_have_missed_writes() or self._marks.may_have_lost_data:
+        return not self.may_have_missed_writes() and self.outages.is_current(down, self._watched.keys() - down)
+
+    def outliving(self, shards: Iterable[int], owners: Collection[int]) -> set[int]:
+        """Return the shards whose local replicas have outlived the given data nodes and all nodes that are down."""
+        down = {uuid for uuid, one in self._watched.items() if one.state.is_down or one.data_id in owners}
+        if not down or self._marks.may_have_lost_data:
             return set()
-        return self.down() if self.outages.has_outlived(down, self._watched.keys() - down) else set()
+        return self.outages.outliving(shards, down, self._watched.keys() - down)
 
     def link_reports(self, prober: str, owed: Collection[int]) -> list[LinkReport]:
         """Return the reports for a probe response. ``owed`` lists the data nodes with queued or lost hints."""
@@ -663,7 +668,15 @@ class FailureDetector:
         others = [one for one in self._watched.values() if not one.state.is_down]
         was_left_out, self._is_excluded = self._is_excluded, any(one.excludes_us for one in others)
         self._absences += self._is_excluded and not was_left_out
-        bypassing = self._links.bypassing(self._node.uuid, self._silent)
+        now_s = time.monotonic()
+        # A peer that seems to be down may still be able to announce it.
+        setting_aside = {
+            one.uuid
+            for one in self._watched.values()
+            if one.sets_us_aside and (not one.state.is_down or now_s - one.set_us_aside_s < WEDGED_S)
+        }
+        # A peer can set this node aside, write without it and stop, all before its next link report.
+        bypassing = self._links.bypassing(self._node.uuid, self._silent) | setting_aside
         if ended := self._bypassing - bypassing:
             with_hints = {one.uuid for one in others if one.owes_writes is not None} - self._silent.keys()
             if ended - with_hints:
@@ -675,19 +688,12 @@ class FailureDetector:
             if origin in self._watched
         ]
         self.diverged_peers = [one.address for one in others if one.has_diverged]
-        now_s = time.monotonic()
-        # A peer that seems to be down may still be able to announce it.
-        setting_aside = sum(
-            not one.state.is_down or now_s - one.set_us_aside_s < WEDGED_S
-            for one in self._watched.values()
-            if one.sets_us_aside
-        )
-        self.is_set_aside = setting_aside > 0
-        if 2 * setting_aside > len(others):
+        self.is_set_aside = bool(setting_aside)
+        if 2 * len(setting_aside) > len(others):
             self.set_aside_by_most.set()
         else:
             self.set_aside_by_most.clear()
-        self._misses_writes = self.is_set_aside or bool(bypassing) or any(one.owes_writes for one in others)
+        self._misses_writes = bool(bypassing) or any(one.owes_writes for one in others)
         self.has_broken_link = self._links.has_broken_link(self._silent)
 
     def _correct_clock(self) -> None:
@@ -887,8 +893,8 @@ class FailureDetector:
         if answer.lost_data:
             outages.note_lost_data(uuid)
         # A peer that was unreachable until now may not know yet that it has missed writes.
-        elif answer.serves and answer.settled and uuid not in self._silent:
-            outages.note_complete(uuid, began_s)
+        elif answer.serves and answer.behind is not None and uuid not in self._silent:
+            outages.note_complete(uuid, began_s, answer.behind)
 
     def _note_other_node(self, watched: WatchedPeer, reason: str) -> None:
         """Count a response from another node like a refused connection, because its traffic prevents a timeout."""

@@ -308,8 +308,10 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     """Whether the node's writes may not wait for the probing node, because that node is slow."""
     is_set_aside: bool = False
     """Whether any peer has set the node aside."""
-    outlived: list[str] = []
-    """The stopped nodes that have not run since the probing node was last up to date (``outages``)."""
+    behind: frozenset[int] | None = None
+    """The shards whose replicas on the node may be missing writes, or None if any of them may."""
+    outlived: dict[str, frozenset[int]] = {}
+    """The node's ``outages.Testimony`` about the probing node."""
     lost_data: bool = False
     """The responder's ``DiskMarks.may_have_lost_data``."""
 

@@ -123,9 +123,10 @@ class ReplicaHealth:
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        is_behind = refuse_behind and (
-            not all(map(repair.is_clean, shared)) or any(map(self._is_in_stale_majority, places))
-        )
+        if is_behind := refuse_behind and not all(map(repair.is_clean, shared)):
+            await repair.wait_for_confirmation(places, node.config.cluster.shard_mapper_timeout_s / 2)
+            is_behind = not all(map(repair.is_clean, shared))
+        is_behind = is_behind or (refuse_behind and any(map(self._is_in_stale_majority, places)))
         if not is_behind:
             await repair.crashed_coordinators.wait_for(places)
             is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))

@@ -178,6 +178,9 @@ class _Failures(msgspec.Struct):
                 self.corrected[owner, shard_id] += 1
             else:
                 self.tried.setdefault(shard_id, set()).add(owner)
+                if len(left := set(place.shard.owners) - self.tried[shard_id]) == 1:
+                    # The last owner cannot be repaired, but it may have refused only because of another shard.
+                    self.behind.discard((left.pop(), shard_id))
 
     def corruption(self, owner: int, places: Iterable[ShardPlace]) -> str:
         """Return the reason if an owner has rejected any of the shards as corrupt, and otherwise an empty string."""

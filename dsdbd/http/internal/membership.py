@@ -88,6 +88,7 @@ class MembershipHandlers:
             sync=services.detector.sync,
             sets_aside=services.detector.sets_aside(sender),
             is_set_aside=services.detector.is_set_aside,
+            behind=services.repair.behind(),
             outlived=services.detector.outages.outlived_by(sender),
             lost_data=services.marks.may_have_lost_data,
         )

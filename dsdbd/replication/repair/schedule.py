@@ -337,6 +337,10 @@ class RepairSchedule:
         """Return True if every local replica is up to date with a majority of its owners."""
         return self._is_initialized and not self._unclean
 
+    def unclean(self) -> Collection[int] | None:
+        """Return the shards that are not known to be up to date, or None if the shards are not known yet."""
+        return self._unclean if self._is_initialized else None
+
     def waiting_only_for(self, nodes: set[int]) -> list[int]:
         """Return the shards that are not known to be up to date, and whose other owners are all among ``nodes``."""
         return [shard for shard in self._unclean if nodes.issuperset(self._others[shard])]

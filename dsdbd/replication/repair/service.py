@@ -7,6 +7,7 @@ between acknowledging a write and storing its hints. After a crash, a node compa
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,6 +16,7 @@ import structlog
 
 from dsdbd.cluster.clocks.hybrid_logical_clock import SettledVersions
 from dsdbd.cluster.load.rate_limiter import RateLimiter
+from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import DSDBError
 from dsdbd.meta.refusals import shard_list
@@ -61,6 +63,10 @@ _TIMEOUT_S = 10.0
 _MIN_SLEEP_S = 0.05
 _MAX_SLEEP_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
+_MAX_REPORTED_SHARDS = 1000
+"""The maximum number of shards that a heartbeat lists as behind. With more, all of the node's replicas count."""
+_CONFIRMATION_S = 5.0
+"""How long reads keep waiting for a confirmation that is overdue, counted from the first read that needed it."""
 
 
 class _Comparison(NamedTuple):
@@ -115,6 +121,7 @@ class AntiEntropy:
         self.stale_replicas = StaleReplicas(node, storage)
         self._owned: dict[int, tuple[int, ...]] = {}
         self._owned_index = 0
+        self._confirmation_due_s = math.inf
         self._may_forget_tombstones = False
         self._with_incoming: frozenset[int] = frozenset()
         self._seen_places: dict[int, ShardPlace] | None = None
@@ -158,6 +165,13 @@ class AntiEntropy:
         return (
             self._schedule.all_clean() and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
         )
+
+    def behind(self) -> frozenset[int] | None:
+        """Return the shards whose local replicas may be missing writes, or None if any of them may."""
+        shards = self._schedule.unclean()
+        if shards is None or len(shards) > _MAX_REPORTED_SHARDS or self._detector.may_have_missed_writes():
+            return None
+        return frozenset((*shards, *self._takeovers.by_shard))
 
     def problems(self) -> list[str]:
         """Return a message for ``dsdb status`` while replicas await their first comparison since startup.
@@ -205,11 +219,34 @@ class AntiEntropy:
 
     def _trust_last_replicas(self) -> None:
         """Mark the intact replicas whose other owners are all down as up to date, if they have missed nothing."""
-        if self._schedule.all_clean() or not (outlived := self._detector.outlived()):
+        if self._schedule.unclean() is None or not self._detector.has_current_testimonies():
             return
-        for shard_id in self._schedule.waiting_only_for(outlived):
-            if self._corruptions(shard_id) is None and not self._gaps.open_in(shard_id):
+        self._confirmation_due_s = math.inf
+        if down := self._detector.down():
+            confirmed = self._detector.outliving(self._schedule.waiting_only_for(down), down)
+            for shard_id in filter(self._is_intact, confirmed):
                 self._schedule.record_complete(shard_id)
+
+    def _is_intact(self, shard_id: int) -> bool:
+        return self._corruptions(shard_id) is None and not self._gaps.open_in(shard_id)
+
+    async def wait_for_confirmation(self, places: Sequence[ShardPlace], timeout_s: float) -> None:
+        """Wait while replicas whose other owners are all down are about to be confirmed as up to date."""
+        until_s = self._now_s() + timeout_s
+        if self._enabled and self._schedule.unclean() is None:  # A node can be ready before any peer has testified.
+            await self._detector.first_probes(min(timeout_s, PROBE_PERIOD_S))
+        while any(map(self._expects_confirmation, places)):
+            self._confirmation_due_s = min(self._confirmation_due_s, self._now_s() + _CONFIRMATION_S)
+            if self._now_s() >= min(until_s, self._confirmation_due_s):
+                return
+            await asyncio.sleep(_MIN_SLEEP_S)
+            self._trust_last_replicas()
+
+    def _expects_confirmation(self, place: ShardPlace) -> bool:
+        shard = place.shard
+        if len(shard.owners) < 2 or self._storage.opened is None or self.is_clean(shard.id):
+            return False
+        return bool(self._detector.outliving([shard.id], shard.owners)) and self._is_intact(shard.id)
 
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
@@ -295,8 +332,8 @@ class AntiEntropy:
             self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
         self._note_changes(self._storage.opened)
         self._trust_last_replicas()
-        if self.is_all_clean():
-            self._detector.outages.note_complete(self._node.uuid, time.monotonic())
+        if (behind := self.behind()) is not None:
+            self._detector.outages.note_complete(self._node.uuid, time.monotonic(), behind)
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
         self.counters["unverified"] = len(self._schedule.unverified() or ())
