@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections import Counter
 from statistics import median_high, median_low
 from typing import TYPE_CHECKING, Any
@@ -37,7 +36,6 @@ if TYPE_CHECKING:
     from dsdbd.replication.transfer.receiver import ShardReceiver
 
 _STATUS_TIMEOUT_S = 1.0
-_SLOW_NODE = re.compile(r"\S+: (node (\S+) is slow.*)")
 
 
 class ClusterStatus:
@@ -86,6 +84,7 @@ class ClusterStatus:
             encrypts=node.peers.security.is_wanted,
             voters=() if status is None else status.voters,
             balancing=self.balancing(),
+            slow=self._detector.slow_problems(),
         )
 
     async def whole(self, *, with_activity: bool = False) -> dict[str, Any]:
@@ -155,6 +154,7 @@ class ClusterStatus:
         problems: list[str] = []
         notes: list[str] = []
         unreached: list[tuple[str, str]] = []
+        slow: dict[str, str] = {}
         newest = max(
             [response.applied_index for response in responses if isinstance(response, StatusResponse)], default=0
         )
@@ -168,6 +168,7 @@ class ClusterStatus:
                 problems += [f"{row['tcp_addr']}: {problem}" for problem in response.problems]
                 notes += [f"{row['tcp_addr']}: {notice}" for notice in response.notices]
                 unreached += [(row["tcp_addr"], address) for address in response.silent]
+                slow |= response.slow
             else:
                 row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
                 if not row["paused_s"]:
@@ -177,7 +178,7 @@ class ClusterStatus:
             rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
         )
         set_clocks(rows.values(), self._detector.clocks_ahead_s())
-        problems += _broken_links(unreached, rows.values())
+        problems += [*slow.values(), *_broken_links(unreached, rows.values())]
         return silent, problems, notes
 
     async def _fetch_status(self, uuid: str, address: str, with_activity: bool) -> StatusResponse | str:
@@ -291,13 +292,7 @@ def _reachable_node_fields(response: StatusResponse, newest: int, *, is_self: bo
 
 def _distinct(problems: Collection[str]) -> list[str]:
     """Remove duplicate problems, including per-node reports of a problem that is also listed cluster-wide."""
-    found: dict[str, str] = {}
-    for one in problems:
-        if slow := _SLOW_NODE.fullmatch(one):  # Every other node reports it, each with its own measurement.
-            found[slow[2]] = max(found.get(slow[2], ""), slow[1], key=len)
-        elif one.partition(": ")[2] not in problems:
-            found[one] = one
-    return list(found.values())
+    return [one for one in dict.fromkeys(problems) if one.partition(": ")[2] not in problems]
 
 
 def _unreachable_message(row: Mapping[str, Any], reason: str) -> str:

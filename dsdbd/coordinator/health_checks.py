@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import MetaState
 
-PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
+PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls", "slow"))
 """The names of the health checks that concern other nodes.
 
 They are left out of each node's own status report, because ``dsdb status`` checks these conditions cluster-wide.

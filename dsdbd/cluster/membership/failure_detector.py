@@ -214,7 +214,7 @@ class FailureDetector:
         self._on_process_lost: list[Callable[[int, float], None]] = []
         self._on_version: list[Callable[[int], None]] = []
         node.statistics.register("detector", self.counters)
-        node.health.register_warnings("slow", self._slow_problems)
+        node.health.register_warnings("slow", lambda: list(self.slow_problems().values()))
         node.health.register_warnings("network", self.link_problems)
         node.health.register_warnings("clock", lambda: [f"{one}: correct the clock" for one in self.clock_problems()])
 
@@ -262,12 +262,14 @@ class FailureDetector:
         watched.sets_us_aside, watched.set_us_aside_s = True, time.monotonic()
         self._sum_up_reports()
 
-    def _slow_problems(self) -> list[str]:
-        return [
-            f"node {peer.address} is slow{' and has been set aside' if peer.data_id in self.aside else ''}: {reason}"
-            for uuid, reason in self._slow.reasons.items()
-            if (peer := self._watched.get(uuid)) is not None and not peer.state.is_down
-        ]
+    def slow_problems(self) -> dict[str, str]:
+        """Return a message about each running peer that this node finds slow, keyed by address."""
+        found = {}
+        for uuid, reason in self._slow.reasons.items():
+            if (peer := self._watched.get(uuid)) is not None and not peer.state.is_down:
+                action = " and has been set aside" if peer.is_set_aside else ""
+                found[peer.address] = f"node {peer.address} is slow{action}: {reason}"
+        return found
 
     def full(self) -> set[int]:
         """Return the IDs of the other data nodes that last reported a full disk."""

@@ -239,6 +239,8 @@ class StatusResponse(msgspec.Struct, frozen=True):
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
     balancing: BalancingStatus | None = None
     """Only the leader reports the progress of balancing."""
+    slow: dict[str, str] = {}
+    """A message about each peer that the node finds slow, keyed by address."""
 
 
 class ProbeResponse(msgspec.Struct, frozen=True):
