@@ -322,6 +322,13 @@ class FailureDetector:
         """Return True if peers may hold writes that have not reached this node yet. Thread-safe."""
         return self._is_excluded or self._misses_writes or self.was_paused()
 
+    def awaits_first_response(self) -> bool:
+        """Return True if probing has just begun: no peer has responded yet, but not all of them have failed."""
+        peers = self._watched.values()
+        if self._seen_state is None or any(one.started_ns for one in peers):
+            return False
+        return not peers or not all(one.state.reason for one in peers)
+
     def has_current_testimonies(self) -> bool:
         """Return True if no running peer holds writes for this node, and ``outliving`` is more than a forecast."""
         down = {uuid for uuid, one in self._watched.items() if one.state.is_down}

@@ -178,7 +178,8 @@ class _Failures(msgspec.Struct):
                 self.corrected[owner, shard_id] += 1
             else:
                 self.tried.setdefault(shard_id, set()).add(owner)
-                if len(left := set(place.shard.owners) - self.tried[shard_id]) == 1:
+                left = set(place.shard.owners) - self.tried[shard_id]
+                if len(left) == 1 and (owner, shard_id) not in self.behind:
                     # The last owner cannot be repaired, but it may have refused only because of another shard.
                     self.behind.discard((left.pop(), shard_id))
 

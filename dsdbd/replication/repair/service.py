@@ -16,7 +16,6 @@ import structlog
 
 from dsdbd.cluster.clocks.hybrid_logical_clock import SettledVersions
 from dsdbd.cluster.load.rate_limiter import RateLimiter
-from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import DSDBError
 from dsdbd.meta.refusals import shard_list
@@ -233,8 +232,6 @@ class AntiEntropy:
     async def wait_for_confirmation(self, places: Sequence[ShardPlace], timeout_s: float) -> None:
         """Wait while replicas whose other owners are all down are about to be confirmed as up to date."""
         until_s = self._now_s() + timeout_s
-        if self._enabled and self._schedule.unclean() is None:  # A node can be ready before any peer has testified.
-            await self._detector.first_probes(min(timeout_s, PROBE_PERIOD_S))
         while any(map(self._expects_confirmation, places)):
             self._confirmation_due_s = min(self._confirmation_due_s, self._now_s() + _CONFIRMATION_S)
             if self._now_s() >= min(until_s, self._confirmation_due_s):
@@ -246,6 +243,8 @@ class AntiEntropy:
         shard = place.shard
         if len(shard.owners) < 2 or self._storage.opened is None or self.is_clean(shard.id):
             return False
+        if self._detector.awaits_first_response():  # A node can be ready before any peer has testified.
+            return True
         return bool(self._detector.outliving([shard.id], shard.owners)) and self._is_intact(shard.id)
 
     def on_damage(self, shard_id: int) -> None:
