@@ -561,6 +561,11 @@ class FailureDetector:
         if watched.state.is_down:
             watched.probe_now.set()
 
+    def probe_received(self, uuid: str, *, is_unanswered: bool) -> None:
+        """Record whether a probing peer has stopped receiving this node's responses."""
+        if (watched := self._watched.get(uuid)) is not None:
+            watched.state.is_unanswered = is_unanswered
+
     def on_up(self, callback: Callable[[int], None]) -> None:
         """Register a callback that is called on the event loop with the ID of each data node that comes back up."""
         self._on_up.append(callback)
@@ -816,7 +821,8 @@ class FailureDetector:
         timeout_s = _DOWN_PROBE_S if state.is_down and not state.is_heard(began_s) else WEDGED_S
         timeout_s += node.peers.patience_s(watched.address)
         aside_since_s = watched.aside_since_s
-        path = "/cluster/pulse" if aside_since_s is None else "/cluster/pulse?aside=1"
+        query = "?unanswered=1" if watched.uuid in self._silent else ""
+        path = "/cluster/pulse" + (query if aside_since_s is None else "?aside=1")
         # On a very slow link, the handshakes of a new connection would make the peer seem unreachable.
         if watched.link.is_doubtful and state.delay_s < PROBE_PERIOD_S:
             node.peers.renew(watched.address, Lane.PULSE)

@@ -58,6 +58,8 @@ class PeerState(msgspec.Struct):
     """The peer's clock offset in seconds (positive if ahead), excluding the uncertainty due to round-trip time."""
     first_request_s: float = float("-inf")
     last_request_s: float = float("-inf")
+    is_unanswered: bool = False
+    """Whether the peer gets no timely responses from this node, for example because all nodes are overloaded."""
     delay_s: float = 0.0
     """The last round-trip time if the link is slow, and otherwise 0. It extends the timeouts."""
 
@@ -92,7 +94,7 @@ class PeerState(msgspec.Struct):
     def is_one_way(self, now_s: float) -> bool:
         """Return True if the peer is down but keeps sending requests, unlike a peer that hangs or is just starting."""
         calling_s = self.last_request_s - max(self.first_request_s, self.since_s)
-        return self.is_down and now_s - self.last_request_s <= _CALLING_S <= calling_s
+        return self.is_down and not self.is_unanswered and now_s - self.last_request_s <= _CALLING_S <= calling_s
 
     def is_heard(self, now_s: float) -> bool:
         """Return True if the peer has sent traffic recently and is therefore likely to respond."""

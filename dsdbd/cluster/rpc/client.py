@@ -304,7 +304,9 @@ class PeerClient:
         if not probe:
             raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
         try:
-            await self.call(address, "GET", "/cluster/pulse", timeout_s=_PROBE_TIMEOUT_S, lane=Lane.CONTROL)
+            await self.call(
+                address, "GET", "/cluster/pulse?unanswered=1", timeout_s=_PROBE_TIMEOUT_S, lane=Lane.CONTROL
+            )
         except DSDBError as error:
             raise PeerUnreachable(f"{address} is down: {error.message}", sent=False) from error
 

@@ -19,6 +19,8 @@ from dsdbd.meta.state.lineage import lineage_of
 from dsdbd.replication.repair.tombstone_grace import hint_lifetime_s
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from dsdbd.coordinator.services import Services
 
 _MAX_CODE_BYTES = 100
@@ -47,13 +49,14 @@ class MembershipHandlers:
 
     async def probe(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Respond to a peer's probe with this node's heartbeat."""
-        body = self.heartbeat(request.headers.get(signing.SENDER_HEADER, ""), sets_aside="aside" in request.query)
+        body = self.heartbeat(request.headers.get(signing.SENDER_HEADER, ""), request.query)
         return web.Response(body=body, content_type=JSON)
 
-    def heartbeat(self, sender: str, *, sets_aside: bool = False) -> bytes:
+    def heartbeat(self, sender: str, flags: Container[str]) -> bytes:
         """Return the encoded heartbeat: this node's clock, and the state that peers need to route reads and writes."""
         services, node = self._services, self._node
-        if sets_aside:
+        services.detector.probe_received(sender, is_unanswered="unanswered" in flags)
+        if "aside" in flags:
             services.detector.note_set_aside_by(sender)
         prober_disk = services.marks.others.get(sender)
         reply = ProbeResponse(

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
-_PROBE = re.compile(r"/cluster/pulse(\?aside=1)?")
+_PROBE = re.compile(r"/cluster/pulse(?:\?(aside|unanswered)=1)?")
 _READ = re.compile(rf"/internal/read(?:\?({WhenBehind.REFUSE}|{WhenBehind.READ})(&.*)?)?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
@@ -178,7 +178,7 @@ class NodeApi:
         self._check_member(headers)
 
         async def answer(_: bytes) -> bytes:
-            return self._membership.heartbeat(headers.get(signing.SENDER_HEADER, ""), sets_aside=bool(path[1]))
+            return self._membership.heartbeat(headers.get(signing.SENDER_HEADER, ""), path.groups(""))
 
         return answer
 

@@ -104,3 +104,20 @@ def test_later_transfers_leave_replaced_and_additional_nodes_ready(cluster):
     assert_stay_ready(cluster, [first, second, replaced.start(), added], restored="true")
     assert fault.hits and {len(shard) for shard in owners(first)} == {3}
     assert first.get("/ready", restored="yes").status == 400
+
+
+@pytest.mark.parametrize("settings", [{}, DATA_ONLY], ids=["voters", "one_voter"])
+def test_nodes_that_all_respond_too_late_are_not_all_unready(cluster, settings):
+    """Nodes that are short of CPU still send requests, which must not look like a firewall to all of them."""
+    (first,) = cluster.grow(1)
+    nodes = [first, *(cluster.add(join=[first.meta_address], settings=settings).start() for _ in range(2))]
+    first.rows("CREATE DATABASE d WITH REPLICATION 3")
+    assert first.write(LINES, db="d", consistency="all").status == 204
+    cluster.network.delay(None, None, 6, route="/", responses=True)
+    for _ in range(40):
+        cluster.advance(0.5)
+        for node in nodes:
+            cluster.background(node.query, "SHOW QUERIES")
+        messages = [node.get("/ready").json["message"] for node in nodes]
+        assert "" in messages
+    assert all("node is down" in node.log for node in nodes)
