@@ -64,6 +64,8 @@ class NodeConnections:
         self.signatures = signatures
         self.open: set[NodeConnection] = set()
         self.stopping = False
+        self.encrypting = asyncio.Lock()
+        """Limits all large responses together to one piece in an iteration of the event loop."""
         self._routes = routes
 
     def route_of(self, head: signing.SignedHead) -> tuple[NodeRoute, re.Match[str]] | None:
@@ -103,6 +105,8 @@ class NodeConnection(asyncio.Protocol):
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_kept_alive = self._is_loopback = False
+        self._writable = asyncio.Event()
+        self._writable.set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Wait for the first request."""
@@ -119,6 +123,14 @@ class NodeConnection(asyncio.Protocol):
             self._body.release()
         elif self._timer is not None:
             self._task.cancel()
+
+    def pause_writing(self) -> None:
+        """Hold back the next piece of a large response."""
+        self._writable.clear()
+
+    def resume_writing(self) -> None:
+        """Continue a large response."""
+        self._writable.set()
 
     def close_if_idle(self) -> None:
         """Close the connection unless a request is in progress."""
@@ -183,7 +195,11 @@ class NodeConnection(asyncio.Protocol):
             self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
         try:
             status, content = await self._response()
-            response = _late_response(status, content) if self._is_kept_alive else _response(status, content)
+            parts = _late_response(status, content) if self._is_kept_alive else _response(status, content)
+            if len(parts) > 1 and self._timer is not None:
+                self._timer.cancel()
+                parts = await self._encrypt_in_pieces(parts)
+            response = parts
         finally:
             if self._timer is not None:
                 self._timer.cancel()
@@ -192,7 +208,7 @@ class NodeConnection(asyncio.Protocol):
             self._body.release()
             self._task = self._route = self._handle_body = None
             early, self._early = self._early, b""
-            if self._transport is not None:
+            if self._transport is not None and not self._transport.is_closing():
                 self._transport.writelines(response)
                 if is_probe:
                     tcp_info.acknowledge_promptly(self._transport.get_extra_info("socket"))
@@ -200,6 +216,24 @@ class NodeConnection(asyncio.Protocol):
                     self.close()
                 elif early:
                     self.data_received(early)
+
+    async def _encrypt_in_pieces(self, parts: list[bytes]) -> list[bytes]:
+        """Send most of a large response if the link is encrypted, and return the unsent parts.
+
+        A transport encrypts all that it is given at once, which would stall the event loop and double the memory.
+        """
+        if (transport := self._transport) is None or transport.get_extra_info("sslcontext") is None:
+            return parts
+        size = _MAX_COPIED_BYTES
+        *pieces, last = (memoryview(part)[at : at + size] for part in parts for at in range(0, len(part), size))
+        for piece in pieces:
+            await self._writable.wait()
+            async with self._shared.encrypting:
+                if transport.is_closing():
+                    break
+                transport.write(piece)
+                await asyncio.sleep(0)
+        return [bytes(last)]
 
     def _keep_alive(self) -> None:
         """Send a keep-alive byte while the response is not ready, as ``keepalive.keep_alive`` does."""

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import re
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
+import uvloop
 
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.client import PeerClient
+from dsdbd.cluster.rpc.response_reader import ResponseReader
 from dsdbd.errors import Overloaded, SecretRejected
 from dsdbd.http.auth.node_signature import NodeSignatures
+from dsdbd.http.internal import node_connection
 from dsdbd.http.internal.node_connection import NodeConnection, NodeConnections, NodeRoute
 from dsdbd.system.tls.link_security import LinkSecurity
+from dsdbd.system.tls.node_certificates import from_secrets
 from tests.helpers.lone_node import CLUSTER, lone_node, state_of
 
 if TYPE_CHECKING:
@@ -85,6 +90,34 @@ def test_sequential_signed_requests(tmp_path: Path) -> None:
             await asyncio.gather(peers.close(), stranger.close())
 
     asyncio.run(scenario())
+
+
+def test_large_encrypted_response_overtakes_a_stalled_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node_connection, "KEEPALIVE_S", 0.001)
+    body, contexts = random.Random(1).randbytes(12_000_001), from_secrets([SECRET])
+    headers = signing.signed_headers(SECRET, method="POST", path_qs=PATH, cluster_id=CLUSTER, sender="n", body=b"")
+    lines = [f"POST {PATH} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "Content-Length: 0"]
+    route = NodeRoute("POST", re.compile(".*"), "read", lambda *_: lambda _: asyncio.sleep(0.01, body), is_read=True)
+
+    async def scenario() -> None:
+        shared = NodeConnections(NodeSignatures(lone_node(tmp_path, state_of())), (route,))
+        loop, factory = asyncio.get_running_loop(), partial(NodeConnection, shared, Ordinary)
+        async with await loop.create_server(factory, "127.0.0.1", 0, ssl=contexts.server) as listening:
+            address = listening.sockets[0].getsockname()
+            streams = [await asyncio.open_connection(*address, ssl=contexts.client) for _ in range(3)]
+            for _, writer in streams:
+                writer.write("\r\n".join([*lines, "", ""]).encode())
+            for reader, _ in (streams[2], streams[1]):
+                parser, response = ResponseReader(2 * len(body)), None
+                while response is None and (data := await reader.read(1 << 20)):
+                    response = parser.feed(data)
+                assert response is not None and response.body == body
+            for _, writer in streams:
+                writer.transport.abort()
+            while shared.open:
+                await asyncio.sleep(0.01)
+
+    uvloop.run(asyncio.wait_for(scenario(), 120))
 
 
 def test_body_that_does_not_match_signature_is_rejected(tmp_path: Path) -> None:

@@ -66,8 +66,9 @@ def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster
     assert all(report.result() for report in reports)
 
 
-def test_large_concurrent_responses_arrive_intact(cluster: InProcessCluster) -> None:
-    owner = start(cluster)
+@pytest.mark.parametrize("encryption", ["never", "always"])
+def test_large_concurrent_responses_arrive_intact(cluster: InProcessCluster, encryption: str) -> None:
+    owner = start(cluster, f'encryption = "{encryption}"')
     node = cluster.add(join=[owner.meta_address], settings=owner.settings).start()
 
     def results(one: Node) -> list[bytes]:
