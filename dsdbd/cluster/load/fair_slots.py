@@ -112,6 +112,8 @@ class FairSlots:
         self.spare = spare
         self._is_generous = is_generous
         self.held = Holdings()
+        self.is_capped: Callable[[Tenant, int], bool] = lambda _tenant, _held: False
+        """Whether a tenant that holds this many slots has to wait although others are free. Must be False for 0."""
         self._queue = FairQueue()
 
     @property
@@ -121,7 +123,7 @@ class FairSlots:
 
     def try_acquire(self, tenant: Tenant) -> bool:
         """Take a slot and return True, unless the tenant would have to wait."""
-        if is_admitted := self._admits(tenant):
+        if is_admitted := self._admits(tenant) and self._is_below_cap(tenant):
             self.held.add(tenant, 1)
         return is_admitted
 
@@ -145,13 +147,16 @@ class FairSlots:
     def release(self, tenant: Tenant) -> None:
         """Return a tenant's slot, and pass it on."""
         self.held.add(tenant, -1)
-        while self._queue:
-            first = min(self._queue.tenants(), key=lambda one: self.held.of(one)[0])
-            first = min((one for one in self._queue.tenants() if one.user == first.user), key=self.held.of)
+        while self._queue and (tenants := list(filter(self._is_below_cap, self._queue.tenants()))):
+            first = min(tenants, key=lambda one: self.held.of(one)[0])
+            first = min((one for one in tenants if one.user == first.user), key=self.held.of)
             if not self._admits(first):
                 return
             if self._queue.serve(first):
                 self.held.add(first, 1)
+
+    def _is_below_cap(self, tenant: Tenant) -> bool:
+        return not self.held.total or not self.is_capped(tenant, self.held.of(tenant)[1])
 
     def _admits(self, tenant: Tenant) -> bool:
         if self._is_generous and not self.held.of(tenant)[1]:

@@ -98,6 +98,8 @@ class Channel:
         self._security = security
         self._slots = FairSlots(connections, spare=connections if lane is Lane.READ else 0)
         self._pacer = ReadPacer() if lane is Lane.READ else None
+        if self._pacer is not None:
+            self._slots.is_capped = self._pacer.is_capped
         self._waiting = 0
         self._in_flight: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()

@@ -32,6 +32,9 @@ class NoConnection(Exception):
 _UNPACED_BYTES = 2 << 20
 _GAP_S, _CONTENDED_S = 0.004, 0.1
 """The pause between two pieces after another tenant has sent a request, and how long such pauses continue."""
+_MAX_LARGE_READS = 4
+_REMEMBERED_S = 35.0
+"""How long a large response or a second tenant limits the concurrent reads. It exceeds common refresh intervals."""
 
 
 class ReadPacer:
@@ -44,11 +47,35 @@ class ReadPacer:
         self._queue = FairQueue()
         self._paused: set[asyncio.Transport] = set()
         self._requested = Tenant(), 0.0
+        self._last_tenant: Tenant | None = None
+        self._shared_until_s = 0.0
+        self._large_until_s: dict[Tenant, float] = {}
+
+    def is_capped(self, tenant: Tenant, reads: int) -> bool:
+        """Return True if a tenant with large responses shares the peer, and has enough reads in flight.
+
+        Further reads would only add handshakes and buffers, which the scheduler cannot pause.
+        """
+        if reads < _MAX_LARGE_READS or tenant not in self._large_until_s:
+            return False
+        return asyncio.get_running_loop().time() < min(self._shared_until_s, self._large_until_s[tenant])
 
     def note_request(self, tenant: Tenant) -> None:
         """Record a read. Unless its tenant is receiving large responses, these slow down for a moment."""
+        now_s = asyncio.get_running_loop().time()
+        if tenant != self._last_tenant and tenant.user and tenant.database:
+            if self._last_tenant is not None:
+                self._shared_until_s = now_s + _REMEMBERED_S
+            self._last_tenant = tenant
         if not self._queue or tenant not in self._queue.tenants():
-            self._requested = tenant, asyncio.get_running_loop().time()
+            self._requested = tenant, now_s
+
+    def note_large_response(self, tenant: Tenant) -> None:
+        """Expect the next responses for a tenant to be large too, unless these are the node's own reads."""
+        if tenant.user:
+            now_s = asyncio.get_running_loop().time()
+            self._large_until_s = {one: until_s for one, until_s in self._large_until_s.items() if until_s > now_s}
+            self._large_until_s[tenant] = now_s + _REMEMBERED_S
 
     def note_piece(self, transport: asyncio.Transport, tenant: Tenant) -> None:
         """Stop reading from a connection until the next turn of its tenant."""
@@ -119,8 +146,10 @@ class PeerConnection(asyncio.Protocol):
             raise
         finally:
             self._timer.cancel()
-            self._answered = None
+            self._answered = self._reader = None  # An idle connection must not keep its last response in memory.
         self.used_s = loop.time()
+        if self._received_bytes > _UNPACED_BYTES and self.pacer is not None:
+            self.pacer.note_large_response(self._tenant)
         if not answer.keeps_open:
             self.close()
         return answer

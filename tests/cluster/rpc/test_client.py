@@ -14,6 +14,7 @@ from dsdbd import limits
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.circuit_breaker import FAILURES_TO_OPEN
 from dsdbd.cluster.rpc.client import PeerClient
+from dsdbd.system.process.query_job import QueryJob, Tenant, current_job
 from dsdbd.system.tls.link_security import LinkSecurity
 from tests.live.daemons import free_port
 
@@ -33,12 +34,13 @@ class Peer:
     hanging: set[str] = field(default_factory=set)
     asked: dict[str, int] = field(default_factory=dict)
     released: asyncio.Event = field(default_factory=asyncio.Event)
+    body: bytes = b"done"
 
     async def answer(self, request: web.Request) -> web.Response:
         self.asked[request.path] = self.asked.get(request.path, 0) + 1
         if request.path in self.hanging:
             await self.released.wait()
-        return web.Response(body=b"done")
+        return web.Response(body=self.body)
 
 
 @asynccontextmanager
@@ -137,6 +139,29 @@ def test_a_read_outwaits_its_timeout_behind_working_reads() -> None:
             await asyncio.sleep(0.05)
             assert not queued.done()
         await queued
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(("size", "other", "sent"), [(3 << 20, "viewer", 4), (3 << 20, "analyst", 9), (1, "viewer", 9)])
+def test_only_large_reads_on_a_shared_peer_are_limited(size: int, other: str, sent: int) -> None:
+    async def scenario() -> None:
+        async with peer_and_client() as (peer, client):
+
+            async def read(user: str, path: str) -> bytes:
+                current_job.set(QueryJob(Tenant(user, "d")))
+                return await call(client, peer, path)
+
+            peer.body = bytes(size)
+            await read("analyst", f"{READ}/first")
+            peer.body, peer.hanging = b"done", {READ}
+            await read(other, f"{READ}/panel")
+            reports = asyncio.gather(*(read("analyst", READ) for _ in range(9)))
+            await until(lambda: peer.asked.get(READ, 0) >= sent)
+            await read(other, f"{READ}/panel")
+            assert peer.asked[READ] == sent
+            peer.released.set()
+            assert await reports == [b"done"] * 9
 
     asyncio.run(scenario())
 
