@@ -14,7 +14,7 @@ from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings, salvaged
 from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
-from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
+from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing, grid_digests
 from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
 from dsdbd.influxql import ast
@@ -216,6 +216,9 @@ class Restore:
             for name in sorted(digests):
                 for rows in _encoded_rows(replica, part, name):
                     self._send(rows, target, shard)
+            # A shard group that ended early also stores rows that its successor supplies.
+            if any(len(rows) for name in digests for rows in replica.export(name, min_ns=shard.end_ns)):
+                return grid_digests(replica.digests(max_ns=shard.end_ns - 1))
         return digests
 
     def _send(self, rows: _EncodedRows, target: tuple[str, str], shard: ShardRecord) -> None:

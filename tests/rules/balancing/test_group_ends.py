@@ -243,6 +243,7 @@ def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluste
     assert world.dsdb("backup", tmp_path / "backup").returncode == 0
     restored = world.dsdb("restore", "-database", "d", "-newdb", "copy", tmp_path / "backup")
     assert restored.returncode == 0, restored
+    assert "its digests match the backup" in restored.stdout + restored.stderr
     world.check_points("copy")
 
     cluster.shift_wall_clocks(2 * WEEK_S)
