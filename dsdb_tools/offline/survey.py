@@ -43,6 +43,7 @@ class SourceShard:
     Attributes:
         database: The name in the metadata, which differs from the name on disk after UNDROP … AS.
         metadata: The metadata of the shard's cluster, if it lists the shard.
+        last_visible_ns: The time after which the rows belong to the successor of the shard's group.
         fields: The type of each field key that has values, by measurement.
 
     """
@@ -52,6 +53,7 @@ class SourceShard:
     database: str
     policy: str
     metadata: MetaState | None = None
+    last_visible_ns: int = MAX_TIME_NS
     rows: int = 0
     min_ns: int = MAX_TIME_NS
     max_ns: int = MIN_TIME_NS
@@ -147,6 +149,7 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
         place = live.get(key.shard_id)
         if place is not None and key_of(place) == key:
             shard.database, shard.policy, shard.metadata = place.database.name, place.policy.name, state
+            shard.last_visible_ns = place.group.last_visible_ns or MAX_TIME_NS
             yield shard
         elif place is not None or key.shard_id > state.max_shard_id or is_given_up(state, key.shard_id):
             # The shard is still live, or it is missing only because this copy of the metadata predates it.
@@ -168,7 +171,7 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
             continue
         try:
             if _has_intact_tombstones(shard, options, findings):
-                _count_rows(shard, source.since_ns, source.to_ns)
+                _count_rows(shard, source.since_ns, min(source.to_ns, shard.last_visible_ns))
                 found += [shard] if shard.rows else []
         except (DSDBError, OSError) as error:
             findings.problem(f"{shard.label} was not read: {error}")

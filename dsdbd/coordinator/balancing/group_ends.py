@@ -67,7 +67,6 @@ class GroupEnds:
         try:
             return _LEAD_S + 2 if due and await self._attempt(due) else 0.0
         except DSDBError as error:
-            log.info("shard groups not ended early", reason=error.message)
             for one, _ in due:
                 place = self._node.shards.get(one.group.shards[0].id)
                 if place is not None and place.group.end_ns == one.group.end_ns and self._is_due(one):
@@ -86,9 +85,11 @@ class GroupEnds:
 
     def _postpone(self, one: CurrentGroup, delay_s: float, reason: str) -> None:
         message = (
-            f"the current writes of {one.database}.{one.policy} may remain uneven until {time_text(one.group.end_ns)}, "
-            f"because shard group {one.group.id} cannot end earlier: {reason}"
+            f"the current writes of {one.database}.{one.policy} are still uneven, because shard group {one.group.id} "
+            f"could not end early: {reason}; balancing will try again"
         )
+        if self._postponed.get(one.group.id, (0, ""))[1] != message:
+            log.info("shard group not ended early", database=one.database, policy=one.policy, reason=reason)
         self._postponed[one.group.id] = elapsed_s() + delay_s, message
 
     async def _attempt(self, due: Sequence[tuple[CurrentGroup, tuple[int, ...]]]) -> bool:

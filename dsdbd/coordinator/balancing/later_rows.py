@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from dsdbd.cluster.shard_map import shard_key
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.replica_writer import ShardWrite
@@ -46,6 +48,13 @@ async def copy_later_rows(services: Services, shard_id: int) -> None:
     await services.repair.read_repair.repair_from_all(node.data_id, [place], min_ns=successor.start_ns)
     if (replica := services.repair.digest_server.replica(place)) is None:
         return
+    # Without the tombstones, a restore would bring the deleted points back.
+    tombstones = [
+        replace(one, min_ns=max(one.min_ns, successor.start_ns), files=frozenset())
+        for one in await asyncio.to_thread(replica.tombstones)
+        if one.max_ns >= successor.start_ns
+    ]
+    await services.deleter.restore(replace(place.policy, shard_groups=(successor,)), tombstones)
     damages, names = replica.shard.damages, await asyncio.to_thread(replica.measurements)
     tables = (table for name in names for table in replica.export(name, min_ns=successor.start_ns))
     while parts := await asyncio.to_thread(_next_batch, tables, place, successor):

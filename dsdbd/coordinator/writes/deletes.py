@@ -196,7 +196,7 @@ class Deleter:
         await self._delete_at_owners(work, version, level)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
-        """Apply the tombstones of a shard that the metadata lost to the current shards of a retention policy.
+        """Apply the tombstones of another shard, such as one that the metadata lost, to a retention policy's shards.
 
         The tombstones keep their write versions. Raises the same errors as ``delete``.
         """

@@ -84,6 +84,8 @@ class Balancer(LeaderJob):
         progress = done, done + len(left), sum(queue.sizes.get(move.shard_id, 0) for move in left)
         if reason := self._obstacle() or self._failure:
             return BalancingStatus("paused", reason, *progress)
+        if pending_ends(state):
+            return BalancingStatus("planning", "copying any future points to new shard groups", *progress)
         if left and self._planned is not None:
             return BalancingStatus("moving", "", *progress)
         if self._planned is None or queue.started or self._members != self._current_members():

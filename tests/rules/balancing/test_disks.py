@@ -47,7 +47,8 @@ def test_only_as_many_shards_leave_as_necessary_and_none_returns(set_free, clust
 def test_full_nodes_report_the_missing_space_and_new_nodes_take_the_writes(set_free, cluster):
     world = Growing(cluster, 3, voters=3)
     world.write_weeks(3)
-    world.write(0)
+    world.write(0, 600)
+    world.first.rows("DELETE FROM m WHERE host = 'none'", db="d")
     placed = world.shards()
     for node in world.nodes:
         set_free(node, MIN_RESERVE_BYTES - 1_000_000)

@@ -186,6 +186,7 @@ def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
 def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster):
     world = grown(cluster, DAY_S, voters=3)
     wait_for_successor(world)
+    assert "copying any future points" in world.status()["balancing"]["message"]
     leader = world.status()["leader"]["tcp_addr"]
     (dead,) = (node for node in world.nodes if node.address == leader)
     dead.kill()
@@ -264,8 +265,22 @@ def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_gro
     for shard in world.groups()[1].shards:  # This leaves no tombstones, as if they had expired.
         world.first.rows(f"DROP SHARD {shard.id} NOW")
     monkeypatch.setattr(limits, "LATE_BATCH_NS", 0)
-    assert "is missing 30 of the shard's 60 rows" in run_import(world.first, tmp_path / "old", code=1)
+    old = tmp_path / f"old/data/d/autogen/{world.shards()[0].id}"
+    assert "is missing 30 of the shard's 60 rows" in run_import(world.first, old, "-meta-dir", "none", code=1)
+    run_import(world.first, old, "-force")
     assert world.first.rows("SELECT count(v) FROM m", db="d")[0][1] == 30
+
+
+def test_points_that_were_deleted_before_the_end_remain_deleted_after_a_restore(cluster, tmp_path):
+    world = Growing(cluster, 2, "WITH REPLICATION 2")
+    world.write(0, 600)
+    assert world.dsdb("backup", tmp_path / "backup").returncode == 0
+    world.first.rows("DROP SERIES WHERE host = 'h1'", db="d")
+    world.points = {key: value for key, value in world.points.items() if key[1] != "h1"}
+    world.join()
+    wait_for_end(world)
+    assert "2 of 60 rows remain deleted" in world.dsdb("restore", "-database", "d", tmp_path / "backup").stderr
+    world.check_points()
 
 
 def test_an_end_without_a_prepared_successor_is_applied_as_at_feature_level_6(cluster):
