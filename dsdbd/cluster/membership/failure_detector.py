@@ -904,7 +904,7 @@ class FailureDetector:
         uuid, outages = watched.uuid, self.outages
         bypassed = [peer for one in answer.links or () if one.origin == uuid for peer in one.unreachable + one.owed]
         outages.note_alive(uuid, time.monotonic())
-        outages.note_response(uuid, began_s, answer.outlived, bypassed)
+        outages.note_response(uuid, began_s, answer.testimony, bypassed)
         if answer.lost_data:
             outages.note_lost_data(uuid)
         # A peer that was unreachable until now may not know yet that it has missed writes.

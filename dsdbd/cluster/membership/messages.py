@@ -312,7 +312,7 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     """Whether any peer has set the node aside."""
     behind: frozenset[int] | None = None
     """The shards whose replicas on the node may be missing writes, or None if any of them may."""
-    outlived: dict[str, frozenset[int]] = {}
+    testimony: dict[str, frozenset[int]] = {}
     """The node's ``outages.Testimony`` about the probing node."""
     lost_data: bool = False
     """The responder's ``DiskMarks.may_have_lost_data``."""

@@ -92,7 +92,7 @@ class MembershipHandlers:
             sets_aside=services.detector.sets_aside(sender),
             is_set_aside=services.detector.is_set_aside,
             behind=services.repair.behind(),
-            outlived=services.detector.outages.outlived_by(sender),
+            testimony=services.detector.outages.outlived_by(sender),
             lost_data=services.marks.may_have_lost_data,
         )
         return encode(reply)
