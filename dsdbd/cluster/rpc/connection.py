@@ -13,6 +13,7 @@ from dsdbd import limits
 from dsdbd.cluster.load.fair_slots import FairQueue
 from dsdbd.cluster.rpc.response_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
 from dsdbd.config import split_address
+from dsdbd.system.process.control_group import cpu_count
 from dsdbd.system.process.query_job import Tenant, current_job
 from dsdbd.system.tls.dialing import Purpose, dial
 
@@ -32,7 +33,6 @@ class NoConnection(Exception):
 _UNPACED_BYTES = 2 << 20
 _GAP_S, _CONTENDED_S = 0.004, 0.1
 """The pause between two pieces after another tenant has sent a request, and how long such pauses continue."""
-_MAX_LARGE_READS = 4
 _REMEMBERED_S = 35.0
 """How long a large response or a second tenant limits the concurrent reads. It exceeds common refresh intervals."""
 
@@ -49,6 +49,7 @@ class ReadPacer:
         self._requested = Tenant(), 0.0
         self._last_tenant: Tenant | None = None
         self._shared_until_s = 0.0
+        self._max_large_reads = max(cpu_count(), 2)
         self._large_until_s: dict[Tenant, float] = {}
 
     def is_capped(self, tenant: Tenant, reads: int) -> bool:
@@ -56,7 +57,7 @@ class ReadPacer:
 
         Further reads would only add handshakes and buffers, which the scheduler cannot pause.
         """
-        if reads < _MAX_LARGE_READS or tenant not in self._large_until_s:
+        if reads < self._max_large_reads or tenant not in self._large_until_s:
             return False
         return asyncio.get_running_loop().time() < min(self._shared_until_s, self._large_until_s[tenant])
 

@@ -143,8 +143,10 @@ def test_a_read_outwaits_its_timeout_behind_working_reads() -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize(("size", "other", "sent"), [(3 << 20, "viewer", 4), (3 << 20, "analyst", 9), (1, "viewer", 9)])
-def test_only_large_reads_on_a_shared_peer_are_limited(size: int, other: str, sent: int) -> None:
+@pytest.mark.parametrize(("size", "other", "sent"), [(3 << 20, "viewer", 2), (3 << 20, "analyst", 9), (1, "viewer", 9)])
+def test_only_large_reads_on_a_shared_peer_are_limited(size: int, other: str, sent: int, monkeypatch) -> None:
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: {0, 1})
+
     async def scenario() -> None:
         async with peer_and_client() as (peer, client):
 
