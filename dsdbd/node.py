@@ -21,10 +21,10 @@ from dsdbd.cluster.local_store import LocalStore
 from dsdbd.cluster.membership.admission import Admission
 from dsdbd.cluster.membership.bootstrap import Bootstrap
 from dsdbd.cluster.membership.cluster_files import ClusterFiles
+from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+from dsdbd.cluster.membership.detection.own_slowness import resign_while_slow, time_disk
 from dsdbd.cluster.membership.disk_memory import catch_up, query_peer_memory
-from dsdbd.cluster.membership.failure_detector import FailureDetector
 from dsdbd.cluster.membership.meta_role import follow_setting
-from dsdbd.cluster.membership.own_slowness import resign_while_slow, time_disk
 from dsdbd.cluster.membership.removal_watch import RemovalWatch
 from dsdbd.cluster.membership.renaming.announcement import reject_second_process
 from dsdbd.cluster.membership.renaming.copies import confirm_move, reject_replaced_original, report_step

@@ -102,7 +102,7 @@ def _replace(module: str, name: str, value: object) -> None:
 
 def _stop_timers(*_: object) -> None:
     """Stop the periodic requests, and keep idle SQL workers, so that no process exits during a count."""
-    _replace("dsdbd.cluster.membership.failure_detector", "PROBE_PERIOD_S", _NEVER_S)
+    _replace("dsdbd.cluster.membership.detection.failure_detector", "PROBE_PERIOD_S", _NEVER_S)
     _replace("dsdbd.cluster.membership.renaming.copies", "_PERIOD_S", _NEVER_S)
     _replace("dsdbd.sql.execution.worker_pool", "IDLE_TIMEOUT_S", _NEVER_S)
 
@@ -123,8 +123,8 @@ def main() -> None:
         return
     _replace("dsdbd.system.process.interpreter", "module_command", lambda module: [*command(directory), module])
     for name in _DETECTOR_TIMEOUTS:
-        _replace("dsdbd.cluster.membership.peer_state", name, _NEVER_S)
-    _replace("dsdbd.cluster.membership.peer_state", "PROBE_PERIOD_S", HEARTBEAT_PERIOD_S)
+        _replace("dsdbd.cluster.membership.detection.peer_state", name, _NEVER_S)
+    _replace("dsdbd.cluster.membership.detection.peer_state", "PROBE_PERIOD_S", HEARTBEAT_PERIOD_S)
     signal.signal(signal.SIGUSR1, _stop_timers)
     sys.exit(importlib.import_module("dsdbd.main").main())
 

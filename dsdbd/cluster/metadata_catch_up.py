@@ -13,7 +13,7 @@ from dsdbd.errors import DiskFull, NoLeader, ShardUnavailable, Unavailable
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 _FIRST_TIMEOUT_S = 2.0
 _FIRST_PROBES_S = 1.0

@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
+from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
 from dsdbd.cluster.metadata_follower import LONG_POLL_S
 from dsdbd.cluster.rpc.outcomes import polled_metadata
@@ -23,7 +23,7 @@ from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 _TIMEOUT_S = 1.0
 _ELECTION_S = 3.0

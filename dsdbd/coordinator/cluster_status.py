@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd.cluster.health import FAIL, PASS, WARN
-from dsdbd.cluster.membership.closed_nodes import full_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
 from dsdbd.cluster.membership.messages import BalancingStatus, StatusResponse
 from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
 from dsdbd.coordinator.open_access import notices
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.health_checks import HealthChecks, ShardCounts
     from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.meta.state import MetaState

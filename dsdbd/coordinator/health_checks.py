@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.cluster_files import ClusterFiles
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import MetaState
 
 PEER_CHECK_NAMES = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls", "slow"))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.admission import Admission
     from dsdbd.cluster.membership.cluster_files import ClusterFiles
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.cluster.membership.voters import Voters
     from dsdbd.cluster.own_vote import OwnVote
     from dsdbd.cluster.secrets.invitations import Invitations

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import DroppedObject
 
 log = structlog.get_logger("dropped")

@@ -18,7 +18,7 @@ from dsdbd.meta.raft import NotCommitted
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.commands import Command
 
 log = structlog.get_logger("services")

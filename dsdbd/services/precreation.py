@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.membership.closed_nodes import closed_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.services import shard_groups
 from dsdbd.services.leader_job import LeaderJob
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
 
 log = structlog.get_logger("shard-precreation")

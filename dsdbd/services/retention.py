@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
-from dsdbd.cluster.membership.closed_nodes import full_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
 from dsdbd.meta.show_tables import time_text
 from dsdbd.services import shard_groups
 from dsdbd.services.leader_job import LeaderJob
@@ -16,7 +16,7 @@ from dsdbd.system.clock import elapsed_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 log = structlog.get_logger("retention")
 _FULL_DISK_INTERVAL_S = 5.0

@@ -181,7 +181,7 @@ def _keep_peers_down() -> None:
 
 def _ignore_link_reports() -> None:
     """Learn of missed writes only directly from their coordinator."""
-    from dsdbd.cluster.membership.link_reports import LinkReports
+    from dsdbd.cluster.membership.detection.link_reports import LinkReports
 
     replace_part(LinkReports, "record", lambda *_: None)
 
@@ -206,7 +206,7 @@ def _leak_memory_and_files() -> None:
 def _report_nothing() -> None:
     """Suppress all problems on the health endpoints, such as a down node or a missing leader."""
     from dsdbd.cluster.health import HealthRegistry
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
     replace_part(HealthRegistry, "failed", lambda _self: [])
     replace_part(FailureDetector, "down_reasons", lambda _self: {})

@@ -22,6 +22,6 @@ enabled`` (``meta_role``). A member that starts with a new address announces it 
 Removal deletes the registration first, leaving a record with the UUID, and then removes the voter. A removed node finds
 out from its metadata, or from peers if it has no leader (``removal_watch``), and exits with code 13.
 
-``failure_detector`` probes every member twice a second. Its results steer reads, hinted handoff and shard placement,
+``detection`` probes every member twice a second. Its results steer reads, hinted handoff and shard placement,
 but correctness never depends on them.
 """

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.cluster.membership.voters import Voters
     from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.meta.raft import RaftNode

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 import structlog
 
-from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 

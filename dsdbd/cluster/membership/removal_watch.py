@@ -15,7 +15,7 @@ from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.cluster.own_vote import OwnVote
     from dsdbd.meta.state.meta_state import MetaState
 

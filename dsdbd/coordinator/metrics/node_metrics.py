@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.writes.replica_writer import WriteStats
     from dsdbd.query_tracking.running_queries import RunningQueries
 

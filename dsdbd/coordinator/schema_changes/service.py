@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.schema_changes.edits import Edit
     from dsdbd.coordinator.schema_changes.rewriter import Group

@@ -18,7 +18,7 @@ import structlog
 
 from dsdbd import query
 from dsdbd.cluster.load.batched import in_groups
-from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.coordinator.writes.known_series import KnownSeries

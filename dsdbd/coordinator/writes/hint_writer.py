@@ -10,7 +10,7 @@ from dsdbd.errors import DSDBError, Unavailable
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.writes.replicated_batch import ReplicatedBatch
     from dsdbd.replication.handoff.service import HintedHandoff
 

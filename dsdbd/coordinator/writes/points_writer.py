@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from dsdbd import limits
-from dsdbd.cluster.membership.closed_nodes import closed_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of, shard_key
 from dsdbd.coordinator.clock_agreement import clock_problem
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
     from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.coordinator.writes.local_writer import LocalWriter, Results

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state import Shard
     from dsdbd.model.columns import Batch
     from dsdbd.replication.handoff.service import HintedHandoff

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state import Database, MetaState, RetentionPolicy, Shard
     from dsdbd.model.columns import Bools, Points
     from dsdbd.storage import Store

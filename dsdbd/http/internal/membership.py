@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 from msgspec.structs import replace
 
-from dsdbd.cluster.membership.messages import ProbeResponse, VoteOffer, encode
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
+from dsdbd.cluster.membership.messages import VoteOffer, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.coordinator.statements.visibility import for_older_node

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import Shard
     from dsdbd.storage.wal.log import Position
 

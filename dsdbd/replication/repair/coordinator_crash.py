@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.lookups import ShardPlace
 
 log = structlog.get_logger("repair")

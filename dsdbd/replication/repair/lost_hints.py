@@ -18,7 +18,7 @@ from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.read_repair import ReadRepair
 

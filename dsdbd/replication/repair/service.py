@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.digest_server import ReplicaTotals

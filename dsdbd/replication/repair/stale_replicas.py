@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.membership.peer_state import UNKNOWN
+from dsdbd.cluster.membership.detection.peer_state import UNKNOWN
 from dsdbd.replication.unassigned_shards import UnassignedShards
 
 if TYPE_CHECKING:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd import limits
-from dsdbd.cluster.membership.peer_state import NOT_REPORTED_S
+from dsdbd.cluster.membership.detection.peer_state import NOT_REPORTED_S
 from dsdbd.replication.handoff.queue import FILE_AGE_S
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 NEVER_NS = 1 << 62
 """An effectively infinite tombstone grace period, used while writes of any age can still arrive."""

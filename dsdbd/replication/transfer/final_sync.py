@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import DataNode
     from dsdbd.replication.repair.shard_sync import ShardSync

@@ -15,7 +15,7 @@ import structlog
 from msgspec.structs import replace
 
 from dsdbd.cluster.membership.admission import vote_loss
-from dsdbd.cluster.membership.closed_nodes import closed_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, RequestError
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.admission import Admission
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import DataNode, MetaNode, MetaState, Node, QueryNode, Tombstone
     from dsdbd.replication.transfer.messages import SizesResponse
 

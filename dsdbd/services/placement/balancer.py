@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.health import NOTICE, WARN, Check
-from dsdbd.cluster.membership.closed_nodes import full_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
 from dsdbd.cluster.membership.messages import BalancingStatus
 from dsdbd.coordinator.balancing.group_ends import GroupEnds
 from dsdbd.coordinator.balancing.survey import SurveyRequest, survey

@@ -14,7 +14,7 @@ from dsdbd.services.leader_job import LeaderJob
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.admission import Admission
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 log = structlog.get_logger("services")
 _INTERVAL_S = 2.0

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.membership.closed_nodes import closed_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import CancelMoves, RemoveShardOwner
 from dsdbd.meta.placement import move_plans
@@ -18,7 +18,7 @@ from dsdbd.services.placement import replica_counts
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state import DataNode
     from dsdbd.replication.repair.service import AntiEntropy
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.services import Services

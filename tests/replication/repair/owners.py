@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.meta.state import DataNode, Shard

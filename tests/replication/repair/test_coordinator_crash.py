@@ -11,7 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from dsdbd.cluster.local_node import LocalNode
-from dsdbd.cluster.membership.messages import ProbeResponse
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.cluster.membership.messages import encode as encode_json
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode

@@ -7,7 +7,7 @@ import weakref
 
 import pytest
 
-from dsdbd.cluster.membership.link_reports import LinkReport
+from dsdbd.cluster.membership.detection.link_reports import LinkReport
 from dsdbd.errors import NoLeader, ShardUnavailable
 from dsdbd.replication.repair.messages import DIGESTS_PATH, SUMMARIES_PATH
 from dsdbd.replication.repair.schedule import MAX_VERSION

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.cluster.membership.peer_state import UNKNOWN
+from dsdbd.cluster.membership.detection.peer_state import UNKNOWN
 from dsdbd.meta.state import DataNode, IncomingCopy, Shard
 from dsdbd.replication.repair.schedule import MAX_VERSION
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones

@@ -6,7 +6,8 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from dsdbd.cluster.membership.messages import ProbeResponse, encode
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
+from dsdbd.cluster.membership.messages import encode
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.meta.state.meta_state import DataNode, MetaNode, MetaState

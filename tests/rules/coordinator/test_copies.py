@@ -502,7 +502,7 @@ def test_copies_are_checked_once_every_node_supports_it(cluster: InProcessCluste
             "startup.member",
             "http.internal.membership",
             "cluster.membership.admission",
-            "cluster.membership.failure_detector",
+            "cluster.membership.detection.failure_detector",
         ):
             patch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 3)
         first = cluster.add().start()

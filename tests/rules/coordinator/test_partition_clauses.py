@@ -150,7 +150,7 @@ def test_clauses_wait_for_feature_level_5(node, shared_cluster, tmp_path):
     must_run("backup", node, "-database", "early", tmp_path / "backup")
     with pytest.MonkeyPatch.context() as patch:
         # The node announces the previous feature level until it is restarted.
-        for module in ("startup.member", "cluster.membership.failure_detector"):
+        for module in ("startup.member", "cluster.membership.detection.failure_detector"):
             patch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 4)
         old = shared_cluster.add().start()
         must_run("restore", old, "-database", "early", tmp_path / "backup")

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from dsdbd.cluster.membership.link_reports import LIFETIME_S
+from dsdbd.cluster.membership.detection.link_reports import LIFETIME_S
 from dsdbd.errors import STALE_RESULT
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import DATA_ONLY, META_ONLY, Daemon, wait_until

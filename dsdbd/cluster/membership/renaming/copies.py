@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.messages import ProbeResponse
+    from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
     from dsdbd.meta.stored_metadata import StoredMetadata
 
 _PERIOD_S = 1.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.membership.closed_nodes import closed_nodes
+from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.meta.state import DataNode
 from dsdbd.system.disk.free_space import Disk, Space
 from tests.helpers.lone_node import lone_node, services_of, state_of

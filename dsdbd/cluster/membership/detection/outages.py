@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S, WEDGED_S
+from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S, WEDGED_S
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

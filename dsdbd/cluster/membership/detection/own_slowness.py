@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S
-from dsdbd.cluster.membership.slowness import SLOW_SYNC_S, WINDOW_S, LatencyWindow
+from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S
+from dsdbd.cluster.membership.detection.slowness import SLOW_SYNC_S, WINDOW_S, LatencyWindow
 from dsdbd.meta.raft.api import NotCommitted
 from dsdbd.system.clock import until_next_period_s
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.storage import Store
 
 log = structlog.get_logger("detector")

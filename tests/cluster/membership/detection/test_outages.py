@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdbd.cluster.membership.outages import Outages
+from dsdbd.cluster.membership.detection.outages import Outages
 
 
 @pytest.fixture

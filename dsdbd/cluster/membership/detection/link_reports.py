@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from dsdbd.cluster.membership.peer_state import PROBE_PERIOD_S, WEDGED_S
+from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S, WEDGED_S
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 
-from dsdbd.cluster.membership.link_reports import LIFETIME_S, LinkReport, LinkReports
+from dsdbd.cluster.membership.detection.link_reports import LIFETIME_S, LinkReport, LinkReports
 
 NODES = "abcde"
 PAIRS = list(itertools.permutations(NODES, 2))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdbd.cluster.membership.slowness import RECOVERY_S, Latency, LatencyWindow, SlowNodes
+from dsdbd.cluster.membership.detection.slowness import RECOVERY_S, Latency, LatencyWindow, SlowNodes
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
 
 
 def closed_nodes(node: LocalNode, detector: FailureDetector) -> tuple[int, ...]:

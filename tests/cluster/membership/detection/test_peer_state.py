@@ -7,7 +7,7 @@ import time
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.cluster.membership.peer_state import (
+from dsdbd.cluster.membership.detection.peer_state import (
     MAX_REFUSED_CONNECTIONS,
     PAUSED_S,
     PROBE_PERIOD_S,

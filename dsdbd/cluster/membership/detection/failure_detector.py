@@ -19,10 +19,10 @@ import structlog
 
 from dsdbd.cluster.clocks.agreed_time import AgreedTime, agreed_time, correction_ns
 from dsdbd.cluster.disks.identity import RememberedPeer
-from dsdbd.cluster.membership.link_reports import LinkReport, LinkReports
-from dsdbd.cluster.membership.messages import ProbeResponse
-from dsdbd.cluster.membership.outages import Outages
-from dsdbd.cluster.membership.peer_state import (
+from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
+from dsdbd.cluster.membership.detection.link_reports import LinkReport, LinkReports
+from dsdbd.cluster.membership.detection.outages import Outages
+from dsdbd.cluster.membership.detection.peer_state import (
     LAG_S,
     NOT_REPORTED_S,
     PROBE_PERIOD_S,
@@ -34,8 +34,14 @@ from dsdbd.cluster.membership.peer_state import (
     clock_ahead_s,
     clock_problems,
 )
+from dsdbd.cluster.membership.detection.slowness import (
+    SLOW_ROUND_TRIP_S,
+    SLOW_SYNC_S,
+    Latency,
+    LatencyWindow,
+    SlowNodes,
+)
 from dsdbd.cluster.membership.protections import own_protections, protection_gaps
-from dsdbd.cluster.membership.slowness import SLOW_ROUND_TRIP_S, SLOW_SYNC_S, Latency, LatencyWindow, SlowNodes
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
 from dsdbd.cluster.rpc.link_quality import LinkQuality
 from dsdbd.decoding import decode_json
