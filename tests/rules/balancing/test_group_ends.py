@@ -36,10 +36,12 @@ def wait_for_end(world, groups=2):
 
 
 def test_future_points_do_not_delay_the_redistribution_of_writes(cluster):
-    world = grown(cluster, 600, DAY_S)
+    world = grown(cluster, 600, DAY_S, WEEK_S + DAY_S)
     world.wait()
     assert world.replicas(world.current().shards) == [2, 2, 2]
     world.write(0, 3600)
+    cluster.shift_wall_clocks(WEEK_S)
+    wait_until(lambda: len(world.current().shards) == 3, "the group of the next week ends too", 120, 1)
     world.check_points()
 
 
