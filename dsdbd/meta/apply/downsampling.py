@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.meta.apply.dropped import overlaps, retain_group, retain_summaries, with_groups_only
+from dsdbd.meta.apply.dropped import overlaps, retain_group, retain_hidden, with_groups_only
 from dsdbd.meta.apply.handler import require_policy
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
-from dsdbd.meta.apply.shards import new_group
+from dsdbd.meta.apply.shards import new_group, with_ids_of
 from dsdbd.meta.refusals import Refusal, named_shards, refusal
 from dsdbd.meta.show_tables import duration_text
-from dsdbd.meta.state import DownsamplingRule, DroppedKind, Shard, ShardGroup
+from dsdbd.meta.state import DownsamplingRule, DroppedKind, Shard
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.downsampling import attempts, find_attempt
 from dsdbd.meta.state.shard_group_times import DAY_NS
@@ -82,9 +82,9 @@ def start_downsampling(state: MetaState, command: StartDownsampling, context: Co
     target = replace(
         source, id=state.max_shard_group_id + 1, shards=shards, downsampled_ns=rule.interval_ns, source_id=source.id
     )
-    state = with_database(_with_ids_of(state, target), with_policy(database, _closed_until(policy, source.end_ns)))
+    state = with_database(with_ids_of(state, target), with_policy(database, _closed_until(policy, source.end_ns)))
     hidden = with_groups_only(policy, (target,))
-    return retain_summaries(state, context, _MAX_ATTEMPT_NS, database, hidden, source.id), None
+    return retain_hidden(state, context, _MAX_ATTEMPT_NS, database, hidden, source.id), None
 
 
 def finish_downsampling(state: MetaState, command: FinishDownsampling, context: Context) -> Applied:
@@ -115,7 +115,7 @@ def create_downsampled_group(state: MetaState, command: CreateDownsampledGroup, 
         return state, None
     groups = tuple(sorted((*policy.shard_groups, group), key=lambda one: one.start_ns))
     policy = replace(_closed_until(policy, group.end_ns), shard_groups=groups)
-    return with_database(_with_ids_of(state, group), with_policy(database, policy)), None
+    return with_database(with_ids_of(state, group), with_policy(database, policy)), None
 
 
 def make_room_for_raw_points(
@@ -138,14 +138,10 @@ def make_room_for_raw_points(
             f"the raw points cannot replace the downsampled data: {problem}; restore them to a new retention policy "
             "with AS",
         )
-    state = retain_summaries(state, context, _MIN_KEEP_NS, database, with_groups_only(live, summaries))
+    state = retain_hidden(state, context, _MIN_KEEP_NS, database, with_groups_only(live, summaries))
     groups = tuple(one for one in live.shard_groups if one not in summaries)
     state = with_database(state, with_policy(database, replace(live, shard_groups=groups, downsampling=None)))
     return state, replace(raw, duration_ns=live.duration_ns, shortened=None)
-
-
-def _with_ids_of(state: MetaState, group: ShardGroup) -> MetaState:
-    return replace(state, max_shard_group_id=group.id, max_shard_id=group.shards[-1].id)
 
 
 def _closed_until(policy: RetentionPolicy, end_ns: int) -> RetentionPolicy:

@@ -102,12 +102,18 @@ def retain_group(
     return _retain(state, context, keep_ns, kind, content)
 
 
-def retain_summaries(
-    state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy, replaces: int = 0
+def retain_hidden(
+    state: MetaState,
+    context: Context,
+    keep_ns: int,
+    database: Database,
+    policy: RetentionPolicy,
+    replaces: int = 0,
+    kind: DroppedKind = DroppedKind.SUMMARIES,
 ) -> MetaState:
     """Keep the shard groups of ``policy`` on disk as a hidden object, which never evicts another object."""
     content, until_ns = _without_moves(_with_policy_only(database, policy)), context.now_ns + keep_ns
-    entry = DroppedObject(context.index, DroppedKind.SUMMARIES, content, context.now_ns, until_ns, replaces=replaces)
+    entry = DroppedObject(context.index, kind, content, context.now_ns, until_ns, replaces=replaces)
     return replace(state, dropped=(*state.dropped, entry))
 
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.meta.apply.dropped import with_groups_only
+from dsdbd.meta.apply.dropped import retain_hidden, with_groups_only
 from dsdbd.meta.apply.handler import require_policy
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
-from dsdbd.meta.apply.shards import create_shard_groups, new_group
+from dsdbd.meta.apply.shards import create_shard_groups, new_group, with_ids_of
 from dsdbd.meta.refusals import Refusal
-from dsdbd.meta.state import Database, DroppedKind, DroppedObject, PendingEnd, lookups
+from dsdbd.meta.state import DroppedKind, PendingEnd, lookups
 from dsdbd.meta.state.changes import with_database, with_policy
 
 if TYPE_CHECKING:
@@ -37,12 +37,8 @@ def prepare_successor(state: MetaState, command: PrepareSuccessor, context: Cont
         raise Refusal("group_end_cancelled", f"its dropped shard {dropped} can still be restored")
     successor = new_group(state, database, policy, (), from_ns, wanted.avoid, wanted.partition)
     successor = replace(successor, start_ns=from_ns, end_ns=group.end_ns)
-    content = Database(database.name, policies={policy.name: with_groups_only(policy, (successor,))})
-    now_ns = context.now_ns
-    hidden = DroppedObject(context.index, DroppedKind.SUCCESSOR, content, now_ns, now_ns + _MAX_ATTEMPT_NS)
-    state = replace(
-        state, dropped=(*state.dropped, hidden), max_shard_group_id=successor.id, max_shard_id=successor.shards[-1].id
-    )
+    state, hidden = with_ids_of(state, successor), with_groups_only(policy, (successor,))
+    state = retain_hidden(state, context, _MAX_ATTEMPT_NS, database, hidden, kind=DroppedKind.SUCCESSOR)
     pending = PendingEnd(from_ns, context.index, successor)
     return with_database(state, with_policy(database, replace(policy, pending_end=pending))), None
 

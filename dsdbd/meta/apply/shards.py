@@ -57,7 +57,7 @@ def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: 
             if state.feature_level >= 5 and command.until_ns is not None and time_ns < command.until_ns < group.end_ns:
                 group = replace(group, end_ns=command.until_ns)
             changed.insert(bisect_left(changed, group.start_ns, key=_start), group)
-            state = replace(state, max_shard_group_id=group.id, max_shard_id=state.max_shard_id + len(group.shards))
+            state = with_ids_of(state, group)
         covering[group.id] = group
     if changed is not None:
         state = with_database(state, with_policy(database, replace(policy, shard_groups=tuple(changed))))
@@ -88,6 +88,11 @@ def new_group(
     shards = tuple(Shard(first_id + offset, owners) for offset, owners in enumerate(owner_lists))
     partition = _partition(policy, proposed) if state.feature_level >= 5 and len(shards) > 1 else None
     return ShardGroup(group_id, start_ns, end_ns, shards, partition=partition)
+
+
+def with_ids_of(state: MetaState, group: ShardGroup) -> MetaState:
+    """Return the state in which the IDs of a new shard group and its shards are taken."""
+    return replace(state, max_shard_group_id=group.id, max_shard_id=group.shards[-1].id)
 
 
 def _partition(policy: RetentionPolicy, proposed: Partition | None) -> Partition | None:
