@@ -17,7 +17,7 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 7
+FEATURE_LEVEL = 8
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -28,6 +28,7 @@ together with their database or retention policy.
 Level 5 adds partition tags and fixed shard counts, and keeps the owners of shards the same from group to group.
 Level 6 adds automatic balancing, and lets automatic replication factors follow a shrinking cluster.
 Level 7 lets a shard group end before its newest point.
+Level 8 adds exemptions from downsampling, raw points beside summaries, and renames onto existing series.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
