@@ -280,8 +280,8 @@ def test_corrupt_snapshot_is_rejected(data):
 
 
 def test_unsupported_snapshot_format_reports_both_versions():
-    with pytest.raises(CorruptData, match="format 9, this version of dsdbd reads formats up to 8"):
-        decode_state(msgspec.msgpack.encode([9, []]))
+    with pytest.raises(CorruptData, match="format 10, this version of dsdbd reads formats up to 9"):
+        decode_state(msgspec.msgpack.encode([10, []]))
 
 
 def test_raised_feature_level_uses_newer_snapshot_format():
