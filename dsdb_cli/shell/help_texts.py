@@ -78,6 +78,7 @@ Any other input is sent to the server, for example:
   SHOW DATABASES        SHOW MEASUREMENTS     SHOW TAG KEYS     SHOW FIELD KEYS
   SHOW SERVERS          CREATE DATABASE <db>  SELECT * FROM <measurement> LIMIT 10
   [EXPLAIN] ALTER RETENTION POLICY <rp> ON <db> DOWNSAMPLE TO 1h AFTER 30d
+      [EXCEPT <measurement>, /<regex>/]
   ALTER RETENTION POLICY <rp> ON <db> [PARTITION BY <tag>] [SHARDS <n>]
   ALTER MEASUREMENT <measurement> DROP FIELD <field>
   ALTER MEASUREMENT <measurement> RENAME [FIELD <field> | TAG <key>] TO <name>

@@ -12,6 +12,8 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdbd.model.measurement_list import MeasurementList
+
 # --- expressions
 
 
@@ -298,6 +300,8 @@ class Downsample(msgspec.Struct, frozen=True):
 
     interval_ns: int = 0
     after_ns: int = 0
+    exempt: MeasurementList | None = None
+    """The list after EXCEPT, which is empty for EXCEPT NONE. None keeps the current list."""
 
 
 class PolicyOptions(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ import msgspec
 from dsdbd.limits import MAX_ZONE_CHARACTERS
 from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.measurement_list import MeasurementList
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 Text = Annotated[str, msgspec.Meta(min_length=1, max_length=512)]
@@ -204,6 +205,8 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
     read_consistency: str | None = None
     partition_by: str | bool | None = None
     shard_count: Int64 | None = None
+    exempt: MeasurementList | None = None
+    """The EXCEPT list of the DOWNSAMPLE clause. Needs feature level 8."""
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
@@ -218,6 +221,7 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
     read_consistency: str | None = None
     partition_by: str | bool | None = None
     shard_count: Int64 | None = None
+    exempt: MeasurementList | None = None
 
 
 class RaiseReplication(_Command, frozen=True):

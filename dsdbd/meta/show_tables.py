@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from dsdbd.influxql.format.statements import partition_text
+from dsdbd.influxql.format.statements import exemptions_text, partition_text
 from dsdbd.meta.state import Privilege, lookups
 
 if TYPE_CHECKING:
@@ -64,7 +64,16 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """
     owner = lookups.database(state, database_name)
     required = ("name", "duration", "shardGroupDuration", "replicaN", "default")
-    columns = (*required, "consistency", "downsampleTo", "downsampleAfter", "readConsistency", "partition", "shards")
+    columns = (
+        *required,
+        "consistency",
+        "downsampleTo",
+        "downsampleAfter",
+        "readConsistency",
+        "partition",
+        "shards",
+        "downsampleExcept",
+    )
     rows = [
         (
             policy.name,
@@ -77,6 +86,7 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
             policy.read_consistency or "",
             "" if policy.partition_by is True else partition_text(policy.partition_by),
             policy.shard_count,
+            "" if policy.downsampling is None else exemptions_text(policy.downsampling.exempt),
         )
         for policy in owner.policies.values()
     ]

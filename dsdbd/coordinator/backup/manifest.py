@@ -17,6 +17,7 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, NotFound, RequestError
 from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, UndropMove, lookups
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.measurement_list import MeasurementList
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -65,6 +66,7 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     read_consistency: str | None = None
     partition_by: str | bool = True
     shard_count: int = 0
+    downsample_except: MeasurementList | None = None
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -454,6 +456,7 @@ def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:
         policy.read_consistency,
         policy.partition_by,
         policy.shard_count,
+        None if policy.downsampling is None else policy.downsampling.exempt or None,
     )
 
 

@@ -197,7 +197,8 @@ class Restore:
                     "the backup"
                 )
             if policy.downsample and lookups.policy(metadata.state, name, policy.name).downsampling is None:
-                enable = ast.AlterRetentionPolicy(policy.name, name, downsample=ast.Downsample(*policy.downsample))
+                clause = ast.Downsample(*policy.downsample, policy.downsample_except)
+                enable = ast.AlterRetentionPolicy(policy.name, name, downsample=clause)
                 done.kept.append(
                     f"downsampling is off, so that restored raw points are kept; to resume it, run: {to_text(enable)}"
                 )

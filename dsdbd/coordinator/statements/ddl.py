@@ -10,11 +10,13 @@ from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.coordinator.statements import continuous_queries, undrop, users
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.influxql import ast
+from dsdbd.influxql.format.statements import exemptions_text
 from dsdbd.meta import commands
 from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
+from dsdbd.model.measurement_list import MeasurementList
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -52,8 +54,14 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
         await _drop_server(statement, context)
         return
     command = await command_of(statement, context)
+    exempt_before = _current_exemptions(statement, context)
     if command is not None:
         await context.node.metadata.propose(command)
+    if removed := exempt_before.without(_current_exemptions(statement, context)):
+        context.cancelled.options.warning = (
+            f"these measurements are no longer exempt from downsampling: {exemptions_text(removed)}; to keep their "
+            "raw points, list them after EXCEPT in a DOWNSAMPLE clause"
+        )
     state = context.node.metadata.state
     keeps_raw_points = state.feature_level < 4 and any(one.kind is DroppedKind.RAW_POINTS for one in state.dropped)
     if keeps_raw_points and getattr(statement, "now", False):
@@ -83,6 +91,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 _downsample(statement.downsample, context),
                 _read_level(statement.read_consistency, context),
                 *_layout(statement, context),
+                _exempt(statement.downsample, context),
             )
         case ast.AlterRetentionPolicy():
             return commands.UpdateRetentionPolicy(
@@ -96,6 +105,7 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 _downsample(statement.downsample, context),
                 _read_level(statement.read_consistency, context),
                 *_layout(statement, context),
+                _exempt(statement.downsample, context),
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
@@ -192,6 +202,26 @@ def _downsample(clause: ast.Downsample | None, context: StatementContext) -> tup
             "then repeat the statement"
         )
     return clause.interval_ns, clause.after_ns
+
+
+def _exempt(clause: ast.Downsample | None, context: StatementContext) -> MeasurementList | None:
+    """Return the EXCEPT list of a DOWNSAMPLE clause. Raises RequestError if any node may ignore it."""
+    exempt = None if clause is None else clause.exempt
+    if exempt and context.node.metadata.state.feature_level < 8:
+        raise RequestError(
+            "EXCEPT requires every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining nodes, then "
+            "repeat the statement"
+        )
+    return exempt
+
+
+def _current_exemptions(statement: ast.Statement, context: StatementContext) -> MeasurementList:
+    """Return the stored EXCEPT list of the retention policy that a statement alters."""
+    if isinstance(statement, ast.AlterRetentionPolicy):
+        policy = find_policy(context.node.metadata.state, statement.database, statement.name)
+        if policy is not None and policy.downsampling is not None:
+            return policy.downsampling.exempt
+    return MeasurementList()
 
 
 async def _drop_server(statement: ast.DropServer, context: StatementContext) -> None:

@@ -15,6 +15,7 @@ from dsdbd.influxql.format.expressions import (
     to_text,
     where_clause,
 )
+from dsdbd.model.measurement_list import MeasurementList
 
 # --- databases and retention policies
 
@@ -43,7 +44,14 @@ def _downsample_clause(clause: ast.Downsample | None) -> str:
         return ""
     if not clause.interval_ns:
         return " DOWNSAMPLE OFF"
-    return f" DOWNSAMPLE TO {format_duration(clause.interval_ns)} AFTER {format_duration(clause.after_ns)}"
+    exempt = "" if clause.exempt is None else f" EXCEPT {exemptions_text(clause.exempt) or 'NONE'}"
+    return f" DOWNSAMPLE TO {format_duration(clause.interval_ns)} AFTER {format_duration(clause.after_ns)}{exempt}"
+
+
+def exemptions_text(exempt: MeasurementList) -> str:
+    """Format the list that follows EXCEPT in a DOWNSAMPLE clause."""
+    names = (f'"{name}"' if name.upper() == "NONE" else quote_identifier(name) for name in exempt.names)
+    return ", ".join([*names, *(to_text(ast.RegexLiteral(pattern)) for pattern in exempt.patterns)])
 
 
 @to_text.register

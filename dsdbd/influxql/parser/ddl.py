@@ -64,6 +64,7 @@ from dsdbd.influxql.parser.select import (
     parse_where,
 )
 from dsdbd.limits import MAX_SHARDS_PER_GROUP
+from dsdbd.model.measurement_list import MeasurementList
 
 _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
@@ -307,7 +308,24 @@ def _downsample(cursor: Cursor) -> Downsample:
         raise cursor.error_at("the downsampling interval must not be zero", at)
     if not cursor.accept_word("AFTER"):
         raise cursor.expected(cursor.peek(), "AFTER")
-    return Downsample(interval_ns, cursor.duration(infinite=False))
+    after_ns = cursor.duration(infinite=False)
+    return Downsample(interval_ns, after_ns, _exemptions(cursor) if cursor.accept_word("EXCEPT") else None)
+
+
+def _exemptions(cursor: Cursor) -> MeasurementList:
+    """Parse NONE, or a list of names and regexes. The result is sorted, so that equivalent lists are equal."""
+    if cursor.accept_word("NONE"):
+        return MeasurementList()
+    names, patterns = set(), set()
+    while True:
+        if cursor.kind == "IDENT":
+            names.add(cursor.identifier())
+        elif (pattern := cursor.regex()) is not None:
+            patterns.add(pattern)
+        else:
+            raise cursor.expected(cursor.peek(), "identifier", "regex")
+        if not cursor.accept(","):
+            return MeasurementList(tuple(sorted(names)), tuple(sorted(patterns)))
 
 
 def _read_level(cursor: Cursor) -> str:

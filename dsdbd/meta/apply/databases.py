@@ -89,11 +89,11 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, co
     _check_durations(command.duration_ns, shard_ns)
     database = require_database(state, command.database)
     policy = _with_options(RetentionPolicy(command.name, command.duration_ns, shard_ns, command.replica_n), command)
-    policy = with_rule(policy, command.downsample, context.now_ns)
+    policy = with_rule(policy, command, context.now_ns)
     existing = database.policies.get(command.name)
     if existing is not None:
         is_same = _terms(existing) == _terms(policy) and _with_options(existing, command) is existing
-        if not is_same or with_rule(existing, command.downsample, context.now_ns) is not existing:
+        if not is_same or with_rule(existing, command, context.now_ns) is not existing:
             raise refusal("retention_policy_exists")
         if command.default and database.default_rp != command.name:
             raise refusal("retention_policy_conflict")
@@ -126,7 +126,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
         replica_auto=policy.replica_auto and command.replica_n is None,
         shortened=_shortened(state, policy, duration_ns, context.now_ns),
     )
-    database = with_policy(database, with_rule(changed, command.downsample, context.now_ns))
+    database = with_policy(database, with_rule(changed, command, context.now_ns))
     if command.default:
         database = replace(database, default_rp=policy.name)
     return with_database(state, database), None

@@ -25,7 +25,13 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from dsdbd.meta.apply.handler import Applied, Context
-    from dsdbd.meta.commands import CreateDownsampledGroup, FinishDownsampling, StartDownsampling
+    from dsdbd.meta.commands import (
+        CreateDownsampledGroup,
+        CreateRetentionPolicy,
+        FinishDownsampling,
+        StartDownsampling,
+        UpdateRetentionPolicy,
+    )
     from dsdbd.meta.state import MetaState, RetentionPolicy
 
 _SECOND_NS = 10**9
@@ -35,14 +41,18 @@ _MIN_KEEP_NS = 10 * _SECOND_NS
 """The minimum time for which a replaced shard group is kept, so that running queries can finish reading it."""
 
 
-def with_rule(policy: RetentionPolicy, clause: tuple[int, int] | None, now_ns: int) -> RetentionPolicy:
+def with_rule(
+    policy: RetentionPolicy, command: CreateRetentionPolicy | UpdateRetentionPolicy, now_ns: int
+) -> RetentionPolicy:
     """Return the retention policy with a DOWNSAMPLE clause applied, or ``policy`` itself if nothing changes.
 
     Raises Refusal if the resulting rule does not fit the durations of the retention policy.
     """
-    rule = policy.downsampling
-    if clause is not None and clause != ((0, 0) if rule is None else (rule.interval_ns, rule.after_ns)):
-        rule = DownsamplingRule(*clause, now_ns) if clause[0] else None
+    rule, clause = policy.downsampling, command.downsample
+    old = rule or DownsamplingRule(0, 0)
+    exempt = old.exempt if command.exempt is None else command.exempt
+    if clause is not None and (*clause, exempt) != (old.interval_ns, old.after_ns, old.exempt):
+        rule = DownsamplingRule(*clause, now_ns, exempt) if clause[0] else None
         policy = replace(policy, downsampling=rule)
     if rule is not None and (problem := _rule_problem(policy, rule)):
         raise Refusal("downsampling_invalid", problem)

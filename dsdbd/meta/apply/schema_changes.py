@@ -9,14 +9,14 @@ from msgspec.structs import replace
 from dsdbd.limits import MAX_FINISHED_SCHEMA_CHANGES
 from dsdbd.meta.apply.handler import require_database
 from dsdbd.meta.refusals import Refusal
-from dsdbd.meta.state.changes import with_database
+from dsdbd.meta.state.changes import with_database, with_policy
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import RecordSchemaChange
-    from dsdbd.meta.state import MetaState, SchemaChange
+    from dsdbd.meta.state import Database, MetaState, SchemaChange
 
 
 def record_schema_change(state: MetaState, command: RecordSchemaChange, _context: Context) -> Applied:
@@ -29,6 +29,8 @@ def record_schema_change(state: MetaState, command: RecordSchemaChange, _context
         names = set(command.change.measurements)
         _reject_any(other for other in changes if not names.isdisjoint(other.measurements))
         changes = (*changes, command.change)
+        if command.change.version and len(names) == 2:
+            database = _with_exemption(database, command.change.measurements[0], command.change.measurements[-1])
         # Cancel any downsampling in progress, because its summaries would not reflect the change.
         dropped = (one for one in state.dropped if not (one.replaces and one.content.name == database.name))
         state = replace(state, dropped=tuple(dropped))
@@ -36,6 +38,16 @@ def record_schema_change(state: MetaState, command: RecordSchemaChange, _context
         finished = (*database.finished_changes, command.previous)[-MAX_FINISHED_SCHEMA_CHANGES:]
         database = replace(database, finished_changes=finished)
     return with_database(state, replace(database, schema_changes=changes)), None
+
+
+def _with_exemption(database: Database, old: str, new: str) -> Database:
+    """Keep a renamed measurement exempt from downsampling. The old name stays, because clients may still write it."""
+    for policy in database.policies.values():
+        rule = policy.downsampling
+        if rule is not None and rule.exempts(old) and not rule.exempts(new):
+            exempt = replace(rule.exempt, names=tuple(sorted((*rule.exempt.names, new))))
+            database = with_policy(database, replace(policy, downsampling=replace(rule, exempt=exempt)))
+    return database
 
 
 def require_no_schema_change(state: MetaState, database: str) -> None:

@@ -15,6 +15,7 @@ import msgspec
 
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 FEATURE_LEVEL = 8
@@ -234,6 +235,11 @@ class DownsamplingRule(msgspec.Struct, frozen=True, array_like=True, gc=False):
     interval_ns: int
     after_ns: int
     set_ns: int = 0
+    exempt: MeasurementList = MeasurementList()
+
+    def exempts(self, measurement: str) -> bool:
+        """Return whether the EXCEPT list keeps the raw points of a measurement."""
+        return measurement in self.exempt
 
 
 class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
