@@ -47,6 +47,7 @@ from dsdbd.coordinator.schema_changes.service import SchemaChanges
 from dsdbd.coordinator.services import Services
 from dsdbd.coordinator.writes.deletes import Deleter
 from dsdbd.coordinator.writes.field_types import FieldTypes
+from dsdbd.coordinator.writes.late_points import LatePoints
 from dsdbd.coordinator.writes.local_writer import LocalWriter
 from dsdbd.coordinator.writes.points_writer import PointsWriter
 from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
@@ -138,8 +139,9 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, handoff, repair, takeovers), repair)
     field_types = FieldTypes(node, reader)
     partitions = PartitionAdvisor(node, reader.cluster)
+    late = LatePoints(node, detector, reader.cluster)
     writer = PointsWriter(
-        node, storage, versions, detector, handoff, local_writer, replicas, field_types, partitions, forward
+        node, storage, versions, detector, handoff, local_writer, replicas, field_types, partitions, late, forward
     )
     deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types, writer.admission.known)
     cluster_files = ClusterFiles(node, detector)

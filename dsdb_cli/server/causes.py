@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import enum
 import re
+from collections.abc import Iterable
 
 from dsdbd.errors import STALE_RESULT
 
@@ -37,6 +38,13 @@ class Cause(enum.Enum):
 def has_cause(message: str, *causes: Cause) -> bool:
     """Return True if a server's message reports any of the causes."""
     return any(re.search(cause.value, message) for cause in causes)
+
+
+def merged_reason(reason: str, earlier: Iterable[str]) -> str:
+    """Return the reason under which to count rejected rows. The first collision with a summary stands for all."""
+    if not has_cause(reason, Cause.OTHER_RESOLUTION):
+        return reason
+    return next((one for one in earlier if has_cause(one, Cause.OTHER_RESOLUTION)), reason)
 
 
 def line_reason(message: str) -> str:

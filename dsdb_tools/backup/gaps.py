@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import numpy as np
+
 from dsdb_tools.backup.concurrent_changes import is_drop, spans_shard
 from dsdb_tools.backup.directory import manifest_name
 from dsdb_tools.backup.point_in_time import (
@@ -21,6 +23,7 @@ from dsdbd.coordinator.backup.manifest import Scope, grid_digests
 from dsdbd.influxql import ast
 from dsdbd.limits import MAX_FINISHED_SCHEMA_CHANGES
 from dsdbd.meta.refusals import named_shards
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.storage.shard.delete_log import Removal, read_removal
@@ -78,20 +81,31 @@ class Gaps:
         self._since = f"written after {manifest_name(moment.number)} ({format_rfc3339nano(moment.earlier.taken_ns)})"
 
     def has_later_rows(self, record: ShardRecord) -> bool:
-        """Return True if a downsampled shard was written after the target time, apart from schema changes."""
+        """Return True if a new downsampled shard may have been created after the target time.
+
+        Downsampling gives all rows of a shard one version. If that lies between the earlier backup and the target time,
+        later raw rows are ordinary writes, which the restore omits.
+        """
         changes = self._changes.get(record.database, ())
         undone = {
             one.entry.version
             for one in changes
             if max(one.entry.newest_copied, one.entry.newest_summary) <= self._at_ns
         }
+        rewritten = [one.entry.version for one in changes]
+        has_later = has_earlier = False
         with open_stored(self._files, record) as replica:
-            return any(
-                not undone.issuperset(points.versions[points.versions > self._at_ns].tolist())
-                for name in replica.digests()
-                for points in replica.export(name)
-                if points.versions is not None
-            )
+            for points in (points for name in replica.digests() for points in replica.export(name)):
+                assert points.versions is not None
+                is_later = (points.versions > self._at_ns) & ~np.isin(points.versions, list(undone))
+                later = points.select(np.flatnonzero(is_later))
+                if np.isin(points.versions[is_later], rewritten).any() or (
+                    len(later) and may_have_summaries(later.fields)
+                ):
+                    return True
+                has_later |= bool(len(later))
+                has_earlier |= bool((points.versions[~is_later] > self._moment.earlier.taken_ns).any())
+        return has_later and not has_earlier
 
     def find(self, parts: Sequence[ShardPart]) -> list[str]:
         """Return what a restore of ``parts`` may lack."""
@@ -166,7 +180,7 @@ class Gaps:
         return at_ns
 
     def _vanished(self, record: ShardRecord) -> Iterator[str]:
-        """Report a shard that only the earlier backup has, unless it has expired or could not receive writes."""
+        """Report a shard that only the earlier backup has, unless it has expired."""
         later = self._moment.later
         assert later is not None
         has_expired = any(
@@ -177,7 +191,7 @@ class Gaps:
         )
         if any(replaces(one, record) for one in self._later.values()):
             yield self._downsampled(record)
-        elif not has_expired and not record.downsampled_ns:
+        elif not has_expired:
             yield (f"{_place(record)}: points {self._since} to shards that were dropped before the next backup")
 
     def _downsampled(self, record: ShardRecord) -> str:

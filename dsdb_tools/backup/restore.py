@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb_cli.errors import ShellError
-from dsdb_cli.server.causes import Cause, has_cause
+from dsdb_cli.server.causes import Cause, has_cause, merged_reason
 from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings, salvaged
 from dsdb_tools.backup.point_in_time import databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
@@ -120,7 +120,7 @@ class Restore:
         if dropped == self._rows:
             raise ShellError("no rows were stored")
         if any(has_cause(reason, Cause.OTHER_RESOLUTION) for reason in self._dropped):
-            raise ShellError("the restore is incomplete, because raw and downsampled points cannot be combined")
+            raise ShellError("the restore is incomplete, because some rows collide with downsampled data")
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:
@@ -228,7 +228,7 @@ class Restore:
         answer = self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, rows.body)
         self._rows += rows.row_count
         for drop in answer.dropped:
-            self._dropped[drop.reason] += drop.count
+            self._dropped[merged_reason(drop.reason, self._dropped)] += drop.count
 
     # --- verification
 

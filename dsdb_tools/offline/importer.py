@@ -11,7 +11,7 @@ import msgspec
 import numpy as np
 
 from dsdb_cli.output.table import counted
-from dsdb_cli.server.causes import Cause, has_cause
+from dsdb_cli.server.causes import Cause, has_cause, merged_reason
 from dsdb_tools.offline.target import find_policy, plan_database, with_keys
 from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
@@ -200,7 +200,7 @@ class Importer:
         for rows, body in self._requests(shard, policy):
             started_s, self.has_written = time.monotonic(), True
             for drop in self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, body).dropped:
-                dropped[drop.reason] += drop.count
+                dropped[merged_reason(drop.reason, dropped)] += drop.count
             if copy.points_per_second:
                 time.sleep(max(0.0, started_s + rows / copy.points_per_second - time.monotonic()))
         for reason, count in dropped.items():

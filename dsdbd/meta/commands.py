@@ -330,6 +330,22 @@ class CreateDownsampledGroup(_Command, frozen=True):
     partition: Partition | None = None
 
 
+class AnnounceSummaries(_Command, frozen=True):
+    """Record that summaries are being copied to times before ``end_ns``. Needs feature level 8."""
+
+    database: str
+    policy: str
+    end_ns: Int64
+
+
+class RevertDownsampling(_Command, frozen=True):
+    """Replace the downsampled group ``id`` with its retained raw points, and keep the rule. Needs feature level 8."""
+
+    database: str
+    policy: str
+    id: Int64
+
+
 class PruneShardGroups(_Command, frozen=True):
     """Remove the shard groups that were deleted before ``deleted_before_ns`` from the metadata."""
 
@@ -581,6 +597,8 @@ Command = (
     | StartDownsampling
     | FinishDownsampling
     | CreateDownsampledGroup
+    | AnnounceSummaries
+    | RevertDownsampling
     | PruneShardGroups
     | DropShard
     | Undrop

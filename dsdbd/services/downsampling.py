@@ -3,22 +3,25 @@
 StartDownsampling closes the group to writes. One owner of each shard then writes the summaries to a hidden shard. Every
 owner copies them, compares them with its own raw points, and returns the digests of both. If all owners return equal
 digests, FinishDownsampling exchanges the groups. After any failure or leader change, the attempt is discarded, which
-opens the group to writes again.
+opens the group to writes again. A write or a delete in the group discards it too.
+
+If a clock that was ahead has caused a group to be downsampled, the job brings the retained raw points back.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
+from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, TOLERANCE_NS, StableClock
 from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.coordinator.downsampling.requests import run_step
 from dsdbd.errors import DSDBError, Unavailable
-from dsdbd.meta.commands import FinishDownsampling, FreeDropped, StartDownsampling
-from dsdbd.meta.state.downsampling import due_groups, find_attempt
+from dsdbd.meta.commands import FinishDownsampling, FreeDropped, RevertDownsampling, StartDownsampling
+from dsdbd.meta.state.downsampling import due_groups, find_attempt, premature_groups, retained_groups
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.system.clock import elapsed_s
 
@@ -61,8 +64,13 @@ class Downsampling(LeaderJob):
         await asyncio.sleep(pause_s)
 
     def has_work(self) -> bool:
-        """Return True if a shard group is due, or an earlier attempt must be discarded."""
-        return any(entry.replaces for entry in self._node.metadata.state.dropped) or any(self._due())
+        """Return True if a shard group is due or was downsampled too early, or an attempt must be discarded."""
+        is_abandoned = any(entry.replaces for entry in self._node.metadata.state.dropped)
+        return is_abandoned or any(self._due()) or bool(self._premature())
+
+    def _premature(self) -> list[tuple[Database, RetentionPolicy, ShardGroup]]:
+        now_ns = self._detector.agreed_now_ns()
+        return [] if now_ns is None else list(premature_groups(self._node.metadata.state, now_ns + TOLERANCE_NS))
 
     def _due(self) -> Iterator[tuple[Database, RetentionPolicy, ShardGroup]]:
         now_ns = self._detector.agreed_now_ns()
@@ -87,6 +95,9 @@ class Downsampling(LeaderJob):
         """Downsample the shard groups that are due and ready."""
         if abandoned := tuple(entry.id for entry in self._node.metadata.state.dropped if entry.replaces):
             await self.propose(FreeDropped(abandoned))
+        for database, policy, group in self._premature():
+            with contextlib.suppress(DSDBError):  # The summaries remain until the raw points are known to be complete.
+                await self._revert(database, policy, group)
         due = list(self._due())
         ids = {group.id for _, _, group in due}
         self._reasons = {one: reason for one, reason in self._reasons.items() if one in ids}
@@ -114,10 +125,24 @@ class Downsampling(LeaderJob):
                 self.counters["groupsDownsampled"] += 1
                 log.info("shard group downsampled", database=database.name, policy=policy.name, group=group.id)
 
+    async def _revert(self, database: Database, policy: RetentionPolicy, group: ShardGroup) -> None:
+        self._require_upgraded()
+        for raw in retained_groups(self._node.metadata.state, [group]):
+            for shard in raw.shards:
+                for owner in shard.owners:
+                    await run_step(self._node, owner, "inspect", shard.id)
+            await self._node.metadata.propose(RevertDownsampling(database.name, policy.name, group.id))
+            log.warning("downsampling undone: the clock was ahead", database=database.name, group=raw.id)
+
+    def _require_upgraded(self) -> None:
+        if self._node.metadata.state.feature_level < 8:
+            raise Unavailable("not every node runs DSDB 0.4.0 or later; upgrade the remaining nodes")
+
     async def _require_ready(self, policy: RetentionPolicy, group: ShardGroup) -> None:
         """Raise Unavailable with the reason if a shard group should not be downsampled now."""
         rule, now_ns = policy.downsampling, self.agreed_now_ns()
         assert rule is not None, "the shard group is due"
+        self._require_upgraded()
         current = self._node.shards.get(group.shards[0].id)
         if current is None or current.group != group or current.policy.downsampling != rule:
             raise Unavailable("the shard group or its rule has just changed")

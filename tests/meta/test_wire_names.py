@@ -15,7 +15,8 @@ COMMANDS = """
     DropUser SetPrivilege RevokePrivilege SetAdminPrivilege CreateContinuousQuery DropContinuousQuery
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
-    CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor
+    CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
+    RevertDownsampling
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

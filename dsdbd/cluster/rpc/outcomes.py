@@ -13,6 +13,7 @@ from dsdbd.errors import DSDBError, MembershipRejected, RequestError, Unavailabl
 
 ADDRESS_TAKEN = "node already exists"
 NO_VOTE = "does not vote on the metadata"
+SHARD_CLOSED = "partial write: points are in a downsampled time range"
 UNKNOWN_READ_KIND = "unknown kind of read request"
 
 
@@ -34,6 +35,15 @@ class NotAVoter(Unavailable):
     subcode = "not_a_voter"
 
 
+class ShardClosed(RequestError):
+    """Downsampling is replacing the shard of a batch. The message must start with ``SHARD_CLOSED``.
+
+    No hint may be written, because it would reach only the replaced shard. The client can retry the write.
+    """
+
+    subcode = "shard_closed"
+
+
 class UnknownReadKind(RequestError):
     """The peer does not support a kind of read request. The message must start with ``UNKNOWN_READ_KIND``.
 
@@ -44,7 +54,7 @@ class UnknownReadKind(RequestError):
     subcode = "unknown_read_kind"
 
 
-_BY_SUBCODE = {kind.subcode: kind for kind in (AddressTaken, NodeIsCopy, NotAVoter, UnknownReadKind)}
+_BY_SUBCODE = {kind.subcode: kind for kind in (AddressTaken, NodeIsCopy, NotAVoter, ShardClosed, UnknownReadKind)}
 
 
 def refined_class(kind: type[DSDBError], subcode: str, message: str) -> type[DSDBError]:
@@ -57,6 +67,8 @@ def refined_class(kind: type[DSDBError], subcode: str, message: str) -> type[DSD
         return NotAVoter
     if kind is RequestError and message.startswith(UNKNOWN_READ_KIND):
         return UnknownReadKind
+    if kind is RequestError and message.startswith(SHARD_CLOSED):
+        return ShardClosed
     return kind
 
 

@@ -37,7 +37,6 @@ from dsdbd.meta.commands import CreateDownsampledGroup, CreateFields, CreateShar
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.point_sets import count_rows
 from dsdbd.storage.digest.diff import deleted_points
 
 if TYPE_CHECKING:
@@ -109,36 +108,33 @@ class Restore:
         ``START,END,INTERVAL``, in nanoseconds. Raises RequestError and any error that a write can raise.
         """
         batch = await self._decode(body)
-        if downsampled and not await self._ensure_downsampled_group(database, policy, downsampled, batch.points):
-            return [DroppedPoints(OTHER_RESOLUTION, count_rows(batch.points))]
+        if downsampled:
+            await self._ensure_downsampled_group(database, policy, downsampled, batch.points)
         dropped = await self._writes.restore(
-            database=database,
-            policy=policy,
-            points=batch.points,
-            consistency=consistency,
-            is_downsampled=bool(downsampled),
+            database=database, policy=policy, points=batch.points, consistency=consistency
         )
         return [
-            DroppedPoints(OTHER_RESOLUTION, one.count) if one.cause is DropCause.DOWNSAMPLED else one for one in dropped
+            DroppedPoints(f"{OTHER_RESOLUTION} ({one.reason.rpartition('; ')[0]})", one.count)
+            if one.cause is DropCause.DOWNSAMPLED
+            else one
+            for one in dropped
         ]
 
     async def _ensure_downsampled_group(
         self, database: str, policy: str, downsampled: str, points: Sequence[Points]
-    ) -> bool:
-        """Create the shard group for downsampled rows. Return False if a different group covers their time range."""
+    ) -> None:
+        """Create the shard group for downsampled rows, unless other groups overlap it and receive the rows instead."""
         metadata = self._node.metadata
         if not re.fullmatch(r"(?:-?[0-9]{1,19},){2}[0-9]{1,18}", downsampled):
             raise RequestError("the parameter downsampled must have the form START,END,INTERVAL")
-        if metadata.state.feature_level < 3:
-            raise RequestError("downsampled data can be restored only if every node runs DSDB 0.3.0 or later")
+        if metadata.state.feature_level < 8:
+            raise RequestError("downsampled data can be restored only if every node runs DSDB 0.4.0 or later")
         start_ns, end_ns, interval_ns = map(int, downsampled.split(","))
         if not lookups.groups_overlapping(lookups.policy(metadata.state, database, policy), start_ns, end_ns - 1):
             advice = await self._writes.partitions.complete(CreateShardGroups(database, policy, (start_ns,)), points)
             await metadata.propose(
                 CreateDownsampledGroup(database, policy, start_ns, end_ns, interval_ns, advice.partition)
             )
-        group = lookups.group_for_time(lookups.policy(metadata.state, database, policy), start_ns)
-        return group is not None and (group.end_ns, group.downsampled_ns) == (end_ns, interval_ns)
 
     async def compare(self, database: str, policy: str, body: bytes) -> Compared:
         """Verify a restore by comparing an encoded batch of backup rows with the data in the cluster.

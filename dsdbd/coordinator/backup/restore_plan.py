@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, RetentionPolicy
 
 OTHER_RESOLUTION = "their time range already has data at another resolution; restore them to a new database with -newdb"
-"""The reason for rejecting raw rows in a downsampled time range, or downsampled rows in a range with raw points."""
+"""The start of the reason for rejecting rows that collide with a summary. Released restore tools look for it."""
 
 
 class Preparation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -65,7 +65,8 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
     ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
     statement for ``show``, a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``, and PromQL's
-    ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. ``loads`` has no argument.
+    ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. ``loads`` has no argument, and
+    ``collisions`` has the encoded batch of a write.
     A result with more than ``most_rows`` rows is replaced by ``NoResult``; 0 allows any number.
     ``names`` and ``patterns`` limit a schema or a read repair to some measurements.
     ``metadata_index`` is the version of the coordinator's metadata.
@@ -442,7 +443,9 @@ class ScatterGather:
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
-        return response if request.kind in ("schema", "show", "labels", "loads") else read_result(response)
+        return (
+            response if request.kind in ("schema", "show", "labels", "loads", "collisions") else read_result(response)
+        )
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
         """Try to repair possibly stale local replicas before serving a read from another node."""

@@ -12,6 +12,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd import query
+from dsdbd.coordinator.writes.field_types import DropCause
 from dsdbd.errors import NeedsRawPoints, PartialWrite, RequestError
 from dsdbd.influxql import ast
 from dsdbd.limits import INTO_ROWS, MAX_KEY_BYTES
@@ -83,6 +84,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         options.watches_rewrites = options.stores_result = True
         options.first_index = options.first_index or self.node.metadata.state.index
         written = 0
+        collided: list[DroppedPoints] = []
         has_many = len(named.sources) > 1 or any(
             isinstance(one, ast.Measurement) and one.regex for one in named.sources
         )
@@ -94,7 +96,9 @@ class SelectInto(msgspec.Struct, frozen=True):
             if has_many:
                 statements = _split_by_field_types(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
             for one in statements:
-                written += await self._copy(one, target, now_ns, cancelled)
+                written += await self._copy(one, target, now_ns, cancelled, collided)
+        if collided:
+            raise _partial_write(collided)
         return written
 
     def _by_group(self, named: ast.Select) -> list[ast.Select]:
@@ -115,7 +119,14 @@ class SelectInto(msgspec.Struct, frozen=True):
         ordered = sorted(edges)
         return [within(named, low, high - 1) for low, high in itertools.pairwise(ordered)] or [named]
 
-    async def _copy(self, named: ast.Select, target: ast.Measurement, now_ns: int, cancelled: Cancellation) -> int:
+    async def _copy(
+        self,
+        named: ast.Select,
+        target: ast.Measurement,
+        now_ns: int,
+        cancelled: Cancellation,
+        collided: list[DroppedPoints],
+    ) -> int:
         written = 0
         tags = selector_tags(named)
         if tags:
@@ -130,7 +141,7 @@ class SelectInto(msgspec.Struct, frozen=True):
                     if self.recomputed is not None:
                         pieces = _in_ranges(pieces, self.recomputed)
                     while points := await cancelled.guard(self.reads.work(next, pieces, None)):
-                        await self._store(target, points)
+                        collided += await self._store(target, points)
                         written += sum(map(len, points))
         self._check_exact(cancelled)
         return written
@@ -139,13 +150,20 @@ class SelectInto(msgspec.Struct, frozen=True):
         if self.recomputed is not None and cancelled.options.downsampled:
             raise NeedsRawPoints(cancelled.options.downsampled)
 
-    async def _store(self, target: ast.Measurement, points: list[Points]) -> None:
+    async def _store(self, target: ast.Measurement, points: list[Points]) -> list[DroppedPoints]:
+        """Write points, and return those that collide with a summary, which fail the statement only at its end."""
         database, policy = target.database or "", target.retention_policy or ""
         dropped = await self.writes.write(database=database, policy=policy, points=points, consistency=None)
         if self.refused is not None:
             self.refused.extend(dropped)
-        elif dropped:
-            raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
+            return []
+        if any(one.cause is not DropCause.DOWNSAMPLED for one in dropped):
+            raise _partial_write(dropped)
+        return dropped
+
+
+def _partial_write(dropped: Sequence[DroppedPoints]) -> PartialWrite:
+    return PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
 
 
 def _in_ranges(batches: Iterator[list[Points]], ranges: Sequence[tuple[int, int]]) -> Iterator[list[Points]]:

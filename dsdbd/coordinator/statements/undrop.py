@@ -21,6 +21,7 @@ from dsdbd.meta.refusals import NO_DATABASE_CODE
 from dsdbd.meta.results import Undropped
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.model.field_type import FieldType, key_for
+from dsdbd.model.summary_fields import field_of_state
 from dsdbd.replication.transfer import file_client
 from dsdbd.text.counts import quantity
 
@@ -177,7 +178,8 @@ async def _register_fields(entry: DroppedObject, back: Undropped, context: State
             for measurement, schema in schemas.items():
                 types = stored.setdefault(measurement, dict(policy.schema.get(measurement) or {}))
                 for field, kind in schema.fields.items():
-                    types.setdefault(key_for(field, kind, types.get(field, kind)), kind)
+                    if field_of_state(field) is None:
+                        types.setdefault(key_for(field, kind, types.get(field, kind)), kind)
     for fields in split_fields(lookups.unknown_fields(policy, stored)):
         await metadata.propose(commands.CreateFields(back.database, name, fields))
     shards = ", ".join(map(str, sorted(options.missing)))

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
-from dsdbd.coordinator.writes.downsampled_deletes import by_value_error, cut_intervals, partial_interval_error
 from dsdbd.coordinator.writes.matching_points import MatchingPoints, PointCount
+from dsdbd.coordinator.writes.partial_summaries import SummaryCheck, ranges_to_check
 from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.predicate import EVERY_SERIES
-from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.model.summary_fields import interval_of
 from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import RowCondition
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Sequence
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
@@ -56,7 +56,7 @@ class DeleteTargets(NamedTuple):
         targets = []
         with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM, allows_stale=True)):
             for policy, found, plan in await self._plan(policies, statement, now_ns):
-                await self._check_summaries(policy, found, plan)
+                await self._check_summaries(policy, plan)
                 deletions = []
                 for one in plan:
                     if isinstance(one, query.ValueDeletion):
@@ -104,23 +104,21 @@ class DeleteTargets(NamedTuple):
         plans = [query.plan_deletions(statement, found, field_names, now_ns) for found in schemas]
         return list(zip(policies, schemas, plans, strict=True))
 
-    async def _check_summaries(
-        self,
-        policy: RetentionPolicy,
-        schemas: Mapping[str, MeasurementSchema],
-        plan: Sequence[Deletion | ValueDeletion],
-    ) -> None:
+    async def _check_summaries(self, policy: RetentionPolicy, plan: Sequence[Deletion | ValueDeletion]) -> None:
         """Raise RequestError if a delete could apply to only some of the points that a downsampled row stands for."""
-        cut: dict[tuple[int, int], set[str]] = {}
+        by_range: dict[tuple[int, int], list[Deletion | ValueDeletion]] = {}
         for one in plan:
-            if isinstance(one, query.ValueDeletion) and may_have_summaries(schemas[one.measurement].fields):
-                raise by_value_error(one.measurement)
-            for interval in cut_intervals(policy, one.min_ns, one.max_ns):
-                cut.setdefault(interval, set()).add(one.measurement)
-        for (start_ns, interval_ns), names in cut.items():
-            found = await self._schemas(policy, sorted(names), start_ns, start_ns + interval_ns - 1)
-            for name in (name for name in found if may_have_summaries(found[name].fields)):
-                raise partial_interval_error(name, start_ns, interval_ns)
+            for times in ranges_to_check(policy, one):
+                by_range.setdefault(times, []).append(one)
+        for times, deletions in by_range.items():
+            schemas = await self._schemas(policy, sorted({one.measurement for one in deletions}), *times)
+            for one in deletions:
+                schema = schemas.get(one.measurement, _NO_SCHEMA)
+                if any(map(interval_of, schema.fields)):
+                    check = SummaryCheck(one, schema)
+                    for rows, verify in check.scans():
+                        wanted = query.ValueDeletion(one.measurement, rows, *times)
+                        await self._scan(policy, schema, wanted, verify, check.columns)
 
     async def policies_with(self, measurement: str, policies: Sequence[RetentionPolicy]) -> list[RetentionPolicy]:
         """Return the retention policies that may hold points of a measurement."""

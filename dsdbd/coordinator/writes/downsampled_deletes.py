@@ -1,4 +1,4 @@
-"""The rules for deletes in time ranges that are downsampled, or are being downsampled."""
+"""Deletes in time ranges that are being downsampled."""
 
 from __future__ import annotations
 
@@ -6,9 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import OutcomeUnknown, RequestError, Unavailable
-from dsdbd.influxql.durations import format_duration
 from dsdbd.meta.commands import FreeDropped
-from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import attempts
 
@@ -16,33 +14,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterator
 
     from dsdbd.meta.metadata import Metadata
-    from dsdbd.meta.state import RetentionPolicy
-
-
-def cut_intervals(policy: RetentionPolicy, min_ns: int, max_ns: int) -> Iterator[tuple[int, int]]:
-    """Yield the start and the length of each downsampled interval that an inclusive time range covers only in part."""
-    for boundary_ns in (min_ns, max_ns + 1):
-        group = lookups.group_for_time(policy, boundary_ns)
-        interval_ns = 0 if group is None or boundary_ns == group.start_ns else group.downsampled_ns
-        if interval_ns and boundary_ns % interval_ns:
-            yield boundary_ns - boundary_ns % interval_ns, interval_ns
-
-
-def partial_interval_error(measurement: str, start_ns: int, interval_ns: int) -> RequestError:
-    """Return the error for a delete that covers part of a downsampled interval."""
-    interval = format_duration(interval_ns)
-    return RequestError(
-        f'cannot delete part of the interval that starts at {time_text(start_ns)}, because measurement "{measurement}" '
-        f"is downsampled to {interval} there; bounds in time >= START AND time < END must be multiples of {interval}"
-    )
-
-
-def by_value_error(measurement: str) -> RequestError:
-    """Return the error for a delete with a condition on fields in a downsampled time range."""
-    return RequestError(
-        f'cannot delete by field value, because measurement "{measurement}" is downsampled in part of the time range; '
-        "restrict the statement to a more recent time range"
-    )
 
 
 @contextlib.contextmanager

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.cluster.rpc.outcomes import SHARD_CLOSED, ShardClosed
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
-from dsdbd.coordinator.writes.late_points import DOWNSAMPLED_REASON
-from dsdbd.errors import OutcomeUnknown, RequestError
+from dsdbd.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -38,8 +38,8 @@ class LocalBatch(msgspec.Struct):
     key: ShardKey
     batch: Batch
     encoded: bytes
-    is_hint: bool = False
-    """Whether hinted handoff sent the batch. A shard that is being downsampled accepts only such batches."""
+    ignores_closing: bool = False
+    """Whether the batch is a hint or is meant for retained raw points. A closed shard accepts only such batches."""
 
 
 class LocalWriter:
@@ -119,7 +119,7 @@ class LocalWriter:
         if self._is_former_owner(one.key.shard_id):
             return _failed(self._node.shards.not_owner(one.key.shard_id))
         if self._is_closed(one):
-            return _failed(RequestError(f"partial write: {DOWNSAMPLED_REASON}"))
+            return _failed(ShardClosed(SHARD_CLOSED))
         self.written_s[one.key.shard_id] = time.monotonic()
         self._repair.crashed_coordinators.note_write(one.key.shard_id)
         try:
@@ -140,7 +140,7 @@ class LocalWriter:
         return error
 
     def _is_closed(self, one: LocalBatch) -> bool:
-        if one.is_hint or one.key.shard_id not in self._node.shards.closed():
+        if one.ignores_closing or one.key.shard_id not in self._node.shards.closed():
             return False
         # ALTER MEASUREMENT also rewrites the raw points that UNDROP can restore.
         databases = self._node.metadata.state.databases.values()

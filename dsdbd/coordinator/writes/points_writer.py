@@ -23,7 +23,7 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, has_mixed_types
-from dsdbd.coordinator.writes.late_points import drop_late_points
+from dsdbd.coordinator.writes.late_points import Admitted, LatePoints, are_late, has_summaries
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.metadata_floor import MetadataFloor
 from dsdbd.coordinator.writes.offload import run_or_offload
@@ -37,7 +37,15 @@ from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Points
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
-from dsdbd.model.point_sets import batch_of, count_rows, drop_before, drop_by_time, has_few_columns, is_small
+from dsdbd.model.point_sets import (
+    batch_of,
+    count_parts,
+    count_rows,
+    drop_before,
+    drop_by_time,
+    has_few_columns,
+    is_small,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -80,8 +88,6 @@ class _Kind(enum.Enum):
     """The new points of several requests. Nothing is stored if any point is dropped."""
     RESTORED = enum.auto()
     """Rows that already have versions, and whose fields already have their storage keys."""
-    RESTORED_SUMMARIES = enum.auto()
-    """Restored rows of a downsampled shard. Only these may be stored in downsampled shard groups."""
 
 
 class _Write(msgspec.Struct, frozen=True):
@@ -112,6 +118,7 @@ class PointsWriter:
         replicas: ReplicaWriter,
         field_types: FieldTypes,
         partitions: PartitionAdvisor,
+        late: LatePoints,
         forward: Forward | None,
     ) -> None:
         """Initialize the writer.
@@ -127,6 +134,7 @@ class PointsWriter:
         self.replicas = replicas
         self._field_types = field_types
         self.partitions = partitions
+        self._late = late
         self._forward = forward
         self.stats = replicas.stats
         self._started_s = time.monotonic()
@@ -168,24 +176,16 @@ class PointsWriter:
         return dropped
 
     async def restore(
-        self,
-        *,
-        database: str,
-        policy: str,
-        points: Sequence[Points],
-        consistency: Consistency | None,
-        is_downsampled: bool = False,
+        self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
     ) -> list[DroppedPoints]:
         """Store rows from a backup with their original versions. The result and errors are the same as for ``write``.
 
         Newer rows and deletes take precedence over the restored rows. The rows are not forwarded to subscriptions.
-        ``is_downsampled`` means that the rows come from a downsampled shard.
         """
         newest = max((part.newest_version(0) for part in points), default=0)
         # Subsequent writes must have higher versions than the restored rows.
         self.clock.observe(newest)
-        kind = _Kind.RESTORED_SUMMARIES if is_downsampled else _Kind.RESTORED
-        return await self._write(_Write(kind, database, policy, points, consistency, newest))
+        return await self._write(_Write(_Kind.RESTORED, database, policy, points, consistency, newest))
 
     def idle_s(self, shard_id: int) -> float:
         """Return the seconds since the last write to a local shard, or since startup if there has been none."""
@@ -252,10 +252,12 @@ class PointsWriter:
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.in_flight.add(finished)
         try:
-            policy, points, dropped = await self._storable(write, policy, finished)
-            if write.kind is not _Kind.RESTORED_SUMMARIES:
-                points, late = await drop_late_points(points, policy, self._node.shards.closed())
-                dropped += late
+            policy, points, dropped, is_copy = await self._storable(write, policy, finished)
+            late = None
+            if points and (is_copy or are_late(points, policy)):
+                late = await self._late.admit(database, policy, points, is_restore=not is_new)
+                policy, points = late.policy, late.points
+                dropped += late.dropped
             if not points or (dropped and write.kind is _Kind.COMBINED):
                 return dropped
             version = await self.clock.next_reserved() if is_new else write.newest_version
@@ -266,6 +268,8 @@ class PointsWriter:
             shard_ids = [part.key.shard_id for part in parts]
             if policy.pending_end is not None:
                 parts += await asyncio.to_thread(self._split_for_successor, database, policy, points, version)
+            if late is not None and late.retained_points:
+                parts += await asyncio.to_thread(self._split_for_retained, database, late, version)
             storing = self.replicas.store(parts, consistency, is_new=is_new)
             if self._propagated.has_all(shard_ids):
                 await storing
@@ -284,8 +288,11 @@ class PointsWriter:
 
     async def _storable(
         self, write: _Write, policy: RetentionPolicy, finished: asyncio.Future[None]
-    ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
-        """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
+    ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints], bool]:
+        """Create shard groups and fields.
+
+        Returns the updated policy, the points to store, the dropped points, and whether the points contain summaries.
+        """
         database, points, is_new = write.database, self._sendable(write.points), write.kind in _NEW_KINDS
         dropped: list[DroppedPoints] = []
         is_quick = bool(points) and has_few_columns(points)
@@ -294,7 +301,7 @@ class PointsWriter:
             if write.kind is _Kind.COMBINED and await has_mixed_types(points):
                 # Reject the write before registering anything: a field's first type must be registered by the write
                 # that stores it, because other writes wait for that write.
-                return policy, [], [DroppedPoints("a field has conflicting types", count_rows(points))]
+                return policy, [], [DroppedPoints("a field has conflicting types", count_rows(points))], False
             points, dropped = self._drop_expired(policy, points)
             policy = await self._ensure_shard_groups(database, policy, points)
         if is_new:
@@ -307,7 +314,13 @@ class PointsWriter:
         if not is_ready:
             points, conflicting = await self._field_types.settle(database, policy, points, finished, is_copy=not is_new)
             dropped += conflicting
-        return policy, points, dropped
+        # The states of summaries are never registered, so a write that is ready has none.
+        return (
+            policy,
+            points,
+            dropped,
+            not is_ready and await run_or_offload(count_parts(points), has_summaries, points),
+        )
 
     def _is_covered(self, points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
         """Return True if all rows have registered field types and existing shard groups, and none has expired."""
@@ -397,6 +410,12 @@ class PointsWriter:
             return []
         later, _ = drop_by_time(points, lambda time_ns: (time_ns < group.start_ns) | (time_ns >= group.end_ns))
         return self._split(database, msgspec.structs.replace(policy, shard_groups=(group,)), later, version)
+
+    def _split_for_retained(self, database: str, late: Admitted, version: int) -> list[ShardWrite]:
+        """Return the batches for the raw points that downsampling keeps for UNDROP."""
+        policy = msgspec.structs.replace(late.policy, shard_groups=late.retained_groups)
+        parts = self._split(database, policy, late.retained_points, version)
+        return [msgspec.structs.replace(part, is_retained=True) for part in parts]
 
     async def receive(
         self,
@@ -490,7 +509,7 @@ class PointsWriter:
                         seen,
                     )
                 store.number_series(key, batch.points)
-                decoded.append(LocalBatch(key, batch, one.encoded, are_hints))
+                decoded.append(LocalBatch(key, batch, one.encoded, are_hints or one.is_retained))
             except DSDBError as error:
                 decoded.append(error.with_traceback(None))
         return decoded

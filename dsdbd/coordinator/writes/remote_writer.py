@@ -45,16 +45,17 @@ _MAX_ASIDE_SHARE = 0.125
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
+class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True, omit_defaults=True):
     """An encoded batch of points for one shard, as sent to an owner.
 
     If ``check_version`` is true, the owner must reject the batch if its write version is far below the newest version
-    that the owner has seen.
+    that the owner has seen. ``is_retained`` means that the coordinator knows that downsampling has replaced the shard.
     """
 
     shard_id: int
     encoded: bytes
     check_version: bool
+    is_retained: bool = False
 
     def digest(self) -> str:
         """Return the SHA-256 digest of the encoded batch, which is computed once and reused for all owners."""
@@ -169,7 +170,7 @@ class RemoteWriter:
         peer = lookups.data_node(state, owner)
         if peer is None:
             return [Unavailable(f"data node {owner} is not registered")] * len(batches)
-        if len(batches) == 1:
+        if len(batches) == 1 and not batches[0].is_retained:
             (only,) = batches
             path = f"/internal/shards/{only.shard_id}?index={state.index}{'&new=1' if only.check_version else ''}"
             body, digest = only.encoded, only.digest()

@@ -16,6 +16,7 @@ import structlog
 from msgspec.structs import replace
 
 from dsdbd.cluster.rpc.channel import PeerUnreachable
+from dsdbd.cluster.rpc.outcomes import ShardClosed
 from dsdbd.coordinator.writes.consistency import (
     AckCount,
     Consistency,
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("write")
 _MAX_OWNERS_TRIED = 3
 """The maximum number of successive owners to try for a batch if the shard keeps moving."""
+_REPLACED = "downsampling began to replace the shard during the write; it is safe to retry"
 _REFRESH_TIMEOUT_S = 2.0
 _SLOW_OWNER_TIMEOUT_S = 2 * SLOW_STORE_S
 """How long a write that has enough acknowledgements waits for the remaining reachable owners.
@@ -90,6 +92,8 @@ class ShardWrite(msgspec.Struct):
     shard: Shard
     batch: Batch
     encoded: bytes
+    is_retained: bool = False
+    """Whether the shard has raw points that downsampling keeps for UNDROP."""
 
 
 class ReplicaWriter:
@@ -163,6 +167,7 @@ class ReplicaWriter:
         write = ReplicatedBatch(
             key, batch, encoded, count, decided, set(shard.owners), is_new, on_decided, rows, takes_hints, owners
         )
+        write.is_retained = part.is_retained
         if waits_for_all_owners(consistency):
             write.waiting_for = write.sent_to - self._slow_owners.keys()
         if self._detector.aside:
@@ -187,7 +192,7 @@ class ReplicaWriter:
         """Send each batch of a write to every owner of its shard for the first time, grouping the batches by owner."""
         by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
         for write in writes:
-            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new)
+            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new, write.is_retained)
             for owner in write.sent_to:
                 by_owner.setdefault(owner, []).append(pair)
         for owner, pairs in by_owner.items():
@@ -318,7 +323,7 @@ class ReplicaWriter:
         except RequestError as error:
             # The owner would reject the batch on every retry, so a hint would be useless.
             write.refused_by.append(owner)
-            count.refuse(error)
+            count.refuse(ShardUnavailable(_REPLACED) if isinstance(error, ShardClosed) else error)
         except NotOwner as error:
             # The node may have stored the batch before it lost ownership, and the new owner may copy the batch from it.
             write.missed_by.append(owner)
@@ -436,7 +441,7 @@ class ReplicaWriter:
         seen.
         """
         response: asyncio.Future[Results] = asyncio.get_running_loop().create_future()
-        pair = write, ShardBatch(write.key.shard_id, write.encoded, check_version)
+        pair = write, ShardBatch(write.key.shard_id, write.encoded, check_version, write.is_retained)
         self._send(owner, [pair], lambda results: None if response.done() else response.set_result(results))
         (error,) = await response
         if error is not None:
@@ -449,7 +454,9 @@ class ReplicaWriter:
         rows = sum([write.rows for write, _ in pairs if owner not in write.version_checked])
         try:
             if owner == self._node.data_id:
-                self._local.store([LocalBatch(write.key, write.batch, write.encoded) for write, _ in pairs], done)
+                self._local.store(
+                    [LocalBatch(one.key, one.batch, one.encoded, one.is_retained) for one, _ in pairs], done
+                )
                 self.stats.point_req_local += rows
             else:
                 can_wait = owner in self._detector.aside and all(owner in write.skipped for write, _ in pairs)

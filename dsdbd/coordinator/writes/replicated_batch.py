@@ -48,6 +48,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     rows: int
     takes_hints: bool
     unanswered: int
+    is_retained: bool = False
     receivers: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
     missed_by: list[int] = msgspec.field(default_factory=list)
     refused_by: list[int] = msgspec.field(default_factory=list)

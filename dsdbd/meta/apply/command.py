@@ -76,6 +76,8 @@ HANDLERS: dict[type, Handler] = {
     commands.StartDownsampling: downsampling.start_downsampling,
     commands.FinishDownsampling: downsampling.finish_downsampling,
     commands.CreateDownsampledGroup: downsampling.create_downsampled_group,
+    commands.AnnounceSummaries: downsampling.announce_summaries,
+    commands.RevertDownsampling: downsampling.revert_downsampling,
     commands.PruneShardGroups: shards.prune_shard_groups,
     commands.DropShard: shards.drop_shard,
     commands.Undrop: undrop.undrop,

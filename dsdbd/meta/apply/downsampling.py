@@ -12,13 +12,14 @@ from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import overlaps, retain_group, retain_hidden, with_groups_only
 from dsdbd.meta.apply.handler import require_policy
+from dsdbd.meta.apply.raw_points import with_raw_groups
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.apply.shards import new_group, with_ids_of
 from dsdbd.meta.refusals import Refusal, named_shards, refusal
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.meta.state import DownsamplingRule, DroppedKind, Shard
 from dsdbd.meta.state.changes import with_database, with_policy
-from dsdbd.meta.state.downsampling import attempts, find_attempt
+from dsdbd.meta.state.downsampling import attempts, find_attempt, retained_groups
 from dsdbd.meta.state.shard_group_times import DAY_NS
 
 if TYPE_CHECKING:
@@ -26,9 +27,11 @@ if TYPE_CHECKING:
 
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import (
+        AnnounceSummaries,
         CreateDownsampledGroup,
         CreateRetentionPolicy,
         FinishDownsampling,
+        RevertDownsampling,
         StartDownsampling,
         UpdateRetentionPolicy,
     )
@@ -92,7 +95,9 @@ def start_downsampling(state: MetaState, command: StartDownsampling, context: Co
     target = replace(
         source, id=state.max_shard_group_id + 1, shards=shards, downsampled_ns=rule.interval_ns, source_id=source.id
     )
-    state = with_database(with_ids_of(state, target), with_policy(database, _closed_until(policy, source.end_ns)))
+    state = with_database(
+        with_ids_of(state, target), with_policy(database, _with_summaries_until(policy, source.end_ns))
+    )
     hidden = with_groups_only(policy, (target,))
     return retain_hidden(state, context, _MAX_ATTEMPT_NS, database, hidden, source.id), None
 
@@ -124,8 +129,28 @@ def create_downsampled_group(state: MetaState, command: CreateDownsampledGroup, 
     if overlaps(group, policy.shard_groups):
         return state, None
     groups = tuple(sorted((*policy.shard_groups, group), key=lambda one: one.start_ns))
-    policy = replace(_closed_until(policy, group.end_ns), shard_groups=groups)
+    policy = replace(_with_summaries_until(policy, group.end_ns), shard_groups=groups)
     return with_database(with_ids_of(state, group), with_policy(database, policy)), None
+
+
+def announce_summaries(state: MetaState, command: AnnounceSummaries, _context: Context) -> Applied:
+    """Extend the time range in which writes are checked for collisions with summaries."""
+    database, policy = require_policy(state, command.database, command.policy)
+    return with_database(state, with_policy(database, _with_summaries_until(policy, command.end_ns))), None
+
+
+def revert_downsampling(state: MetaState, command: RevertDownsampling, context: Context) -> Applied:
+    """Make the retained raw points of one shard group live again."""
+    database, policy = require_policy(state, command.database, command.policy)
+    require_no_schema_change(state, database.name)
+    summaries = tuple(group for group in policy.shard_groups if group.id == command.id)
+    raw = next(iter(retained_groups(state, summaries)), None)
+    if raw is None:
+        raise _cancelled()
+    state = with_raw_groups(state, {raw.id: None})
+    state = retain_hidden(state, context, _MIN_KEEP_NS, database, with_groups_only(policy, summaries))
+    groups = tuple(raw if group.id == command.id else group for group in policy.shard_groups)
+    return with_database(state, with_policy(database, replace(policy, shard_groups=groups))), None
 
 
 def make_room_for_raw_points(
@@ -154,7 +179,7 @@ def make_room_for_raw_points(
     return state, replace(raw, duration_ns=live.duration_ns, shortened=None)
 
 
-def _closed_until(policy: RetentionPolicy, end_ns: int) -> RetentionPolicy:
+def _with_summaries_until(policy: RetentionPolicy, end_ns: int) -> RetentionPolicy:
     return replace(policy, raw_from_ns=end_ns if policy.raw_from_ns is None else max(end_ns, policy.raw_from_ns))
 
 

@@ -71,7 +71,7 @@ def without_raw_shard(state: MetaState, source_id: int, position: int, shard_id:
     # A shard that holds raw points is older than every shard of their summaries.
     is_empty = any(min(one.id for one in shards) > summary.shard.id for summary in summaries)
     remaining = None if is_empty else replace(raw, shards=shards)
-    return _with_groups(replace(state, max_shard_id=empty.id), {source_id: remaining})
+    return with_raw_groups(replace(state, max_shard_id=empty.id), {source_id: remaining})
 
 
 def with_current_names(state: MetaState) -> MetaState:
@@ -97,10 +97,10 @@ def _without_groups(state: MetaState, ids: Iterable[int]) -> MetaState:
     """Purge the given raw shard groups, except those whose summaries are live or can be restored."""
     contents = [*state.databases.values(), *(one.content for one in lookups.restorable_objects(state))]
     needed = {group.source_id for one in contents for policy in one.policies.values() for group in policy.shard_groups}
-    return _with_groups(state, dict.fromkeys(set(ids) - needed))
+    return with_raw_groups(state, dict.fromkeys(set(ids) - needed))
 
 
-def _with_groups(state: MetaState, changed: Mapping[int, ShardGroup | None]) -> MetaState:
+def with_raw_groups(state: MetaState, changed: Mapping[int, ShardGroup | None]) -> MetaState:
     """Replace raw shard groups by ID. None removes a group."""
     dropped = []
     for entry in state.dropped:

@@ -46,6 +46,10 @@ def _rewrites_of(state: MetaState, command: object, value: object) -> Iterator[R
                     yield _of_group(RewriteKind.DROP, place.database.name, place.policy.name, place.group)
         case commands.FinishDownsampling() if attempt := find_attempt(state, command.id):
             yield _of_group(RewriteKind.DOWNSAMPLING, attempt.database.name, attempt.policy.name, attempt.source)
+        case commands.RevertDownsampling():
+            for group in lookups.policy(state, command.database, command.policy).shard_groups:
+                if group.id == command.id:
+                    yield _of_group(RewriteKind.DOWNSAMPLING, command.database, command.policy, group)
         case commands.RecordSchemaChange(change=None) if (done := command.previous) and done.version:
             yield Rewrite(RewriteKind.SCHEMA_CHANGE, command.database, "", done.measurements, statement=done.statement)
         case commands.Undrop() if isinstance(value, Undropped):

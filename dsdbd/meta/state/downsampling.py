@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.meta.state import DroppedKind, lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
-    from dsdbd.meta.state import Database, MetaState, RetentionPolicy, ShardGroup
+    from dsdbd.meta.state import Database, DroppedObject, MetaState, RetentionPolicy, ShardGroup
 
 
 class Attempt(NamedTuple):
@@ -56,6 +56,28 @@ def replaced_shards(state: MetaState) -> Iterator[lookups.ShardPlace]:
     for entry in state.dropped:
         if entry.kind in (DroppedKind.RAW_POINTS, DroppedKind.SUMMARIES) and not entry.replaces:
             yield from lookups.shards_of(entry.content)
+
+
+def retained_groups(state: MetaState, groups: Iterable[ShardGroup]) -> tuple[ShardGroup, ...]:
+    """Return the raw groups that can still replace the given downsampled groups, in the same order."""
+    raw = {group.id: group for _, _, group in _raw_groups(state) if all(shard.owners for shard in group.shards)}
+    return tuple(raw[group.source_id] for group in groups if group.source_id in raw)
+
+
+def premature_groups(state: MetaState, now_ns: int) -> Iterator[tuple[Database, RetentionPolicy, ShardGroup]]:
+    """Yield the live groups that were downsampled at a future time, are not due yet, and still have raw points."""
+    for entry, name, raw in _raw_groups(state):
+        policy = lookups.find_policy(state, entry.content.name, name) if entry.dropped_ns > now_ns else None
+        if policy is None or raw.end_ns <= now_ns - (policy.downsampling.after_ns if policy.downsampling else 0):
+            continue
+        if (group := lookups.group_for_time(policy, raw.start_ns)) is not None and group.source_id == raw.id:
+            yield state.databases[entry.content.name], policy, group
+
+
+def _raw_groups(state: MetaState) -> Iterator[tuple[DroppedObject, str, ShardGroup]]:
+    for entry in state.dropped:
+        for name, policy in entry.content.policies.items() if entry.kind is DroppedKind.RAW_POINTS else ():
+            yield from ((entry, name, group) for group in policy.shard_groups)
 
 
 def closed_shards(state: MetaState) -> frozenset[int]:

@@ -269,7 +269,7 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     """The default write consistency level (``coordinator.writes.consistency``); None means all live owners."""
     downsampling: DownsamplingRule | None = None
     raw_from_ns: int | None = None
-    """A time from which no shard group is downsampled or being downsampled; None if downsampling has never started."""
+    """A time from which there are no summaries and no group is being downsampled; None if there never were any."""
     read_consistency: str | None = None
     """The consistency level of queries that specify none: one or quorum. None means one."""
     partition_by: str | bool = True

@@ -1,6 +1,7 @@
 """A client that writes old points into a database that is being downsampled, changes its schema, and checks the sums.
 
 Each batch is one series in one shard, so it must be stored completely or not at all, whatever its current names are.
+A new batch must be accepted in a downsampled group too. Repeated points may be rejected, and must never count twice.
 """
 
 from __future__ import annotations
@@ -21,8 +22,11 @@ from tests.fault.nodes.cluster import FaultCluster
 from tests.fault.nodes.node import FaultNode
 
 _START_S = 1_600_002_000
-_POINTS = 120
-_BATCHES_PER_GROUP = 16
+_POINTS = 5400
+_STEP_MS = 500
+_VALUES = [number / 2**30 for number in random.Random(0).sample(range(2**30, 2**33), _POINTS)]
+"""Values that are dense and noisy enough to be summarized, and whose sum is exact in any order."""
+_BATCHES_PER_GROUP = 8
 _SETTLE_S = 180.0
 _AIM_S = 12.0
 _CHANGES = (
@@ -40,13 +44,14 @@ class Archive:
     def __init__(self, cluster: FaultCluster, database: str, seed: int) -> None:
         self._cluster, self._database, self._rng = cluster, database, random.Random(seed)
         self._statuses: dict[int, int] = {}
+        self._starts_s: dict[int, int] = {}
         self._problems: list[str] = []
         self._counts: Counter[str] = Counter()
         self._stopping, self._altering = threading.Event(), threading.Event()
         self._threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in self._activities()]
 
     def _activities(self):
-        return (self._write, 0.25), (self._read, 0.5), (self._change, 4.0)
+        return (self._write, 0.5), (self._write_again, 2.0), (self._read, 0.5), (self._change, 4.0)
 
     def start(self) -> None:
         self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION 3 SHARD DURATION 1h")
@@ -86,11 +91,23 @@ class Archive:
                 self._problems.append(f"the client failed: {error!r}")
 
     def _write(self, node: FaultNode, batch: int) -> None:
-        start_s = _START_S + 3600 * (batch // _BATCHES_PER_GROUP - self._rng.choice((0, 0, 0, 1, 2)))
-        key = f"{'altered' if batch % 2 else 'stable'},batch={batch},k=x"
-        body = "\n".join(f"{key} v={n}i,junk=1 {start_s + 30 * n}" for n in range(_POINTS)).encode()
-        params = {"db": self._database, "precision": "s", "consistency": "quorum"}
-        self._statuses[batch], _ = node.request("POST", "/write", body, **params)
+        self._starts_s[batch] = _START_S + 3600 * (batch // _BATCHES_PER_GROUP - self._rng.choice((0, 0, 0, 1, 2, 5)))
+        self._statuses[batch] = self._send(node, batch, range(_POINTS))
+        if self._statuses[batch] == 400:
+            self._problems.append(f"node {node.number} rejected the new batch {batch}")
+
+    def _write_again(self, node: FaultNode, _: int) -> None:
+        if batches := self._acknowledged(0):
+            status = self._send(node, self._rng.choice(sorted(batches)), range(0, _POINTS, 100))
+            self._counts["rejected repetitions"] += status == 400
+
+    def _send(self, node: FaultNode, batch: int, numbers: range) -> int:
+        key, start_ms = f"{'altered' if batch % 2 else 'stable'},batch={batch},k=x", 1000 * self._starts_s[batch]
+        body = "\n".join(f"{key} v={_VALUES[n]},junk={_VALUES[-n]} {start_ms + _STEP_MS * n}" for n in numbers).encode()
+        return node.request("POST", "/write", body, db=self._database, precision="ms", consistency="quorum")[0]
+
+    def _acknowledged(self, parity: int) -> set[int]:
+        return {batch for batch, status in dict(self._statuses).items() if status == 204 and batch % 2 == parity}
 
     def _rule(self, number: int) -> str:
         """Return a changed rule, which ends the waiting period of the shard groups that were written before."""
@@ -108,16 +125,14 @@ class Archive:
         self._counts["checked queries"] += 1
 
     def _compare(self, node: FaultNode, source: str, parity: int) -> list[str]:
-        acknowledged = {
-            batch for batch, status in dict(self._statuses).items() if status == 204 and batch % 2 == parity
-        }
+        acknowledged = self._acknowledged(parity)
         text = f"SELECT count(/^v/), sum(/^v/) FROM {source} GROUP BY batch"
         (result,) = node.query(text, db=self._database, consistency="quorum", timeout_s=10)
         totals: dict[int, Counter[str]] = {batch: Counter() for batch in acknowledged}
         for series in result.get("series", ()):
             for column, value in zip(series["columns"][1:], series["values"][0][1:], strict=True):
                 totals.setdefault(int(series["tags"]["batch"]), Counter())[column.partition("_")[0]] += value or 0
-        expected = {"count": _POINTS, "sum": sum(range(_POINTS))}
+        expected = {"count": _POINTS, "sum": sum(_VALUES)}
         # A repair may still be copying a batch that was not acknowledged, so only too many points are wrong there.
         return [
             f"node {node.number} returned {dict(found)} for batch {batch} of {source}"
@@ -138,13 +153,17 @@ class Archive:
             time.sleep(0.5)
         if not all(groups):
             self._problems.append(f"{groups.count(False)} shard groups were not downsampled: {node.health()}")
+        repeated = Counter(self._send(node, batch, range(1)) for batch in self._acknowledged(0))
+        self._counts.update({"summarized batches": repeated[400], "late batches": repeated[204]})
+        if not repeated[400]:
+            self._problems.append(f"no batch has summaries: repeated points got the statuses {dict(repeated)}")
         for node, (parity, source) in itertools.product(self._cluster.nodes, enumerate(("stable", "/^altered/"))):
             try:
                 self._problems += self._compare(node, source, parity)
             except OSError as error:
                 self._problems.append(f"node {node.number} cannot read {source}: {error}")
         statuses = Counter(self._statuses.values())
-        figures = {**self._counts, "acknowledged points": statuses[204] * _POINTS, "late writes": statuses[400]}
+        figures = {**self._counts, "acknowledged points": statuses[204] * _POINTS}
         self._cluster.execute(f"DROP DATABASE {self._database} NOW")
         return Verdict("archive", self._problems[:10], figures)
 

@@ -225,9 +225,9 @@ def test_every_copier_notices_a_rewrite(source: Source, statement: str) -> None:
     readers = source.copiers() | (source.readers() if statement in ALTERATIONS else {})
     for name, outcome in source.during(readers, partial(source.rewrite, statement)).items():
         if statement == DOWNSAMPLE and name in ("lines", "csv", "parquet"):
+            source.destination.rows(f"DROP DATABASE {source.db} NOW")
             assert source.cli("import", "-host", source.destination.address, source.directory / name).returncode == 0
             assert source.destination.rows("SELECT count(w) FROM m", db=source.db)[0][1] == POINTS
-            source.destination.rows(f"DROP DATABASE {source.db} NOW")
         elif statement not in ALTERATIONS or (name, outcome) != ("sql scan", POINTS):  # SQL restarts a scan.
             assert re.search("changed|replaced|not found|does not exist", str(outcome)), (name, outcome)
 

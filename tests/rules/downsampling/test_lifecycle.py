@@ -11,7 +11,7 @@ import pytest
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
 from tests.rules.downsampling import history
-from tests.rules.downsampling.history import DAY, HOUR, OLD_DAYS, RAW_FROM, START, is_close, result
+from tests.rules.downsampling.history import DAY, OLD_DAYS, RAW_FROM, START, is_close, result
 
 TOTALS = "SELECT count(*), sum(*), stddev(*), first(*) FROM /.*/ GROUP BY *"
 
@@ -73,7 +73,7 @@ def test_explain_status_late_writes_and_undrop(cluster):
     assert (
         "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("-host", node.address, "status").stdout
     )
-    late = node.write(f"m v=1 {START}\nm v=1 {RAW_FROM}", db="d", precision="s")
+    late = node.write(f"dense v=1 {START}\nm v=1 {RAW_FROM}", db="d", precision="s")
     assert late.status == 400
     assert "downsampled" in late.json["error"]
     assert "dropped=1" in late.json["error"]
@@ -85,20 +85,6 @@ def test_explain_status_late_writes_and_undrop(cluster):
     assert node.rows("SHOW DROPPED") == node.status()["downsampling"] == []
     for database in ("d", "raw"):
         history.write(node, [f"m v=1 {START}"], database)
-    assert_equal_to_raw(node, "SELECT * FROM m")
-
-
-def test_deletes_must_cover_whole_intervals(cluster):
-    (node,) = loaded(cluster)
-    history.downsample(node)
-    assert "part of the interval" in result(node, f"DELETE FROM m WHERE time > {START + 600}s")["error"]
-    assert "cannot delete by field value" in result(node, "DELETE FROM m WHERE v > 20")["error"]
-    for database, condition in itertools.product(
-        ("d", "raw"), (f"host = 'a' AND time < {START + DAY + HOUR}s", f"v > 20 AND time >= {RAW_FROM}s")
-    ):
-        node.rows(f"DELETE FROM m WHERE {condition}", db=database)
-    assert_equal_to_raw(node)
-    node.rows("UNDROP RETENTION POLICY autogen ON d")
     assert_equal_to_raw(node, "SELECT * FROM m")
 
 
@@ -190,7 +176,7 @@ def test_concurrent_writes_deletes_and_queries(cluster):
     history.wait_finished(*nodes)
     stored = {int(row[1]) for row in nodes[1].rows("SELECT n, v FROM late", db="d")}
     assert {n for n, status in enumerate(writes.result()) if status == 204} <= stored
-    assert not {n for n, status in enumerate(writes.result()) if status == 400} & stored
+    assert 400 not in writes.result()
     assert nodes[2].rows("SELECT count(v) FROM gone", db="d")[0][1] == (200 - len(deletes.result())) * OLD_DAYS * 2
 
 
@@ -204,7 +190,7 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     done = run_cli("-host", target.address, "import", *(() if has_metadata else ("-meta-dir", "none")), node.root)
     assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
     assert_equal_to_raw(target)
-    assert target.write(f"m v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
+    assert target.write(f"m,host=a v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
 
 
 @pytest.mark.slow

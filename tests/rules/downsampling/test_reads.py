@@ -224,8 +224,7 @@ def test_select_into_copies_whole_summaries_or_fails(node):
     assert not warning(result(node, "SELECT * INTO copied..m FROM m GROUP BY *"))
     assert is_close(result(node, DAILY, "copied"), result(node, DAILY, "raw"))
     assert "one point per 1h" in warning(result(node, "SELECT v FROM m", "copied"))
-    node.rows("SELECT * INTO copied..m FROM m GROUP BY *", db="raw")
-    assert "both raw and downsampled points" in result(node, DAILY, "copied")["error"]
+    assert "downsampled time range" in result(node, "SELECT * INTO copied..m FROM m GROUP BY *", "raw")["error"]
 
 
 @pytest.mark.parametrize("form", ["parquet", "csv", "lines"])
@@ -247,7 +246,7 @@ def test_restore_keeps_downsampled_ranges_apart_from_raw_points(node, tmp_path):
     must_run("backup", "-host", node.address, "-database", "d", tmp_path)
     restore = ("restore", "-host", node.address, "-database", "d", "-newdb")
     assert "DOWNSAMPLE TO 1h" in must_run(*restore, "restored", tmp_path)
-    assert node.write(f"m v=1 {START}", db="restored", precision="s").status == 400
+    assert node.write(f"m,host=a v=1 {START}", db="restored", precision="s").status == 400
     history.create(node, database="occupied")
     history.write_regular(node, "occupied")
     rejected = run(*restore, "occupied", tmp_path)

@@ -95,4 +95,4 @@ def test_only_exact_results_are_computed_from_downsampled_data(cluster: InProces
     # The current window of this query starts in the downsampled time range.
     select = f"SELECT sum(v) INTO o FROM m GROUP BY time({START}s)"
     assert "can fail" in str(result(node, f"CREATE CONTINUOUS QUERY q ON d RESAMPLE EVERY 1s BEGIN {select} END"))
-    wait_until(lambda: any("points are in a downsampled time range" in one.log for one in nodes), "the run is logged")
+    wait_until(lambda: values(node, "SELECT sum FROM o"), "the result is stored beside the summaries")

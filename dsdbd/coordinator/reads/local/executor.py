@@ -22,11 +22,13 @@ from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
+from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
+from dsdbd.query.downsampling.collisions import collisions_with_stored
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
@@ -123,6 +125,8 @@ class LocalExecutor:
             return list_labels(self._with_catalogs(readers), wanted, cancelled, cache)
         if request.kind == "loads":
             return encode(survey(readers, request.now_ns, cancelled.check))
+        if request.kind == "collisions":
+            return encode(collisions_with_stored(decode_batch(request.argument).points, readers, cancelled.check))
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
     def _with_catalogs(self, readers: Sequence[StoredReader]) -> list[query.ShardReader]:
