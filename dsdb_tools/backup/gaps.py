@@ -159,6 +159,12 @@ class Gaps:
                     "with later points; to get both, and all other changes up to then, restore with "
                     f"-at {format_rfc3339nano(self._next_separable_ns(database))}"
                 )
+            if change.is_irreversible(changes):
+                yield (
+                    f"{database}: points {self._since} under either name in {entry.statement}, because a "
+                    "later schema change rewrote the merged points; to get them merged, and all other changes up to "
+                    f"then, restore with -at {format_rfc3339nano(self._next_separable_ns(database))}"
+                )
             if source in rewritten:
                 rewritten.add(change.edit.target)
             if isinstance(change.statement, ast.DropField):
@@ -172,11 +178,12 @@ class Gaps:
                     yield (f"{values} {self._since}")
 
     def _next_separable_ns(self, database: str) -> int:
-        """Return the first time from the target time on at which no later schema change has copied later writes."""
+        """Return the first time from the target time on at which all later schema changes can be undone."""
         at_ns = self._at_ns
         for change in self._changes[database]:
             if change.entry.version > at_ns:
-                at_ns = max(at_ns, change.entry.newest_copied)
+                is_irreversible = change.is_irreversible(self._changes[database])
+                at_ns = max(at_ns, change.entry.version if is_irreversible else change.entry.newest_copied)
         return at_ns
 
     def _vanished(self, record: ShardRecord) -> Iterator[str]:

@@ -35,10 +35,29 @@ class Change:
         return _edited(self.edit, points, np.ones(len(points), dtype=np.bool_))
 
     def undone(self, points: Points) -> list[Points]:
-        """Return the rows with their previous names. A dropped field stays absent."""
+        """Return the rows with their previous names. A dropped field stays absent.
+
+        Only their version distinguishes the copies of a merge from the rows that they joined. Rows that a later change
+        has rewritten could therefore have had either name, and are omitted.
+        """
         assert points.versions is not None
         inverse = _inverse(self.statement)
-        return [points] if inverse is None else _edited(edit_of(inverse), points, points.versions >= self.entry.version)
+        if inverse is None:
+            return [points]
+        edit = edit_of(inverse)
+        if self.entry.is_merge:
+            points = points.select(np.flatnonzero(~_selected(edit, points) | (points.versions <= self.entry.version)))
+        assert points.versions is not None
+        return _edited(edit, points, points.versions >= self.entry.version)
+
+    def is_irreversible(self, changes: Sequence[Change]) -> bool:
+        """Return True for a merge whose rows a later one of ``changes`` may have rewritten."""
+        return self.entry.is_merge and any(
+            one.entry.version > self.entry.version
+            and one.edit.source == self.edit.target
+            and not _renames_other_value(one.statement, self.statement)
+            for one in changes
+        )
 
 
 def originals(points: Points, changes: Sequence[Change], at_ns: int) -> list[Points]:
@@ -59,18 +78,30 @@ def originals(points: Points, changes: Sequence[Change], at_ns: int) -> list[Poi
 
 def _edited(edit: Edit, points: Points, rows: Bools) -> list[Points]:
     """Apply an edit to those of ``rows`` that it selects, and keep all other rows."""
-    if points.measurement != edit.source:
-        return [points]
-    if edit.predicate is not None:
-        rows = rows & np.array([matches(edit.predicate, parse_key(key)) for key in points.series])[points.series_index]
+    rows = rows & _selected(edit, points)
     if not rows.any():
         return [points]
     parts = [points.select(np.flatnonzero(~rows)), *edit.apply(points.select(np.flatnonzero(rows)))]
     return [part for part in parts if len(part)]
 
 
+def _selected(edit: Edit, points: Points) -> Bools:
+    if points.measurement != edit.source or edit.predicate is None:
+        return np.full(len(points), points.measurement == edit.source)
+    return np.array([matches(edit.predicate, parse_key(key)) for key in points.series], np.bool_)[points.series_index]
+
+
+def _renames_other_value(later: Alteration, earlier: Alteration) -> bool:
+    return (
+        isinstance(later, ast.RenameTagValue)
+        and isinstance(earlier, ast.RenameTagValue)
+        and later.key == earlier.key
+        and later.value != earlier.new_value
+    )
+
+
 def _inverse(statement: Alteration) -> Alteration | None:
-    """Return the opposite rename. It is exact, because a rename requires that no stored row has the new name."""
+    """Return the opposite rename."""
     match statement:
         case ast.AlterMeasurement():
             return replace(statement, name=statement.new_name, new_name=statement.name)

@@ -175,8 +175,8 @@ class Reference:
 
     def rename(self, old: str, new: str) -> bool:
         """Rename the live points, unless the statement must be rejected. Dropped points keep their name."""
-        names = {key.measurement for key in self.points}
-        if old not in names or new in names:
+        renamed = {key._replace(measurement=new): fields for key, fields in self._table(old).items()}
+        if not renamed or renamed.keys() & self.points.keys() or not self._has_types_of(renamed):
             return False
         self.written_fields.clear()
         self.points = {
@@ -217,8 +217,10 @@ class Reference:
     def rename_tag_value(self, measurement: str, name: str, old: str, new: str) -> bool:
         """Change a tag value of the live points, unless the statement must be rejected."""
         table = self._table(measurement)
-        tags = {tag for key in table for tag in key.tags}
-        if (name, old) not in tags or (name, new) in tags:
+        renamed = {
+            key._replace(tags=tuple((dict(key.tags) | {name: new}).items())) for key in table if (name, old) in key.tags
+        }
+        if not renamed or renamed & table.keys():
             return False
         self._replace_tags(table, {(name, old): (name, new)})
         return True
@@ -242,8 +244,11 @@ class Reference:
         """Return whether UNDROP restores everything in place, rather than into a separate retention policy."""
         if entry.kind == "shard" and not entry.policies.items() <= self.policies.items():
             return False
+        return self._has_types_of(entry.points)
+
+    def _has_types_of(self, points: Points) -> bool:
         live = group_types(self.points)
-        return all(live.get(scope, kind) == kind for scope, kind in group_types(entry.points).items())
+        return all(live.get(scope, kind) == kind for scope, kind in group_types(points).items())
 
     def undrop(self, entry: Dropped) -> None:
         """Restore dropped points; values that were written since the drop take precedence."""

@@ -115,6 +115,7 @@ class ChangeEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     newest_copied: int
     newest_dropped: int
     newest_summary: int = 0
+    is_merge: bool = False
 
 
 class DeleteEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -398,6 +399,7 @@ def _change(database: Database, change: SchemaChange) -> ChangeEntry:
         change.newest_copied,
         change.newest_dropped,
         change.newest_summary,
+        change.is_merge,
     )
 
 

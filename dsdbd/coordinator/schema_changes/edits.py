@@ -50,8 +50,12 @@ class Edit(ABC):
     def apply(self, points: Points) -> list[Points]:
         """Return the rows that replace the rows of the selected series."""
 
+    def existing(self, points: Points) -> Points | None:
+        """Return the rows that already have the new measurement name or tag value, or None."""
+        return None if points.measurement == self.source else points
+
     def check(self, points: Points) -> None:
-        """Raise RequestError if the rows already have the new name, or if their copies cannot be stored."""
+        """Raise RequestError if the rows already have the new key, or if their copies cannot be stored."""
         if any(len(key) > MAX_KEY_BYTES for part in self.apply(points) for key in part.series):
             raise RequestError(f"the renamed points cannot be stored: a series key would exceed {MAX_KEY_BYTES} bytes")
 
@@ -105,6 +109,8 @@ class RenameMeasurement(_SeriesEdit):
         super().__init__(statement.name, f'measurement not found: "{statement.name}"')
         self.target = statement.new_name
         _check_name("measurement name", self.target, Series(self.target, ()))
+        if self.target == self.source:
+            raise RequestError("the new measurement name must differ from the old name")
 
     def _change_tags(self, tags: dict[str, str]) -> None:
         if tags.get(NAME_LABEL) == self.source:
@@ -134,15 +140,13 @@ class _RenameTagValue(_SeriesEdit):
         self.predicate = TagEquals(self._key, statement.value)
         if not statement.value:
             raise RequestError("the old tag value must not be empty")
+        if statement.value == statement.new_value:
+            raise RequestError("the new tag value must differ from the old value")
         _check_name("tag value", self._new_value, Series("m", (("k", self._new_value),)))
 
-    def check(self, points: Points) -> None:
-        if any(parse_key(key).tag(self._key) == self._new_value for key in points.series):
-            raise RequestError(
-                f'tag "{self._key}" of measurement "{self.source}" already has the value '
-                f"{quote_string(self._new_value)}; nothing was renamed"
-            )
-        super().check(points)
+    def existing(self, points: Points) -> Points | None:
+        has_value = np.array([parse_key(key).tag(self._key) == self._new_value for key in points.series], np.bool_)
+        return points.select(np.flatnonzero(has_value[points.series_index])) if has_value.any() else None
 
     def _change_tags(self, tags: dict[str, str]) -> None:
         tags[self._key] = self._new_value

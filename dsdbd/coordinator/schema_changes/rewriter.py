@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.schema_changes.edits import DropField, FieldEdit, RenameMeasurement
+from dsdbd.coordinator.schema_changes.merges import Merge
+from dsdbd.coordinator.schema_changes.stored_rows import ALL_TIMES, Group
 from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.coordinator.writes.field_types import split_fields
@@ -32,13 +34,6 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
 
 
-class Group(NamedTuple):
-    """A shard group and its retention policy."""
-
-    policy: RetentionPolicy
-    group: ShardGroup
-
-
 class Rewriter(NamedTuple):
     """Replaces the rows below ``version`` with edited copies. Methods raise the errors of reads, writes and deletes."""
 
@@ -51,10 +46,22 @@ class Rewriter(NamedTuple):
     version: int
     cancelled: Cancellation
 
-    async def check(self, times: WriteTimes | None = None) -> list[Group]:
-        """Return the affected shard groups. Raises NotFound or RequestError if the change must be rejected."""
+    async def check(self, times: WriteTimes | None = None) -> tuple[list[Group], bool]:
+        """Return the affected shard groups, and whether the copies will join rows that already have the new name.
+
+        Raises NotFound or RequestError if the change must be rejected.
+        """
+        merge = Merge(self.edit, self._scan_intact)
+
+        def is_affected(one: Group, points: Points) -> bool:
+            self.edit.check(points)
+            merge.add(one, points)
+            if times is not None:
+                times.add(one.group, points)
+            return self.edit.affects(points)
+
         try:
-            groups = await self.affected_groups(check=True, times=times)
+            groups = await self._inspect(self.edit.source, is_affected)
         except RequestError:
             # A missing old name takes precedence, because it shows that a repeated statement has already finished.
             if await self._has_points(self.edit.source, self.version, self.edit.affects):
@@ -62,9 +69,15 @@ class Rewriter(NamedTuple):
             groups = []
         if not groups:
             raise NotFound(await self._not_found_message())
-        if isinstance(self.edit, RenameMeasurement) and await self._has_points(self.edit.target, self.version):
-            raise RequestError(f'measurement "{self.edit.target}" already has points; nothing was renamed')
-        return groups
+        if self.edit.target != self.edit.source:
+            await self._inspect(self.edit.target, merge.add)
+        if merge.is_needed and self.rows.node.metadata.state.feature_level < 8:
+            raise RequestError(
+                "nothing was renamed: the new name already has points, and merging requires every node in the cluster "
+                "to run DSDB 0.4.0 or later; upgrade the remaining nodes, then repeat the statement"
+            )
+        await merge.check(groups)
+        return groups, merge.is_needed
 
     async def _not_found_message(self) -> str:
         edit = self.edit
@@ -74,22 +87,24 @@ class Rewriter(NamedTuple):
             return f"{edit.not_found}; it is a tag, which can be renamed with RENAME TAG but cannot be dropped"
         return edit.not_found
 
-    async def affected_groups(self, *, check: bool = False, times: WriteTimes | None = None) -> list[Group]:
+    async def affected_groups(self) -> list[Group]:
         """Return the shard groups that still have rows with the old name."""
-
-        def is_affected(group: ShardGroup, points: Points) -> bool:
-            if check:
-                self.edit.check(points)
-            if times is not None:
-                times.add(group, points)
-            return self.edit.affects(points)
-
         name = self.edit.source
         return [
             one
             for one in await self._groups(name)
-            if await self._scan(one.group, name, self.version, partial(is_affected, one.group), must_be_intact=check)
+            if await self._scan(one.group, name, self.version, self.edit.affects)
         ]
+
+    async def _inspect(self, name: str, matches: Callable[[Group, Points], object]) -> list[Group]:
+        """Call ``matches`` with every batch of a measurement's rows, and return the groups with a matching batch."""
+        groups = await self._groups(name)
+        return [one for one in groups if await self._scan_intact(one.group, name, ALL_TIMES, partial(matches, one))]
+
+    async def _scan_intact(
+        self, group: ShardGroup, name: str, times: tuple[int, int], matches: Callable[[Points], object]
+    ) -> bool:
+        return await self._scan(group, name, self.version, matches, times, must_be_intact=True)
 
     async def _scan(
         self,
@@ -97,6 +112,7 @@ class Rewriter(NamedTuple):
         name: str,
         below: int,
         matches: Callable[[Points], object],
+        times: tuple[int, int] = ALL_TIMES,
         *,
         must_be_intact: bool = False,
     ) -> bool:
@@ -109,7 +125,7 @@ class Rewriter(NamedTuple):
             found |= bool(await asyncio.to_thread(matches, points))
 
         self.cancelled.check()
-        await self.rows.read(group, name, below, inspect, must_be_intact=must_be_intact)
+        await self.rows.read(group, name, below, inspect, times, must_be_intact=must_be_intact)
         return found
 
     async def copy(self, one: Group) -> None:
@@ -131,7 +147,7 @@ class Rewriter(NamedTuple):
         await self._delete(replace(one.policy, shard_groups=(one.group,)), deletion, self.version)
 
     async def delete_renamed_measurement(self) -> None:
-        """Delete the copies of a renamed measurement, but not the newer points that clients wrote to the new name."""
+        """Delete the copies of a measurement whose new name was unused, but not the points that clients wrote since."""
         assert self.edit.target != self.edit.source, "copies in the same measurement may have replaced their originals"
         for policy in await self._policies(self.edit.target):
             await self._delete_measurement(policy, self.edit.target, self.version + 1)

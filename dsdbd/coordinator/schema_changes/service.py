@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.schema_changes.edits import Edit
-    from dsdbd.coordinator.schema_changes.rewriter import Group
+    from dsdbd.coordinator.schema_changes.stored_rows import Group
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.coordinator.writes.points_writer import PointsWriter
@@ -109,7 +109,8 @@ class SchemaChanges:
             committed = replace(change, version=await self.fence.choose_version())
             edit, state = edit_of(statement), self._node.metadata.state
             times = WriteTimes(edit, lookups.database(state, database).finished_changes)
-            groups = await self._rewriter(database, edit, committed.version, cancelled).check(times)
+            groups, is_merge = await self._rewriter(database, edit, committed.version, cancelled).check(times)
+            committed = replace(committed, is_merge=is_merge)
             if state.feature_level >= 4:
                 committed = times.recorded_in(committed, (one.group.id for one in groups))
             if not isinstance(statement, ast.AlterMeasurement):
@@ -147,7 +148,7 @@ class SchemaChanges:
         if not isinstance(edit, RenameMeasurement):
             raise RequestError("fields and tags can be changed once every node runs this version; finish the upgrade")
         rewriter = self._rewriter(database, edit, await self._deleter.choose_version(), cancelled)
-        groups = await rewriter.check()
+        groups, _ = await rewriter.check()
         try:
             for group in groups:
                 await rewriter.copy(group)

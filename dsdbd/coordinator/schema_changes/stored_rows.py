@@ -20,6 +20,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.digest import CELLS
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.model.point_sets import batch_of
+from dsdbd.query import MAX_NS, MIN_NS
 from dsdbd.replication.repair.messages import ABSENCE_PATH, EXPORT_PATH, AbsenceRequest, ExportRequest
 from dsdbd.replication.repair.puller import frames
 
@@ -28,16 +29,24 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
-    from dsdbd.meta.state import Shard, ShardGroup
+    from dsdbd.meta.state import RetentionPolicy, Shard, ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.model.columns import Points
     from dsdbd.replication.repair.service import AntiEntropy
 
+ALL_TIMES = MIN_NS, MAX_NS
 _ALL_CELLS = np.arange(CELLS, dtype="<u2").tobytes()
 _TIMEOUT_S = 10.0
 _CHUNK_BYTES = 1 << 20
 _RETRY_DELAYS_S = (0.1, 0.5, 2.0)
 """The delays before a failed write is retried. An owner rejects writes while it flushes to release memory."""
+
+
+class Group(NamedTuple):
+    """A shard group and its retention policy."""
+
+    policy: RetentionPolicy
+    group: ShardGroup
 
 
 class StoredRows(NamedTuple):
@@ -74,16 +83,17 @@ class StoredRows(NamedTuple):
         measurement: str,
         below: int,
         consume: Callable[[Points], Awaitable[None]],
+        times: tuple[int, int] = ALL_TIMES,
         *,
         must_be_intact: bool = False,
     ) -> None:
-        """Pass every row that any owner has with a version lower than ``below`` to ``consume``, in batches.
+        """Pass every row in ``times`` that any owner has with a version under ``below`` to ``consume``, in batches.
 
         Rows are passed again if a shard moves meanwhile. Raises ShardUnavailable, or more specifically NotOwner if
         shards keep moving or were removed. With ``must_be_intact``, a replica that is known to have lost rows counts as
         unavailable.
         """
-        read = partial(self._read_once, group, measurement, below, consume, must_be_intact=must_be_intact)
+        read = partial(self._read_once, group, measurement, below, consume, times, must_be_intact=must_be_intact)
         for _ in range(sum(len(shard.owners) for shard in group.shards)):  # A rebalance moves a replica at most once.
             try:
                 return await read()
@@ -97,6 +107,7 @@ class StoredRows(NamedTuple):
         measurement: str,
         below: int,
         consume: Callable[[Points], Awaitable[None]],
+        times: tuple[int, int],
         *,
         must_be_intact: bool,
     ) -> None:
@@ -115,7 +126,8 @@ class StoredRows(NamedTuple):
                 shard.id,
                 measurement,
                 _ALL_CELLS,
-                max_ns=group.end_ns - 1,
+                min_ns=times[0],
+                max_ns=min(times[1], group.end_ns - 1),
                 below=below,
                 must_be_intact=must_be_intact,
             )

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
-    from dsdbd.meta.state import Database, RetentionPolicy, ShardGroup
+    from dsdbd.meta.state import Database, RetentionPolicy, SchemaChange, ShardGroup
     from dsdbd.model.columns import Bools, Points
 
 _NEEDS_UPGRADE = (
@@ -89,6 +89,8 @@ class LatePoints(NamedTuple):
             if intervals:
                 raise Unavailable(_NEEDS_UPGRADE)
             return Admitted(policy, points)
+        if changes := lookups.database(self.node.metadata.state, database).schema_changes:
+            await run_or_offload(count_parts(points), _check_not_altered, points, policy, changes)
         intervals |= await run_or_offload(count_parts(points), _copied_intervals, points, policy)
         if not intervals:
             return Admitted(policy, points)
@@ -154,6 +156,17 @@ def _groups_of(points: Sequence[Points], policy: RetentionPolicy) -> list[ShardG
     if positions[0] < 0:
         raise Unavailable("nothing was stored, because a shard group was dropped during the write; retry")
     return [policy.shard_groups[position] for position in positions]
+
+
+def _check_not_altered(points: Sequence[Points], policy: RetentionPolicy, changes: Sequence[SchemaChange]) -> None:
+    """Raise Unavailable if the points could collide with rows that a schema change has not copied yet."""
+    for change in changes:
+        own = [table for table in points if table.measurement in change.measurements]
+        if own and (has_summaries(own) or are_late(own, policy)):
+            raise Unavailable(
+                "nothing was stored: the points cannot be compared with downsampled data while ALTER MEASUREMENT "
+                f'changes "{own[0].measurement}"; retry when it has finished'
+            )
 
 
 def _copied_intervals(points: Sequence[Points], policy: RetentionPolicy) -> set[int]:

@@ -306,6 +306,8 @@ class SchemaChange(msgspec.Struct, frozen=True, array_like=True):
     """The newest version with which a client wrote a value that DROP FIELD removes."""
     newest_summary: int = 0
     """The newest version with which downsampling wrote any of the rewritten rows."""
+    is_merge: bool = False
+    """Whether some rows already had the new measurement name or tag value. Needs feature level 8."""
 
 
 class Database(msgspec.Struct, frozen=True, array_like=True):

@@ -169,6 +169,33 @@ def test_restore_before_and_after_a_rewrite_is_exact(source, statement):
     assert source.restored() == source.points()
 
 
+@pytest.mark.parametrize(
+    ("statements", "is_reversible"),
+    [
+        ([RENAMES[0]], True),
+        ([RENAMES[1], RENAMES[3], "ALTER MEASUREMENT m RENAME TAG host VALUE 'd' TO 'c'"], True),
+        ([RENAMES[3], RENAMES[1]], False),
+        ([RENAMES[3], "ALTER MEASUREMENT m RENAME TAG host VALUE 'c' TO 'd'"], False),
+        ([RENAMES[0], "ALTER MEASUREMENT n RENAME TO m"], False),
+    ],
+)
+def test_restore_separates_merged_series_or_reports_them(source, statements, is_reversible):
+    def rows(series):
+        return {(one["name"], one["tags"]["host"], row[0]) for one in series for row in one["values"]}
+
+    history.write(source.node, ["n,host=a v=1 10", "m,host=c v=2 11", "m,host=d v=3 12"], source.name)
+    oldest = source.points()
+    moment, before = source.around("; ".join(statements))
+    assert source.restored(source.after) == source.points()
+    if is_reversible:
+        assert source.restored(moment) == before
+    else:
+        done, points = source.restore(moment)
+        assert (done.code, "rewrote the merged points" in done.output) == (1, True)
+        assert rows(oldest) <= rows(points) < rows(before)
+        assert len(rows(source.restored(re.search(r"with -at (\S+)", done.output)[1]))) == len(rows(before))
+
+
 def test_restore_before_drop_database_has_the_newest_points(cluster, tmp_path):
     node = cluster.add().start()
     source, _ = Source(node, tmp_path / "backups"), Source(node, None)

@@ -158,12 +158,12 @@ def test_restored_points_can_be_deleted(db: Database, between: str, statement: s
     assert db.values("SELECT t FROM cellar") == ([3] if "WHERE" in statement else [])
 
 
-def test_rename_rejects_name_used_in_other_retention_policy(db: Database) -> None:
+def test_rename_accepts_name_used_in_other_retention_policy(db: Database) -> None:
     db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
     db.write("pump v=1 1")
     db.write("room v=2 1", rp="years")
-    assert "already has points" in db.error("ALTER MEASUREMENT pump RENAME TO room")
-    assert db.values("SELECT v FROM pump") == [1]
+    db.run("ALTER MEASUREMENT pump RENAME TO room")
+    assert (db.values("SELECT v FROM room"), db.values("SELECT v FROM years.room")) == ([1], [2])
 
 
 def test_v2_delete_does_not_read_a_field_as_an_absent_tag(db: Database) -> None:

@@ -303,7 +303,7 @@ def test_rename_changes_the_name_tag_and_keeps_markers(nodes: list[Node]) -> Non
 
 def test_rename_sees_measurements_that_have_only_markers(nodes: list[Node]) -> None:
     node = nodes[0]
-    database = create(node, ["a,__name__=a __nonfinite__value=0 1", "m value=1 1"])
+    database = create(node, ["a,__name__=a __nonfinite__value=0 1", "m,__name__=m value=1 1"])
     assert "already has points" in str(node.query("ALTER MEASUREMENT m RENAME TO a", db=database))
     node.rows("ALTER MEASUREMENT a RENAME TO b", db=database)
     assert node.rows("SHOW MEASUREMENTS", db=database) == [["b"], ["m"]]

@@ -39,10 +39,10 @@ def test_a_measurement_is_renamed_in_every_replica(cluster: InProcessCluster) ->
     assert nodes[0].write('old v="text" 1', db="d").status == 204
 
 
-def test_rename_rejects_existing_or_invalid_name(cluster: InProcessCluster) -> None:
+def test_rename_rejects_colliding_or_invalid_name(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION 1h")
-    assert node.write("cpu,host=a v=1,host=2\nmem v=1", db="d").status == 204
+    assert node.write("cpu,host=a v=1,host=2\nmem,host=a v=1", db="d").status == 204
     before = node.rows("SELECT * FROM cpu", db="d")
     assert "already has points" in str(node.query("ALTER MEASUREMENT cpu RENAME TO mem", db="d"))
     assert "must not be empty" in str(node.query('ALTER MEASUREMENT cpu RENAME TO ""', db="d"))

@@ -98,6 +98,25 @@ def test_change_is_cancelled_or_completed_after_its_coordinator_crashes(nodes: l
         assert_finishes(nodes, database, ORIGINAL if step == "check" else altered(statement))
 
 
+@pytest.mark.parametrize("step", ["check", "write-copies", "delete-originals", "finish"])
+def test_interrupted_merge_keeps_the_old_and_new_points_of_its_target(nodes: list[Node], step: str) -> None:
+    changes = [(statement, filled(nodes)) for statement in ("ALTER MEASUREMENT m RENAME TO n", TAG_VALUE)]
+    targets = dict(zip(changes, ("n,host=a", "m,host=z"), strict=True))
+
+    def write(at: int) -> None:
+        for (_, database), series in targets.items():
+            assert nodes[1].write(f"{series} v=9 {at}", db=database, consistency="all").status == 204
+
+    write(3)
+    with paused(nodes[0], step, *(request(nodes[0], *change) for change in changes)):
+        write(4)
+        nodes[0].kill()
+    nodes[0].start()
+    for (statement, database), series in targets.items():
+        history = ORIGINAL if step == "check" else altered(statement)
+        assert_finishes(nodes, database, sorted([*history, f"{series} v=9 3", f"{series} v=9 4"]))
+
+
 def test_leader_completes_the_change_of_a_coordinator_that_stays_down(
     nodes: list[Node], shared: InProcessCluster
 ) -> None:

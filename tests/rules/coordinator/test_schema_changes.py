@@ -16,7 +16,7 @@ from tests.rules.coordinator.test_marker_fields import create
 pytestmark = pytest.mark.slow
 
 QUERIES = (
-    "SELECT * FROM m GROUP BY *",
+    "SELECT * FROM m, n GROUP BY *",
     "SELECT v::string, x::string, v::boolean, x::boolean FROM m GROUP BY *",
     "SELECT __stale__, __histogram__, __nonfinite__v, __nonfinite__x FROM m GROUP BY *",
     "SHOW MEASUREMENTS; SHOW SERIES; SHOW FIELD KEYS; SHOW TAG KEYS; SHOW TAG VALUES WITH KEY =~ /./",
@@ -62,6 +62,9 @@ def results(node: Node, database: str) -> list[Any]:
         ("DROP FIELD v", MARKED, ["m,k=a w=2 1000000000", MARKED[2]]),
         ("DROP FIELD v", ["m,v=a v=1,w=2 1", "m,k=b v=1 1"], ["m,v=a w=2 1"]),
         ("DROP FIELD v", ["m v=1 1", "n v=1 1"], ["n v=1 1"]),
+        ("RENAME TAG k VALUE 'b' TO 'a'", *replaced([*MARKED, "m,k=b v=5 3000000000"], "k=b", "k=a")),
+        ("RENAME TAG k VALUE 'a' TO 'b'", *replaced([*EXTREMES, "m,k=b v=5 0"], "k=a", "k=b")),
+        ("RENAME TO n", *replaced([*TYPES, f"n v=3i {HOUR_NS + 1}", f'n w="a" {3 * HOUR_NS + 1}'], "m ", "n ")),
         ("RENAME TAG k TO j", *replaced(MARKED, "k=", "j=")),
         ("RENAME TAG k TO j", *replaced(EXTREMES, "k=", "j=")),
         ('RENAME TAG v TO "a ,="', ["m,k=b,v=a v=1 1", "m v=2 1"], [r"m,a\ \,\==a,k=b v=1 1", "m v=2 1"]),
@@ -102,7 +105,8 @@ def test_rejected_statement_changes_nothing(node: Node) -> None:
         "RENAME TAG k TO w": 'already has a field "w"',
         "RENAME TAG v TO x": "tag key not found",
         f"RENAME TAG k TO {'y' * 40_000}": "series key would exceed",
-        "RENAME TAG k VALUE 'a' TO 'b'": "already has the value 'b'",
+        "RENAME TAG k VALUE 'a' TO 'a'": "must differ",
+        "RENAME TO m": "must differ",
         "RENAME TAG k VALUE 'c' TO 'd'": "tag value not found",
         "RENAME TAG k VALUE '' TO 'd'": "must not be empty",
         r"RENAME TAG k VALUE 'a' TO 'd\\'": "backslash",
