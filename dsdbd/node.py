@@ -188,7 +188,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
         ReplicationFactor(node, storage, detector, services.repair),
         Balancer(services),
         DroppedCleanup(node, storage, detector),
-        Downsampling(node, detector),
+        Downsampling(services),
         Votes(node, detector, services.voters),
         Removals(node, detector, services.membership),
     ]

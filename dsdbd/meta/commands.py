@@ -339,11 +339,15 @@ class AnnounceSummaries(_Command, frozen=True):
 
 
 class RevertDownsampling(_Command, frozen=True):
-    """Replace the downsampled group ``id`` with its retained raw points, and keep the rule. Needs feature level 8."""
+    """Replace the downsampled group ``id`` with its retained raw points, and keep the rule. Needs feature level 8.
+
+    With ``keeps_shards``, a group whose raw points are gone becomes an ordinary group that contains summaries.
+    """
 
     database: str
     policy: str
     id: Int64
+    keeps_shards: bool = False
 
 
 class PruneShardGroups(_Command, frozen=True):

@@ -18,18 +18,18 @@ import structlog
 
 from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, TOLERANCE_NS, StableClock
 from dsdbd.cluster.health import NOTICE, WARN, Check
+from dsdbd.coordinator.downsampling.reopening import reopen_backfilled_groups, restore_raw_points
 from dsdbd.coordinator.downsampling.requests import run_step
 from dsdbd.errors import DSDBError, Unavailable
-from dsdbd.meta.commands import FinishDownsampling, FreeDropped, RevertDownsampling, StartDownsampling
-from dsdbd.meta.state.downsampling import due_groups, find_attempt, premature_groups, retained_groups
+from dsdbd.meta.commands import FinishDownsampling, FreeDropped, StartDownsampling
+from dsdbd.meta.state.downsampling import due_groups, find_attempt, premature_groups
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.system.clock import elapsed_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import Database, RetentionPolicy, Shard, ShardGroup
 
 log = structlog.get_logger("downsampling")
@@ -46,9 +46,10 @@ class Downsampling(LeaderJob):
     name = "downsampling"
     _counters = ("groupsDownsampled",)
 
-    def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
+    def __init__(self, services: Services) -> None:
+        self._services, node = services, services.node
         check_interval_s = node.config.retention.check_interval_s
-        super().__init__(node, detector, min(_INTERVAL_S, check_interval_s))
+        super().__init__(node, services.detector, min(_INTERVAL_S, check_interval_s))
         self._idle_s = min(_IDLE_S, check_interval_s)
         self._settle_s = min(CLOCK_SETTLE_S, check_interval_s / 2)
         self._stable_clock = StableClock()
@@ -57,6 +58,12 @@ class Downsampling(LeaderJob):
         self._retries: dict[int, tuple[int, float]] = {}
         """The number of failed attempts for each shard group, and the monotonic time of its next attempt."""
         node.health.register(self._checks)
+
+    async def run(self) -> None:
+        """Run the leader's job, and on every node watch for large backfills, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(super().run())
+            group.create_task(reopen_backfilled_groups(self._services))
 
     async def _pause(self, pause_s: float) -> None:
         if (now_ns := self._detector.agreed_now_ns()) is not None:
@@ -97,7 +104,9 @@ class Downsampling(LeaderJob):
             await self.propose(FreeDropped(abandoned))
         for database, policy, group in self._premature():
             with contextlib.suppress(DSDBError):  # The summaries remain until the raw points are known to be complete.
-                await self._revert(database, policy, group)
+                self._require_upgraded()
+                await restore_raw_points(self._node, database.name, policy.name, group)
+                log.warning("downsampling undone: the clock was ahead", database=database.name, group=group.source_id)
         due = list(self._due())
         ids = {group.id for _, _, group in due}
         self._reasons = {one: reason for one, reason in self._reasons.items() if one in ids}
@@ -124,15 +133,6 @@ class Downsampling(LeaderJob):
             else:
                 self.counters["groupsDownsampled"] += 1
                 log.info("shard group downsampled", database=database.name, policy=policy.name, group=group.id)
-
-    async def _revert(self, database: Database, policy: RetentionPolicy, group: ShardGroup) -> None:
-        self._require_upgraded()
-        for raw in retained_groups(self._node.metadata.state, [group]):
-            for shard in raw.shards:
-                for owner in shard.owners:
-                    await run_step(self._node, owner, "inspect", shard.id)
-            await self._node.metadata.propose(RevertDownsampling(database.name, policy.name, group.id))
-            log.warning("downsampling undone: the clock was ahead", database=database.name, group=raw.id)
 
     def _require_upgraded(self) -> None:
         if self._node.metadata.state.feature_level < 8:

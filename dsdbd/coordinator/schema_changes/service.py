@@ -108,7 +108,7 @@ class SchemaChanges:
         try:
             committed = replace(change, version=await self.fence.choose_version())
             edit, state = edit_of(statement), self._node.metadata.state
-            times = WriteTimes(edit, lookups.database(state, database).finished_changes)
+            times = WriteTimes(edit, lookups.database(state, database).finished_changes, state)
             groups, is_merge = await self._rewriter(database, edit, committed.version, cancelled).check(times)
             committed = replace(committed, is_merge=is_merge)
             if state.feature_level >= 4:

@@ -11,19 +11,21 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.coordinator.schema_changes.edits import DropField, FieldEdit
+from dsdbd.meta.state.downsampling import retained_groups
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from dsdbd.coordinator.schema_changes.edits import Edit
-    from dsdbd.meta.state import SchemaChange, ShardGroup
+    from dsdbd.meta.state import MetaState, SchemaChange, ShardGroup
     from dsdbd.model.columns import Int64s, Points
 
 
 class WriteTimes:
     """Collects the newest write versions while a schema change checks the stored rows."""
 
-    def __init__(self, edit: Edit, finished: Sequence[SchemaChange]) -> None:
+    def __init__(self, edit: Edit, finished: Sequence[SchemaChange], state: MetaState) -> None:
+        self._state = state
         self._edit = edit
         self._originals = {one.version: one.newest_copied for one in finished}
         self._original_summaries = {one.version: one.newest_summary for one in finished}
@@ -33,13 +35,20 @@ class WriteTimes:
 
     def add(self, group: ShardGroup, points: Points) -> None:
         """Record a batch of a shard group's rows."""
+        if group.downsampled_ns:
+            self._add(group, points, is_summary=True)
+        # Only the retained raw points tell later writes from the rows that downsampling wrote.
+        if not group.downsampled_ns or not retained_groups(self._state, [group]):
+            self._add(group, points, is_summary=False)
+
+    def _add(self, group: ShardGroup, points: Points, *, is_summary: bool) -> None:
         edit = self._edit
-        newest = self._summarized if group.downsampled_ns else self._copied
-        originals = self._original_summaries if group.downsampled_ns else self._originals
+        newest = self._summarized if is_summary else self._copied
+        originals = self._original_summaries if is_summary else self._originals
         for part in [points] if isinstance(edit, FieldEdit) else edit.apply(points):
             assert part.versions is not None
             newest[group.id] = max(newest.get(group.id, 0), _newest(part.versions, originals))
-            if isinstance(edit, DropField) and not group.downsampled_ns:
+            if isinstance(edit, DropField) and not is_summary:
                 self._dropped = max(self._dropped, _newest(part.versions[edit.rows_with_field(part)], originals))
 
     def recorded_in(self, change: SchemaChange, group_ids: Iterable[int]) -> SchemaChange:

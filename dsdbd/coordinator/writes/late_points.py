@@ -8,8 +8,10 @@ too, as they receive deletes and schema changes. UNDROP and point-in-time restor
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
 import numpy as np
 from msgspec.structs import replace
 
@@ -69,12 +71,14 @@ def are_late(points: Sequence[Points], policy: RetentionPolicy) -> bool:
     return policy.raw_from_ns is not None and bool((times_of(points) < policy.raw_from_ns).any())
 
 
-class LatePoints(NamedTuple):
+class LatePoints(msgspec.Struct):
     """Checks the writes for which ``has_summaries`` or ``are_late`` is true."""
 
     node: LocalNode
     detector: FailureDetector
     cluster: ClusterReader
+    backfills: dict[int, tuple[int, float]] = {}
+    """The raw values written to each downsampled group since startup, and the time of the last, by first shard ID."""
 
     async def admit(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points], *, is_restore: bool
@@ -101,6 +105,8 @@ class LatePoints(NamedTuple):
             collisions = await asyncio.to_thread(collisions_within, tables)
         collisions += await self._collisions(database, policy, tables, intervals, is_restore=is_restore)
         tables, dropped = await asyncio.to_thread(_without_rows, tables, collisions) if collisions else (tables, [])
+        for shard_id, values in (await run_or_offload(count_rows(tables), _raw_values, tables, policy)).items():
+            self.backfills[shard_id] = self.backfills.get(shard_id, (0, 0))[0] + values, time.monotonic()
         retained = retained_groups(self.node.metadata.state, groups)
         again = await asyncio.to_thread(_rows_in, tables, retained) if retained else []
         if copies and again:
@@ -175,6 +181,17 @@ def _copied_intervals(points: Sequence[Points], policy: RetentionPolicy) -> set[
     for name in {name for name, _, _ in columns_of(points)}:
         keys.update(policy.schema.get(name) or ())
     return set(map(interval_of, keys)) - {0}
+
+
+def _raw_values(tables: Sequence[Points], policy: RetentionPolicy) -> dict[int, int]:
+    """Estimate the values that could be summarized in each downsampled group, by the ID of its first shard."""
+    rule, groups = policy.downsampling, policy.shard_groups
+    raw = [one for one in tables if rule and not rule.exempts(one.measurement) and not may_have_summaries(one.fields)]
+    if not raw:
+        return {}
+    widths = np.repeat([len(one.fields) for one in raw], list(map(len, raw)))
+    counts = np.bincount(group_positions(times_of(raw), groups), widths)
+    return {groups[at].shards[0].id: int(counts[at]) for at in np.flatnonzero(counts) if groups[at].downsampled_ns}
 
 
 def _end_of_summaries(tables: Sequence[Points]) -> int | None:

@@ -98,9 +98,15 @@ class SummaryCheck:
                     return self._may_be(is_between, True)
                 # An extreme is not stored if it equals the last value.
                 return _any(Op(op, FieldLeaf(one), value) for one in (name, *self._states(["min", "max"], [name])))
-        if not outcome:
-            return Lit(True)
-        return _has_operand(condition) if any(_operands(condition)) else condition
+        return _any([Op("=", condition, Lit(outcome)), *(self._varies(one.name) for one in _operands(condition))])
+
+    def _varies(self, field: str) -> Expr:
+        """Return a filter for the summaries whose points may not all have the last value."""
+        is_string, is_constant = (
+            _has_operand(FieldLeaf(state_field(state, field, FieldType.STRING))) for state in ("count", "steps")
+        )
+        extremes = [_has_operand(FieldLeaf(name)) for name in self._states(["min", "max"], [field])]
+        return _any([Op("AND", is_string, Op("=", is_constant, Lit(False))), *extremes])
 
     def _reject(self, batches: Sequence[Any]) -> None:
         self._require_whole(batches, is_undecided=True)

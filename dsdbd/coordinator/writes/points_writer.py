@@ -134,7 +134,7 @@ class PointsWriter:
         self.replicas = replicas
         self._field_types = field_types
         self.partitions = partitions
-        self._late = late
+        self.late = late
         self._forward = forward
         self.stats = replicas.stats
         self._started_s = time.monotonic()
@@ -255,7 +255,7 @@ class PointsWriter:
             policy, points, dropped, is_copy = await self._storable(write, policy, finished)
             late = None
             if points and (is_copy or are_late(points, policy)):
-                late = await self._late.admit(database, policy, points, is_restore=not is_new)
+                late = await self.late.admit(database, policy, points, is_restore=not is_new)
                 policy, points = late.policy, late.points
                 dropped += late.dropped
             if not points or (dropped and write.kind is _Kind.COMBINED):

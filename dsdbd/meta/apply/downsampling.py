@@ -20,6 +20,7 @@ from dsdbd.meta.show_tables import duration_text
 from dsdbd.meta.state import DownsamplingRule, DroppedKind, Shard
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.downsampling import attempts, find_attempt, retained_groups
+from dsdbd.meta.state.lookups import shards_of
 from dsdbd.meta.state.shard_group_times import DAY_NS
 
 if TYPE_CHECKING:
@@ -140,15 +141,23 @@ def announce_summaries(state: MetaState, command: AnnounceSummaries, _context: C
 
 
 def revert_downsampling(state: MetaState, command: RevertDownsampling, context: Context) -> Applied:
-    """Make the retained raw points of one shard group live again."""
+    """Turn a downsampled shard group into an ordinary one."""
     database, policy = require_policy(state, command.database, command.policy)
     require_no_schema_change(state, database.name)
     summaries = tuple(group for group in policy.shard_groups if group.id == command.id)
     raw = next(iter(retained_groups(state, summaries)), None)
-    if raw is None:
+    if not summaries or (raw is None) != command.keeps_shards:
         raise _cancelled()
-    state = with_raw_groups(state, {raw.id: None})
-    state = retain_hidden(state, context, _MIN_KEEP_NS, database, with_groups_only(policy, summaries))
+    if raw is None:
+        raw = replace(summaries[0], downsampled_ns=0, source_id=0)
+    elif any(
+        one.kind is DroppedKind.SHARD and next(shards_of(one.content)).group.source_id == raw.id
+        for one in state.dropped
+    ):
+        raise Refusal("downsampling_cancelled", "the raw points include those of a dropped shard")
+    else:
+        state = with_raw_groups(state, {raw.id: None})
+        state = retain_hidden(state, context, _MIN_KEEP_NS, database, with_groups_only(policy, summaries))
     groups = tuple(raw if group.id == command.id else group for group in policy.shard_groups)
     return with_database(state, with_policy(database, replace(policy, shard_groups=groups))), None
 

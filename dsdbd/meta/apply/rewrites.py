@@ -46,7 +46,7 @@ def _rewrites_of(state: MetaState, command: object, value: object) -> Iterator[R
                     yield _of_group(RewriteKind.DROP, place.database.name, place.policy.name, place.group)
         case commands.FinishDownsampling() if attempt := find_attempt(state, command.id):
             yield _of_group(RewriteKind.DOWNSAMPLING, attempt.database.name, attempt.policy.name, attempt.source)
-        case commands.RevertDownsampling():
+        case commands.RevertDownsampling(keeps_shards=False):
             for group in lookups.policy(state, command.database, command.policy).shard_groups:
                 if group.id == command.id:
                     yield _of_group(RewriteKind.DOWNSAMPLING, command.database, command.policy, group)

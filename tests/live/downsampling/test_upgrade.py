@@ -27,3 +27,26 @@ def test_clause_waits_until_every_node_is_upgraded(cluster):
     wait_until(lambda: "error" not in str(nodes[0].query(statement)), "the clause is accepted", 60, 0.2)
     history.wait_finished(*nodes)
     assert_equal_to_raw(nodes[1])
+
+
+def test_late_writes_wait_for_the_last_node_of_0_3_0(cluster):
+    first, second = nodes = cluster.grow(2, environ=released_environ("0.3.0"), settings=history.SETTINGS)
+    history.create(first, 2)
+    history.write_regular(first)
+    history.downsample(*nodes)
+
+    def write(key):
+        return first.write(f"{key} v=1 {history.START}", db="d", precision="s")
+
+    def upgrade(node):
+        node.stop()
+        node.environ = {}
+        node.start()
+        cluster.leader()
+
+    upgrade(first)
+    response = write("m,host=new")
+    assert (response.status, b"upgrade the remaining nodes" in response.body) == (503, True), response.body
+    upgrade(second)
+    wait_until(lambda: write("m,host=new").status == 204, "the new series is accepted", 60, 0.2)
+    wait_until(lambda: write("m,host=a").status == 400, "the summarized series is rejected", 60, 0.2)

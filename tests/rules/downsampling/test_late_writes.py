@@ -61,6 +61,10 @@ def assert_collides(node, line, database="d"):
     assert (response.status, b"downsampled time range" in response.body) == (400, True), response.body
 
 
+def purge_raw_points(node):
+    node.rows(f"DROP DROPPED {node.rows('SHOW DROPPED')[0][0]}")
+
+
 def scope(node, database="d"):
     return "-host", node.address, "-database", database
 
@@ -213,6 +217,41 @@ def test_backups_have_the_points_written_after_downsampling(cluster, tmp_path, i
         assert is_close(totals(node, name), expected)
 
 
+@pytest.mark.slow
+def test_restore_reports_late_points_that_a_rename_has_made_inseparable(cluster, tmp_path):
+    (node,) = downsampled(cluster)
+    purge_raw_points(node)
+    must_run("backup", *scope(node), tmp_path / "backups")
+    moment = now()
+    history.write(node, [f"m,host=a v=1 {FREE}"])
+    node.rows("ALTER MEASUREMENT m RENAME TO n", db="d")
+    must_run("backup", *scope(node), tmp_path / "backups")
+    done = run("restore", *scope(node), "-at", moment, "-newdb", "past", tmp_path / "backups")
+    assert "together with later points" in done.output
+    assert_equal_to_raw(node, "past")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_raw_points", [True, False])
+def test_large_backfill_is_downsampled_too(cluster, has_raw_points):
+    nodes = node, _ = downsampled(cluster, 2, 2)
+    if not has_raw_points:
+        purge_raw_points(node)
+    write_both(node, [line for host in range(18) for line in dense(f"n,host={host}", seed=host)])
+    before = node.rows("SHOW SHARD GROUPS")
+    wait_until(lambda: node.rows("SHOW SHARD GROUPS") != before, "the group is reopened", 60, 0.5)
+    cluster.barrier()
+    history.wait_finished(*nodes)
+    assert_collides(node, f"n,host=0 v=99 {START + 5}")
+    assert_equal_to_raw(node)
+    if has_raw_points:
+        assert_undrop_is_exact(node)
+    else:
+        node.rows("UNDROP RETENTION POLICY autogen ON d")
+        assert_collides(node, f"m,host=a v=99 {START + 5}")
+        assert_equal_to_raw(node)
+
+
 def test_present_gets_its_raw_points_back_when_the_clock_is_corrected(cluster):
     (node,) = loaded(cluster)
     recent = int(time.time()) - 16 * HOUR
@@ -262,3 +301,15 @@ def test_deletes_remove_raw_points_and_whole_summaries(cluster):
         assert_equal_to_raw(node)
     write_both(node, [f"m,host=a v=1 {START + 5}"])
     assert_undrop_is_exact(node)
+
+
+def test_delete_by_string_needs_summaries_that_are_known_to_be_constant(cluster):
+    (node,) = cluster.grow(1)
+    history.create(node)
+    summary = "__summary_rows_3600s__=9i,__summary_count_string__s=9i,__summary_firstage_string__s=8i"
+    constant = f'{summary},__summary_steps_string__s="constant"'
+    rows = [f'k=a s="on",{constant}', f'k=b s="off",{constant}', f'k=c s="off",{summary}']
+    history.write(node, [f"m,{row} {START + 1}" for row in rows])
+    assert "series m,k=c is downsampled" in result(node, "DELETE FROM m WHERE s = 'on'")["error"]
+    node.rows("DELETE FROM m WHERE s = 'on' AND k != 'c'", db="d")
+    assert node.rows("SHOW SERIES", db="d") == [["m,k=b"], ["m,k=c"]]
