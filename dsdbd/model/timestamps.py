@@ -61,7 +61,8 @@ def parse_time(text: str, zone: tzinfo | None = None) -> int:
     except ValueError:
         raise ValueError("invalid timestamp string") from None
     moment = moment.replace(tzinfo=_zone_of(match["zone"], zone))
-    if match["zone"] is None and zone is not None:
+    # A date is the start of its day, as in ``midnight``. Go can resolve a skipped midnight to the previous day.
+    if match["zone"] is None and zone is not None and (moment.hour or moment.minute or moment.second):
         moment = _as_go_resolves(moment.replace(tzinfo=UTC), zone)
     return _whole_seconds(moment) * 1_000_000_000 + int((match["fraction"] or "").ljust(9, "0"))
 

@@ -9,7 +9,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from dsdbd.model.columns import Int64s
+from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.time_zones import SECOND_NS
 
@@ -71,3 +71,22 @@ class CalendarBuckets(msgspec.Struct, frozen=True):
         whole, lengths = np.diff(numbers), ends - starts
         # Within a bucket, subtract before dividing, so that short distances remain precise.
         return np.where(whole == 0, np.diff(times_ns) / lengths[1:], whole + np.diff((times_ns - starts) / lengths))
+
+
+class ValueTime(msgspec.Struct, frozen=True):
+    """The moment that an aggregate stands for, as a fraction of its bucket's part from ``min_ns`` to ``max_ns``.
+
+    The fraction depends on whether the values are ``rising`` or ``falling``: a rising maximum is at the bucket's end.
+    """
+
+    calendar: CalendarBuckets
+    rising: float
+    falling: float
+    min_ns: int
+    max_ns: int
+
+    def elapsed_ns(self, times_ns: Int64s, is_rising: Bools) -> NDArray[np.float64]:
+        """Return the time from the value in each timestamp's bucket to the value in the next timestamp's bucket."""
+        _, starts, ends = self.calendar.locate(times_ns)
+        starts, ends = np.maximum(starts, self.min_ns), np.minimum(ends - 1, self.max_ns) + 1
+        return np.diff(starts) + np.where(is_rising, self.rising, self.falling) * np.diff(ends - starts)

@@ -19,8 +19,8 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.calendar_buckets import CalendarBuckets
-from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, uniform_offset, zone_offsets
+from dsdbd.query.calendar_buckets import CalendarBuckets, ValueTime
+from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, day_start, has_local_days, uniform_offset, zone_offsets
 
 
 class Lit(msgspec.Struct, tag="lit", array_like=True, frozen=True):
@@ -124,6 +124,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
         lead: The number of buckets before the time range that the transformations need for their first value. It is -1
             in plans from earlier versions, which assume one bucket per transformation.
         any_type: True if ``count`` also counts values that cannot be converted to the type of ``ref``.
+        input_time: The moment that the input values stand for, if a subquery has grouped them by months.
     """
 
     function: str
@@ -134,6 +135,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
     seed: int = 0
     lead: int = -1
     any_type: bool = False
+    input_time: ValueTime | None = None
 
     @property
     def lead_buckets(self) -> int:
@@ -281,6 +283,10 @@ class SelectPlan(msgspec.Struct, frozen=True):
         moved_ns = time_ns + by_ns
         if not self.timezone or not by_ns:
             return moved_ns
+        if has_local_days(self.interval_ns, self.timezone):
+            grid, past = (self.interval_ns, self.offset_ns, self.timezone), int(by_ns > 0)
+            if day_start(time_ns + past, 0, *grid) == time_ns + past:  # A day does not always start at 00:00.
+                return day_start(time_ns + past, by_ns // self.interval_ns, *grid) - past
         before, after = zone_offsets(self.timezone, np.array([time_ns, moved_ns])).tolist()
         return moved_ns + (before - after if abs(before - after) < self.interval_ns else 0)
 

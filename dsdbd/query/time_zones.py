@@ -30,7 +30,7 @@ _STEP_S = 3 * 86_400
 No time zone has ever changed its offset and changed it back within this time.
 """
 _CACHED_BLOCKS = 1024
-_CANDIDATES = 4096
+_DAY_S = 86_400
 _INT64_LIMIT = 1 << 63
 
 
@@ -130,18 +130,60 @@ def is_aligned(name: str, first_s: int, last_s: int, step_s: int) -> bool:
     return not (offsets % step_s).any() and not (changes % step_s).any()
 
 
+def has_local_days(interval_ns: int, name: str) -> bool:
+    """Return True for buckets of at least a day in a time zone, which start when its clock first reaches their time."""
+    return bool(name) and interval_ns >= _DAY_S * SECOND_NS
+
+
+def day_numbers(times_ns: Int64s, interval_ns: int, offset_ns: int, name: str) -> Int64s:
+    """Return the number of each timestamp's bucket, if ``has_local_days``. Setting the clock back never lowers it."""
+    times_s = times_ns // SECOND_NS
+    changes, offsets = _changes_around(name, times_s)
+    span = np.searchsorted(changes, times_s, side="right") - 1
+    reached_s = changes[span] + offsets[np.maximum(span - 1, 0)]
+    is_repeated = times_s + offsets[span] < reached_s
+    local_ns = np.where(is_repeated, reached_s * SECOND_NS - 1, times_ns + offsets[span] * SECOND_NS)
+    return (local_ns - offset_ns) // interval_ns
+
+
+def day_starts(numbers: Int64s, interval_ns: int, offset_ns: int, name: str) -> Int64s:
+    """Return the start of each bucket that ``day_numbers`` has numbered."""
+    local_ns = numbers * interval_ns + offset_ns
+    local_s = local_ns // SECOND_NS
+    changes, offsets = _changes_around(name, local_s)
+    span = np.searchsorted(np.maximum.accumulate(changes[1:] + offsets[:-1]), local_s, side="right")
+    is_skipped = local_s - offsets[span] < changes[span]
+    return np.where(is_skipped, changes[span] * SECOND_NS, local_ns - offsets[span] * SECOND_NS)
+
+
+def day_start(time_ns: int, shift: int, interval_ns: int, offset_ns: int, name: str) -> int:
+    """Return the start of the bucket that is ``shift`` buckets after a timestamp's bucket, if ``has_local_days``."""
+    if max(abs(time_ns), abs(time_ns + shift * interval_ns)) + 3 * interval_ns >= _INT64_LIMIT:
+        return time_ns - (time_ns - offset_ns) % interval_ns + shift * interval_ns  # Local time could overflow.
+    grid = interval_ns, offset_ns, name
+    return int(day_starts(day_numbers(np.array([time_ns]), *grid) + shift, *grid)[0])
+
+
+def _changes_around(name: str, times_s: Int64s) -> tuple[Int64s, Int64s]:
+    return _offset_changes(name, int(times_s.min()) - 2 * _DAY_S, int(times_s.max()) + 2 * _DAY_S)
+
+
 def bucket_bounds(
     times_ns: Int64s, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
 ) -> tuple[Int64s, Int64s]:
     """Return the start and the exclusive end of each timestamp's bucket. An empty ``name`` means UTC.
 
-    As in InfluxDB 1.x, a local bucket that contains an offset transition is shorter or longer than the interval, and a
-    bucket start is only moved by less than one interval. When the clock is set back, a timestamp's bucket may start
-    inside the previous bucket. In ascending order, the timestamp then belongs to the previous bucket.
+    A local bucket that contains an offset transition is shorter or longer than the interval. Intervals of less than a
+    day follow InfluxDB 1.x: a bucket start is only moved by less than one interval. When the clock is set back, a
+    timestamp's bucket may start inside the previous bucket, to which the timestamp then belongs in ascending order.
     """
     if not name:
         starts = (times_ns - offset_ns) // interval_ns * interval_ns + offset_ns
         return starts, starts + interval_ns
+    if has_local_days(interval_ns, name) and len(times_ns):
+        grid = interval_ns, offset_ns, name
+        numbers = day_numbers(times_ns, *grid)
+        return day_starts(numbers, *grid), day_starts(numbers + 1, *grid)
     starts, ends = _local_bucket_bounds(times_ns, interval_ns, offset_ns, name)
     if ascending:
         early, until = _local_bucket_bounds(starts - 1, interval_ns, offset_ns, name)
@@ -201,31 +243,15 @@ def _local_bucket_bounds(times: Int64s, interval_ns: int, offset_ns: int, name: 
     return starts, np.where(holds & (np.abs(moved) < interval_ns), ends + moved, ends)
 
 
-def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str) -> Int64s:
-    """Return all bucket starts from ``first_ns``, which must itself be a bucket start, up to ``last_ns``."""
+def list_bucket_starts(
+    first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
+) -> Int64s:
+    """Return the starts of all buckets that overlap an inclusive time range, in ascending order."""
     if first_ns > last_ns:
         return np.zeros(0, dtype=np.int64)
-    if uniform_offset(first_ns, last_ns, interval_ns, 0, name) is not None:
-        return _steps(first_ns, last_ns, interval_ns)
-    parts: list[Int64s] = []
-    at = first_ns
-    offset = int(zone_offsets(name, np.array([at]))[0])
-    while at <= last_ns:
-        steps = min(_CANDIDATES, (last_ns - at) // interval_ns + 1)
-        starts = at + np.arange(steps + 1, dtype=np.int64) * interval_ns
-        offsets = zone_offsets(name, starts[1:] - 1)
-        changed = np.flatnonzero(offsets != offset)
-        if len(changed) == 0:
-            parts.append(starts[:-1])
-            at = int(starts[-1])
-            continue
-        place = int(changed[0])
-        parts.append(starts[: place + 1])
-        at, moved = int(starts[place + 1]), offset - int(offsets[place])
-        at += moved if abs(moved) < interval_ns else 0
-        offset = int(offsets[place])
-    every: Int64s = np.concatenate(parts)
-    return every[: int(np.searchsorted(every, last_ns, side="right"))]
+    if (uniform_ns := uniform_offset(first_ns, last_ns, interval_ns, offset_ns, name)) is not None:
+        return _steps(first_ns - (first_ns - uniform_ns) % interval_ns, last_ns, interval_ns)
+    return np.unique(bucket_boundaries(first_ns, last_ns, interval_ns, offset_ns, name, ascending=ascending)[1])
 
 
 def local_times_and_suffixes(name: str, times_ns: Int64s) -> tuple[Int64s, Any]:

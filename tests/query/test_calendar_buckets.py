@@ -80,11 +80,45 @@ FIRST_QUARTER = "FROM m WHERE time >= '2024-01-01' AND time <= '2024-04-01' GROU
     [
         ("integral(v, 1d)", [31, 29, 31]),
         ("elapsed(sum(v), 1d)", [31, 29, 31]),
-        ("derivative(sum(v), 1d)", [-2 / 31, 2 / 29, -30 / 31]),
+        ("derivative(sum(v), 1d)", pytest.approx([-2 / 30, 2 / 30, -30 / 15.5])),
     ],
 )
 def test_explicit_units_use_the_real_length_of_a_month(call: str, expected: list[float]) -> None:
     assert [value for _, value in rows(f"SELECT {call} {FIRST_QUARTER}", DAILY)] == expected
+
+
+METER = [("a", month_start(612) + n * DAY // 4, 6.0 * n) for n in range(4 * 1600)]
+RATES = (
+    *(f"derivative({call}(v), 1d) FROM m {{where}} {{by}}" for call in ("first", "last", "min", "max", "mean")),
+    "derivative(percentile(v, 90), 1d) FROM m {where} {by}",
+    "derivative(last(v), 1d) FROM m {where} {by} fill(previous)",
+    "derivative(x, 1d) FROM (SELECT last(v) + 1 AS x FROM m {by}) {where}",
+    "derivative(y, 1d) FROM (SELECT x AS y FROM (SELECT max(v) AS x FROM m {by})) {where}",
+    "derivative(sum(x), 1d) FROM (SELECT last(v) AS x FROM m GROUP BY h) {where} {by}",
+    "derivative(last(x), 1d) FROM (SELECT first(v) AS x FROM m {by}) {where} {by}",
+    "derivative(last(x), 1d) FROM (SELECT last(v) AS x FROM m GROUP BY time(1mo)) {where} {by}",
+)
+
+
+@pytest.mark.parametrize("rate", RATES)
+@pytest.mark.parametrize(("interval", "sign"), [("1mo", 1), ("1mo", -1), ("1y", 1)])
+def test_steady_meter_has_a_steady_rate(rate: str, interval: str, sign: int) -> None:
+    text = rate.format(where="WHERE time >= '2022-01-01' AND time < '2023-03-11'", by=f"GROUP BY time({interval})")
+    points = [(host, time, sign * value) for host, time, value in METER]
+    for order, expected in (("ASC", 24 * sign), ("DESC", -24 * sign)):
+        found = [value for _, value in rows(f"SELECT {text} ORDER BY time {order}", points)]
+        assert found
+        assert found == pytest.approx([expected] * len(found), rel=0.02 if "percentile" in rate else 1e-9)
+
+
+def test_rate_of_monthly_readings_uses_their_times() -> None:
+    readings = [("a", month_start(648) + day * DAY, 24.0 * day) for day in (14, 33, 88)]
+    assert [value for _, value in rows(f"SELECT derivative(last(v), 1d) {FIRST_QUARTER}", readings)] == [24, 24]
+
+
+def test_running_total_is_at_the_end_of_its_month() -> None:
+    totals = "SELECT cumulative_sum(sum(v)) AS x FROM m WHERE time < '2025-01-01' GROUP BY time(1mo)"
+    assert [value for _, value in rows(f"SELECT derivative(x, 1d) FROM ({totals})", DAILY)] == [1] * 11
 
 
 def test_transformation_reads_the_whole_previous_month() -> None:

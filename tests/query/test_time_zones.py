@@ -77,7 +77,7 @@ def test_buckets_contain_their_timestamps_and_do_not_overlap(
 @pytest.mark.parametrize("hours", [24, 168])
 def test_days_start_at_midnight_across_dst_transitions(zone: str, hours: int) -> None:
     first, _ = bucket_bounds(np.array([1_546_300_800 * S]), hours * HOUR, 0, zone)
-    starts = list_bucket_starts(int(first[0]), 1_577_836_800 * S, hours * HOUR, zone)
+    starts = list_bucket_starts(int(first[0]), 1_577_836_800 * S, hours * HOUR, 0, zone)
     local = starts + zone_offsets(zone, starts)
     assert len(starts) in (365, 366, 53)
     if zone != "Africa/Cairo":

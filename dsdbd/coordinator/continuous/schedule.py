@@ -9,7 +9,6 @@ interval.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
 from typing import NamedTuple
 
 import msgspec
@@ -24,10 +23,7 @@ from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.calendar_buckets import CalendarBuckets
 from dsdbd.query.plan.validation import group_by_time
-from dsdbd.query.time_zones import bucket_bounds, zone_offsets
-
-Zone = Callable[[int], int]
-"""A function that returns a time zone's UTC offset at a given UTC time, both in nanoseconds."""
+from dsdbd.query.time_zones import bucket_bounds, day_start, has_local_days, zone_offsets
 
 
 class Schedule(msgspec.Struct, frozen=True):
@@ -107,7 +103,7 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     MAX_CONTINUOUS_QUERY_WINDOWS windows. A last run that is more than one run interval in the future, or more than a
     year in the past, is attributed to a wrong clock and ignored.
     """
-    zone = _zone(schedule.zone)
+    zone = schedule.zone
     run_interval_ns, interval_ns, offset_ns = schedule.run_interval_ns, schedule.interval_ns, schedule.offset_ns
     if last_run_ns is not None and not -run_interval_ns <= now_ns - last_run_ns <= run_interval_ns + _MAX_CATCH_UP_NS:
         last_run_ns = None
@@ -153,7 +149,7 @@ def _run_after(schedule: Schedule, time_ns: int) -> Run:
     def progress_at(now_ns: int) -> int:
         if schedule.calendar is not None and not schedule.every_ns:
             return schedule.window_start(now_ns)
-        return _window(now_ns, schedule.run_interval_ns, schedule.offset_ns, _zone(schedule.zone))
+        return _window(now_ns, schedule.run_interval_ns, schedule.offset_ns, schedule.zone)
 
     last_ns = progress_at(time_ns)
     due_ns = _following(schedule, last_ns)
@@ -175,7 +171,7 @@ def _calendar_run(
     if not schedule.every_ns:
         return Run(calendar.start(first), calendar.start(end), calendar.start(end))
     end = max(end, calendar.number(now_ns - schedule.every_ns) + 1)
-    run_ns = _window(now_ns, schedule.every_ns, schedule.offset_ns, _zone(schedule.zone))
+    run_ns = _window(now_ns, schedule.every_ns, schedule.offset_ns, schedule.zone)
     return Run(calendar.start(first), calendar.start(end), run_ns)
 
 
@@ -229,21 +225,23 @@ def _following(schedule: Schedule, last_ns: int) -> int:
     """Return the time of a continuous query's next run, adjusted for any change in the time zone's UTC offset."""
     if schedule.calendar is not None and not schedule.every_ns:
         return schedule.calendar.start(schedule.calendar.number(last_ns) + 1)
-    run_interval_ns, zone = schedule.run_interval_ns, _zone(schedule.zone)
+    run_interval_ns, zone = schedule.run_interval_ns, schedule.zone
+    if has_local_days(run_interval_ns, zone):
+        return day_start(last_ns, 1, run_interval_ns, schedule.offset_ns, zone)
     next_ns = last_ns + run_interval_ns
-    moved = zone(last_ns - 1) - zone(next_ns - 1)
+    moved = _utc_offset(zone, last_ns - 1) - _utc_offset(zone, next_ns - 1)
     return next_ns + moved if abs(moved) < run_interval_ns else next_ns
 
 
-def _window(time_ns: int, length_ns: int, offset_ns: int, zone: Zone) -> int:
+def _window(time_ns: int, length_ns: int, offset_ns: int, zone: str) -> int:
     """Return the start of the window that contains a timestamp, with windows aligned to local time."""
-    here = zone(time_ns)
+    if has_local_days(length_ns, zone):
+        return day_start(time_ns, 0, length_ns, offset_ns, zone)
+    here = _utc_offset(zone, time_ns)
     start_ns = time_ns - (time_ns + here - offset_ns) % length_ns
-    moved = here - zone(start_ns)
+    moved = here - _utc_offset(zone, start_ns)
     return start_ns + moved if abs(moved) < length_ns else start_ns
 
 
-def _zone(name: str) -> Zone:
-    if not name:
-        return lambda _: 0
-    return lambda time_ns: int(zone_offsets(name, np.array([time_ns], dtype=np.int64))[0])
+def _utc_offset(zone: str, time_ns: int) -> int:
+    return int(zone_offsets(zone, np.array([time_ns], dtype=np.int64))[0]) if zone else 0

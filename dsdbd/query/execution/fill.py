@@ -17,7 +17,7 @@ from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
-from dsdbd.query.time_zones import list_bucket_starts
+from dsdbd.query.time_zones import day_numbers, has_local_days, list_bucket_starts
 from dsdbd.system.memory import query_memory
 
 _MAX_COMPILED_ROWS = 16_384
@@ -74,7 +74,8 @@ def _expected_buckets(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table
         if plan.months:
             found.append(plan.calendar.edges(first, last)[:-1])
         else:
-            found.append(list_bucket_starts(first, last, plan.interval_ns, plan.timezone))
+            grid = plan.interval_ns, plan.offset_ns, plan.timezone
+            found.append(list_bucket_starts(low_ns if bounded else first, high_ns, *grid, ascending=plan.ascending))
     return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
 
 
@@ -273,6 +274,8 @@ def _interpolate(
         return column
     if plan.months:
         steps, _, _ = plan.calendar.locate(bucket)
+    elif has_local_days(plan.interval_ns, plan.timezone):
+        steps = day_numbers(bucket, plan.interval_ns, plan.offset_ns, plan.timezone)
     else:
         steps = np.where(bucket < 0, -(-bucket // plan.interval_ns), bucket // plan.interval_ns)
     known_steps = steps[np.flatnonzero(source >= 0)]

@@ -16,7 +16,8 @@ from dsdbd.query.execution.partial_result import PartialResult
 from dsdbd.query.functions import aggregates
 from dsdbd.query.functions.expressions import evaluate, to_column
 from dsdbd.query.functions.selectors import MULTI_POINT_SELECTORS
-from dsdbd.query.functions.transforms import apply_transform
+from dsdbd.query.functions.transforms import POINT_TIME, apply_transform
+from dsdbd.query.functions.value_times import value_time
 from dsdbd.query.logical_plan import CallPlan, FieldLeaf, SelectPlan, Slot, TagLeaf, range_starts
 from dsdbd.query.plan.calls import known_call_type
 from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
@@ -52,7 +53,7 @@ def finish(
     finished, positions = [], []
     for position, (call, table) in enumerate(zip(plan.calls, tables, strict=True)):
         folded = aggregates.partial_form(plan, call) == "states"
-        rows = table if not folded or states is None else _call_table(call, position, states)
+        rows = table if not folded or states is None else _call_table(plan, call, position, states)
         if rows is None or not len(rows):
             continue
         rows = rows if folded else aggregates.finish(plan, call, rows)
@@ -90,10 +91,14 @@ def _table_of_states(states: AggregateStates, columns: Mapping[str, Column]) -> 
     return Table(states.groups, NO_SERIES_KEYS, states.group, states.bucket, states.bucket, no_series, columns)
 
 
-def _call_table(call: CallPlan, position: int, states: AggregateStates) -> Table:
+def _call_table(plan: SelectPlan, call: CallPlan, position: int, states: AggregateStates) -> Table:
     """Return the final values of one aggregate function, omitting the groups and time buckets without a value."""
     value = final_values(call, position, states)
-    rows = _table_of_states(states, {"value": Column(value.type, value.values)})
+    columns = {"value": Column(value.type, value.values)}
+    has_points = call.function in ("first", "last") and plan.fill in ("null", "none") and call.input_time is None
+    if plan.months and call.transforms and has_points:
+        columns[POINT_TIME] = states.columns[f"{position}:time"]
+    rows = _table_of_states(states, columns)
     return rows if value.valid is None else rows.where(value.valid)
 
 
@@ -128,8 +133,8 @@ def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Call
         firsts = [plan.bucket_start(low) if plan.interval_ns else low for low in sequences]
         place = np.searchsorted(firsts, table.time, side="right")
         table = replace(table, group=table.group * (len(sequences) + 1) + place)
-    for transform in call.transforms:
-        table = apply_transform(plan, transform, table, cancelled)
+    for number, transform in enumerate(call.transforms):
+        table = apply_transform(plan, transform, table, cancelled, value_time(plan, call, number))
     return replace(table, group=(table.group // (len(sequences) + 1)).astype(np.int32)) if sequences else table
 
 

@@ -6,9 +6,11 @@ from collections.abc import Callable
 
 import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
+from numpy.typing import NDArray
 
 from dsdbd.model.columns import Bools, Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.query.calendar_buckets import ValueTime
 from dsdbd.query.cancel import never_cancelled
 from dsdbd.query.functions import wide_sums
 from dsdbd.query.functions.holt_winters import forecasts
@@ -17,6 +19,7 @@ from dsdbd.query.logical_plan import SelectPlan, Transform
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
+POINT_TIME = "point_time"
 _SECOND_NS = 1_000_000_000
 _RATES = frozenset({"derivative", "non_negative_derivative"})
 DIFFERENCES = frozenset({"difference", "non_negative_difference", "cumulative_sum"})
@@ -38,19 +41,25 @@ _ONE_POINT_PER_TIME = _RATES | DIFFERENCES - {"cumulative_sum"}
 
 
 def apply_transform(
-    plan: SelectPlan, transform: Transform, table: Table, cancelled: Callable[[], bool] = never_cancelled
+    plan: SelectPlan,
+    transform: Transform,
+    table: Table,
+    cancelled: Callable[[], bool] = never_cancelled,
+    moment: ValueTime | None = None,
 ) -> Table:
     """Apply a transformation to a table. Input and output rows are grouped and in result order.
 
     Rows without a value are dropped. If several points share a timestamp, derivatives and differences use only the
     first. Raises QueryCancelled soon after ``cancelled`` returns True.
+
+    A rate measures time by the column ``POINT_TIME`` if the table has it, else by ``moment``, else by the timestamps.
     """
     value = table.columns["value"]
     if value.valid is not None:
         table = table.where(value.valid)
         value = table.columns["value"]
         value = Column(value.type, value.values)
-        table = table.with_columns({"value": value})
+        table = table.with_columns({**table.columns, "value": value})
     if transform.name in _ONE_POINT_PER_TIME:
         table = table.take(run_starts(table.group, table.time))
     if transform.name == "cumulative_sum":
@@ -61,7 +70,7 @@ def apply_transform(
         return indicator(transform, table)
     if transform.name == "moving_average":
         return _moving_average(table, transform.arg)
-    return _differences(plan, transform, table)
+    return _differences(plan, transform, table, moment)
 
 
 def _same_group(table: Table) -> Bools:
@@ -70,7 +79,7 @@ def _same_group(table: Table) -> Bools:
     return same
 
 
-def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
+def _differences(plan: SelectPlan, transform: Transform, table: Table, moment: ValueTime | None) -> Table:
     if len(table) < 2:
         return table.take(np.zeros(0, dtype=np.int64)).with_columns({"value": _empty(transform, table)})
     keep = _same_group(table)
@@ -83,10 +92,7 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
     elif "difference" in transform.name:
         column = Column(table.columns["value"].type, values[1:] - values[:-1])
     else:
-        if plan.months and not transform.arg:
-            units = plan.calendar.distances(table.time)
-        else:
-            units = elapsed_ns / (transform.arg or plan.interval_ns or _SECOND_NS)
+        units = _elapsed_units(plan, transform, table, moment)
         change = values[1:] - values[:-1]
         if table.columns["value"].type is FieldType.INTEGER:
             change = wide_sums.as_floats(change, values[1:].astype(np.float64) - values[:-1])
@@ -95,6 +101,18 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
     if transform.name.startswith("non_negative"):
         keep = keep & ~(column.values < 0)  # NaN is kept, as in InfluxDB 1.x
     return rows.with_columns({"value": column}).where(keep)
+
+
+def _elapsed_units(plan: SelectPlan, rate: Transform, table: Table, moment: ValueTime | None) -> NDArray[np.float64]:
+    if plan.months and not rate.arg:
+        return plan.calendar.distances(table.time)
+    unit_ns = rate.arg or plan.interval_ns or _SECOND_NS
+    if POINT_TIME in table.columns:
+        return np.diff(table.columns[POINT_TIME].values) / unit_ns
+    if moment is None:
+        return np.diff(table.time) / unit_ns
+    values = table.columns["value"].values
+    return moment.elapsed_ns(table.time, (values[1:] > values[:-1]) == plan.ascending) / unit_ns
 
 
 def _empty(transform: Transform, table: Table) -> Column:

@@ -9,6 +9,8 @@ from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
+from dsdbd.query.calendar_buckets import ValueTime
+from dsdbd.query.functions.value_times import operand_times, with_input_times
 from dsdbd.query.logical_plan import CallPlan, Expr, MathCall, Op, OutputColumn, Ref, SelectPlan, Slot, SourcePlan
 from dsdbd.query.plan.planner import Planner, reject_unsupported
 from dsdbd.query.plan.select_list import simplify_select
@@ -110,7 +112,19 @@ def build_plans(resolved: ResolvedSelect, outer: SelectPlan | None = None) -> Ne
     names = resolved.planner.output_names()
     if outer is not None:
         plan, names = _prune_columns(_push_down_limit(plan, outer), names, outer)
-    return NestedPlan(plan, tuple(build_plans(one, plan) for one in resolved.inner), names)
+    inner = tuple(build_plans(one, plan) for one in resolved.inner)
+    return NestedPlan(with_input_times(plan, _column_times(inner)), inner, names)
+
+
+def _column_times(subqueries: tuple[NestedPlan, ...]) -> dict[str, ValueTime]:
+    """Return the moment that each subquery column stands for, if it is an aggregate of calendar buckets."""
+    found = {}
+    for one in subqueries:
+        inputs = _column_times(one.inner)
+        for name, column in zip(one.output_names, one.plan.columns, strict=True) if inputs or one.plan.months else ():
+            if moment := next(operand_times(one.plan, column.expr, inputs), None):
+                found[name] = moment
+    return found
 
 
 def _push_down_limit(plan: SelectPlan, outer: SelectPlan) -> SelectPlan:

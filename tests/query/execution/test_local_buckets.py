@@ -106,8 +106,8 @@ def test_sparse_rows_with_a_short_interval_do_not_list_every_interval() -> None:
 
 def test_offsets_are_looked_up_per_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     lengths = []
-    look_up = time_zones.zone_offsets
-    monkeypatch.setattr(time_zones, "zone_offsets", lambda zone, at: lengths.append(len(at)) or look_up(zone, at))
+    look_up = time_zones.day_numbers
+    monkeypatch.setattr(time_zones, "day_numbers", lambda at, *grid: lengths.append(len(at)) or look_up(at, *grid))
     times = nanoseconds("2018-12-31T23:00Z") + np.arange(365 * 144) * 10 * MINUTE_NS
     starts, _, _ = split_into_buckets(times, np.array([0]), DAY_NS, 0, "Europe/Berlin")
     assert len(starts) == 365
@@ -116,4 +116,5 @@ def test_offsets_are_looked_up_per_interval(monkeypatch: pytest.MonkeyPatch) -> 
 
 @pytest.mark.parametrize("zone", ["", "Asia/Kolkata"])
 def test_long_ranges_include_their_last_bucket(zone: str) -> None:
-    assert list_bucket_starts(0, 400 * DAY_NS, DAY_NS, zone).tolist() == [day * DAY_NS for day in range(401)]
+    starts = list_bucket_starts(0, 400 * DAY_NS, DAY_NS, 330 * MINUTE_NS if zone else 0, zone)
+    assert starts.tolist() == [day * DAY_NS for day in range(401)]

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.inprocess.cluster import InProcessCluster
+from tests.query.test_local_days import CHANGES, half_hours
 
 pytestmark = pytest.mark.slow
 
@@ -41,3 +42,23 @@ def test_buckets_equal_date_trunc(cluster: InProcessCluster) -> None:
     assert "time(1y)" in str(node.rows(f"EXPLAIN {text}", db="d"))
     node.rows(text.replace("FROM", "INTO years FROM"), db="d")
     assert node.rows("SELECT count, sum, min, max FROM years", db="d", epoch="s") == expected
+
+
+def test_sql_days_with_a_clock_change_at_midnight(cluster: InProcessCluster) -> None:
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d WITH SHARD DURATION 1000d")
+    wrong = []
+    for number, (zone, day) in enumerate(CHANGES):
+        days = half_hours(zone, day)
+        assert node.write("\n".join(f"m{number} v=1 {time}" for one in days for time in one), db="d").status == 204
+        for bucket in (
+            f"date_trunc('day', time AT TIME ZONE '{zone}')",
+            f"date_trunc('day', time, '{zone}')",
+            f"time_bucket(INTERVAL '1 day', time, '{zone}')",
+            f"(time AT TIME ZONE '{zone}')::date",
+        ):
+            text = f"SELECT {bucket}, count(v) FROM m{number} GROUP BY 1 ORDER BY 1"
+            lines = node.get("/sql", db="d", format="csv", q=text).body.splitlines()[1:]
+            if [int(line.split(b",")[1]) for line in lines] != list(map(len, days)):
+                wrong.append((bucket, lines[3:6]))
+    assert not wrong, "\n".join(map(str, wrong))
