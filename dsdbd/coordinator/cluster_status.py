@@ -12,6 +12,7 @@ import msgspec
 from dsdbd.cluster.health import FAIL, PASS, WARN
 from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
 from dsdbd.cluster.membership.messages import BalancingStatus, StatusResponse
+from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
 from dsdbd.coordinator.open_access import notices
 from dsdbd.coordinator.zone_shortages import nodes_without_zone, shortages
@@ -101,7 +102,7 @@ class ClusterStatus:
         )
         leader_addr = node.metadata.leader()
         silent, problems, notes = self._fill_rows(rows, responses, leader_addr, with_activity=with_activity)
-        notes = [*recovery.notices(state, now_ns), *nodes_without_zone(state), *notes]
+        notes = [*recovery.notices(state, now_ns), *nodes_without_zone(state), *backfill_notices(state), *notes]
         problems += [check.message for check in node.health.failed() if not rows]
         down = {row["data_id"] for row in rows.values() if row["state"] == "down" and row["data_id"] is not None}
         shards = count_shards(state, down, {row["data_id"] for row in rows.values() if row["paused_s"]})

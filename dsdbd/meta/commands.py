@@ -544,6 +544,21 @@ class RecordContinuousQueryRuns(_Command, frozen=True):
     runs: tuple[ContinuousQueryRun, ...]
 
 
+class RecordMissedWindows(_NamedInDatabase, frozen=True):
+    """Record that a time range of a continuous query needs a backfill. Needs feature level 8."""
+
+    start_ns: Int64
+    end_ns: Int64
+
+
+class RecordBackfill(_NamedInDatabase, frozen=True):
+    """Forget the missed windows in a time range that were recorded up to a Raft index. Needs feature level 8."""
+
+    start_ns: Int64
+    end_ns: Int64
+    index: Int64
+
+
 class CreateSubscription(_Command, frozen=True):
     """Forward a retention policy's writes to ``destinations``, which are http, https or udp URLs with a port."""
 
@@ -627,6 +642,8 @@ Command = (
     | CreateSubscription
     | DropSubscription
     | RecordContinuousQueryRuns
+    | RecordMissedWindows
+    | RecordBackfill
     | RaiseFeatureLevel
     | DeclareAuthentication
     | RecordBackup

@@ -89,4 +89,5 @@ class ValueTime(msgspec.Struct, frozen=True):
         """Return the time from the value in each timestamp's bucket to the value in the next timestamp's bucket."""
         _, starts, ends = self.calendar.locate(times_ns)
         starts, ends = np.maximum(starts, self.min_ns), np.minimum(ends - 1, self.max_ns) + 1
-        return np.diff(starts) + np.where(is_rising, self.rising, self.falling) * np.diff(ends - starts)
+        fractions: NDArray[np.float64] = np.where(is_rising, self.rising, self.falling)
+        return fractions * np.diff(ends - starts) + np.diff(starts)

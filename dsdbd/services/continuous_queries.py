@@ -24,10 +24,11 @@ from dsdbd.coordinator.continuous.schedule import (
     schedule_of,
     select_for_range,
 )
-from dsdbd.coordinator.continuous.time_ranges import Range, intersect, union
+from dsdbd.coordinator.continuous.time_ranges import intersect
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions, StaleRead
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
+from dsdbd.coordinator.statements.recomputing.steps import RemovalFailed
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.influxql.privileges import referenced_databases
@@ -39,7 +40,7 @@ from dsdbd.services.monitor_database import MonitorDatabase
 from dsdbd.system.clock import elapsed_s
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
     from dsdbd.coordinator.services import Services
     from dsdbd.influxql import ast
@@ -51,6 +52,7 @@ _MAX_RECORDED_RUNS = 200
 """The maximum number of continuous query runs recorded in one metadata command, which keeps the command small."""
 _CHECKS_PER_POLL = 5
 """While no query is due, the data nodes are polled for late writes once in this many run intervals."""
+_MAX_REMOVAL_RETRIES = 5
 _BACKOFF = Backoff(1.0, 60.0)
 
 
@@ -92,8 +94,9 @@ class ContinuousQueries(LeaderJob):
         super().__init__(node, services.detector, node.config.continuous_queries.run_interval_s)
         self._running = services.queries
         self._monitor = MonitorDatabase(node, services.writer)
-        self._into = partial(SelectInto, node, services.reader, services.writer)
-        self._corrections = Corrections(node, services.late_writes)
+        self._into = SelectInto(node, services.reader, services.writer)
+        self._corrections = Corrections(services)
+        self._missed = services.late_writes.missed
         self._next_poll_s = 0.0
         self._failures: dict[tuple[str, str], _Failures] = {}
         self._stable_clock = StableClock()
@@ -158,6 +161,8 @@ class ContinuousQueries(LeaderJob):
             step = None  # A retention policy was dropped, which the scheduled runs report.
         if step is None:
             self._corrections.finish(correction)
+            for reason in correction.runner.warnings():
+                log.warning("continuous query partly corrected", database=database, name=name, reason=reason)
             for start_ns, end_ns in work.skipped:
                 log.warning(
                     "continuous query not corrected: data has expired or has been downsampled",
@@ -171,9 +176,9 @@ class ContinuousQueries(LeaderJob):
         due = DueQuery(database, name, work.definition.text, work.definition.statement, run, False)
         started_s = clock.monotonic_s()
         try:
-            written = await self._select_into(due, step.windows)
+            written = await self._select_into(due, partial(correction.runner.run, step))
         except DSDBError as error:
-            self._note_failed_correction(correction, step, due, error)
+            await self._note_failed_correction(correction, step, due, error)
         except Exception:  # a failed query must not stop the daemon or the other queries
             log.exception("internal error in a continuous query", **_log_fields(due))
             self._corrections.finish(correction)
@@ -185,30 +190,36 @@ class ContinuousQueries(LeaderJob):
             if self._node.config.continuous_queries.log_enabled:
                 log.info("continuous query corrected", **_log_fields(due), written=written)
 
-    def _note_failed_correction(self, correction: Correction, step: Step, due: DueQuery, error: DSDBError) -> None:
-        """Retry a step of a correction with fewer windows or after a delay, or skip it like a failed run."""
+    async def _note_failed_correction(
+        self, correction: Correction, step: Step, due: DueQuery, error: DSDBError
+    ) -> None:
+        """Retry a step of a correction with fewer windows or after a delay, or leave it to a backfill."""
         if correction.work.recover(step, error):
             return
-        again = error.http_status >= 500
+        # A removal can need every node, and must not hold up the query's other corrections for long.
+        is_stuck = isinstance(error, RemovalFailed) and correction.failures >= _MAX_REMOVAL_RETRIES
+        again = error.http_status >= 500 and not is_stuck
         self.counters["queryFail"] += 1
         log.warning("continuous query failed", **_log_fields(due), reason=error.message, again=again)
         correction.failures += 1
         correction.not_before_s = self._node.clock.monotonic_s() + _BACKOFF.pause_s(correction.failures)
         if not again:
-            correction.work.complete(step, 0)
+            await asyncio.to_thread(self._missed.add, correction.query, step.windows[0][0], step.windows[-1][1])
+            correction.work.abandon(step)
 
     def _without_expired_windows(self, due: DueQuery, now_ns: int) -> DueQuery:
-        """Shorten a run, so that RESAMPLE FOR does not recompute windows whose data has partly expired."""
+        """Shorten a run, so that RESAMPLE does not recompute windows whose data has partly expired."""
         state = self._node.metadata.state
-        definition = definitions(state).get((due.database, due.name)) if due.statement.resample_for_ns else None
-        if definition is None or definition.problem:
+        definition = definitions(state).get((due.database, due.name))
+        if definition is None:
             return due
         last_run_ns = state.databases[due.database].continuous_queries[due.name].last_run_ns
-        if last_run_ns is None:
+        # A new query may replace a dropped query, which has computed the finished windows.
+        computed_ns = definition.schedule.window_start(now_ns if last_run_ns is None else min(last_run_ns, now_ns))
+        if computed_ns <= due.run.start_ns:
             return due
-        repeated = due.run.start_ns, definition.schedule.window_start(min(last_run_ns, now_ns))
         try:
-            unsafe = intersect(union([repeated]), unsafe_windows(definition, state, now_ns))
+            unsafe = intersect([(due.run.start_ns, computed_ns)], unsafe_windows(definition, state, now_ns))
         except NotFound:
             return due  # The run reports the error.
         return due._replace(run=due.run._replace(start_ns=unsafe[-1][1])) if unsafe else due
@@ -286,8 +297,8 @@ class ContinuousQueries(LeaderJob):
             self._failures.pop(key, None)
         return not again
 
-    async def _select_into(self, due: DueQuery, recomputed: list[Range] | None = None) -> int:
-        """Execute a continuous query's SELECT INTO, and return the number of points written. Raises DSDBError."""
+    async def _select_into(self, due: DueQuery, step: Callable[[Cancellation], Awaitable[int]] | None = None) -> int:
+        """Execute a scheduled run or a correction step, and return the number of points written. Raises DSDBError."""
         node, queries = self._node, self._running
         cancelled = Cancellation(ReadOptions(level=None, stores_result=True))
         now_ns = node.clock.now_ns()
@@ -305,8 +316,9 @@ class ContinuousQueries(LeaderJob):
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
         job = node.scheduler.begin(running.tenant)
         try:
-            into = self._into(recomputed=recomputed)
-            written = await into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
+            if step is not None:
+                return await step(cancelled)
+            written = await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
         except StaleRead as error:
             log.warning("continuous query result may be out of date", **_log_fields(due), reason=error.message)
             raise

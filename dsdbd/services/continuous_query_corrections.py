@@ -12,12 +12,13 @@ import msgspec
 
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.coordinator.continuous.definition import QueryKey, definitions
-from dsdbd.coordinator.continuous.late_writes import PATH, LateWrites, Report, ReportsRequest
+from dsdbd.coordinator.continuous.late_writes import PATH, Report, ReportsRequest
 from dsdbd.coordinator.continuous.recomputation import Recomputation, affected_windows
+from dsdbd.coordinator.statements.recomputing.steps import StepRunner
 from dsdbd.errors import DSDBError
 
 if TYPE_CHECKING:
-    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import DataNode
 
 _POLL_TIMEOUT_S = 1.0
@@ -33,6 +34,7 @@ class Correction(msgspec.Struct):
 
     query: QueryKey
     work: Recomputation
+    runner: StepRunner
     report_ids: list[int]
     took_s: float = 0.0
     failures: int = 0
@@ -42,9 +44,9 @@ class Correction(msgspec.Struct):
 class Corrections:
     """Collects the reports of late writes from the data nodes, and schedules one correction per query at a time."""
 
-    def __init__(self, node: LocalNode, local: LateWrites) -> None:
-        self._node = node
-        self._local = local
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._node = services.node
         self._reports: dict[QueryKey, list[Report]] = {}
         self._acknowledged: set[int] = set()
         self._active: dict[QueryKey, Correction] = {}
@@ -53,7 +55,9 @@ class Corrections:
     async def poll(self) -> None:
         """Acknowledge the processed reports, and fetch the remaining reports."""
         request, self._acknowledged = ReportsRequest(frozenset(self._acknowledged)), set()
-        responses = await asyncio.gather(*(self._fetch(peer, request) for peer in self._node.metadata.state.data_nodes))
+        peers = [peer for peer in self._node.metadata.state.data_nodes if peer.id != self._node.data_id]
+        own = asyncio.to_thread(self._services.late_writes.reports, request)
+        responses = await asyncio.gather(own, *(self._fetch(peer, request) for peer in peers))
         now_s = self._node.clock.monotonic_s()
         self._resting_until_s = {query: until_s for query, until_s in self._resting_until_s.items() if until_s > now_s}
         self._reports = {}
@@ -63,8 +67,6 @@ class Corrections:
                     self._reports.setdefault(report.query, []).append(report)
 
     async def _fetch(self, peer: DataNode, request: ReportsRequest) -> list[Report]:
-        if peer.id == self._node.data_id:
-            return await asyncio.to_thread(self._local.reports, request)
         try:
             body = await self._node.peers.call(peer.tcp_addr, "POST", PATH, encode(request), timeout_s=_POLL_TIMEOUT_S)
             return decode_response(body, list[Report], peer.tcp_addr)
@@ -93,14 +95,15 @@ class Corrections:
             end_ns = definition.schedule.window_start(now_ns if last_run_ns is None else last_run_ns)
             windows = affected_windows(definition, (one for report in reports for one in report.ranges))
             work = Recomputation(definition, [(low, min(high, end_ns)) for low, high in windows])
-            self._active[query] = Correction(query, work, ids)
+            self._active[query] = Correction(query, work, StepRunner(self._services, definition), ids)
         self._reports = {}
 
     def next(self) -> Correction | None:
         """Return the correction whose turn it is to run a step, or None."""
         known, now_s = definitions(self._node.metadata.state), self._node.clock.monotonic_s()
         for query, correction in list(self._active.items()):
-            if known.get(query) != correction.work.definition:
+            planned = correction.work.definition
+            if query not in known or msgspec.structs.replace(known[query], writers=planned.writers) != planned:
                 self.finish(correction)  # The query was dropped or replaced.
             elif correction.not_before_s <= now_s:
                 self._active[query] = self._active.pop(query)

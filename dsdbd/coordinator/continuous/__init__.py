@@ -5,6 +5,7 @@
 - ``conflicts`` finds the queries that a schema change or a downsampling rule would break.
 - ``lateness`` finds the points of a write whose windows have already ended.
 - ``late_writes`` records the time ranges of those points on each data node.
+- ``missed_windows`` tracks the windows whose points were too late for a correction.
 - ``recomputation`` divides a correction or a backfill into steps, and skips windows whose data has expired.
 - ``time_ranges`` has the set operations on time ranges.
 """

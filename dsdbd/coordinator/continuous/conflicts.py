@@ -1,4 +1,4 @@
-"""Finds the continuous queries whose results a schema change or a downsampling rule would make incorrect."""
+"""Finds the continuous queries whose results a schema change or a retention policy would make incorrect."""
 
 from __future__ import annotations
 
@@ -9,9 +9,12 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta.state import lookups
 from dsdbd.query import select_measurements
+from dsdbd.query.calendar_buckets import CalendarBuckets
 
 if TYPE_CHECKING:
-    from dsdbd.meta.state import MetaState
+    from collections.abc import Iterable, Iterator
+
+    from dsdbd.meta.state import MetaState, RetentionPolicy
 
 _ColumnChange = ast.DropField | ast.RenameField | ast.RenameTagKey | ast.RenameTagValue
 
@@ -42,32 +45,42 @@ def rename_warning(state: MetaState, database: str, rename: ast.AlterMeasurement
     )
 
 
-def downsampling_warning(state: MetaState, statement: ast.CreateContinuousQuery | ast.AlterRetentionPolicy) -> str:
-    """Return a warning if a statement has left queries whose target is downsampled too early, or an empty string."""
+def policy_warning(state: MetaState, statement: ast.CreateContinuousQuery | ast.AlterRetentionPolicy) -> str:
+    """Return a warning if a statement has left queries whose windows are too long for a retention policy, or ""."""
     is_query = isinstance(statement, ast.CreateContinuousQuery)
     altered = None if is_query else lookups.find_policy(state, statement.database, statement.name)
-    name = statement.name if altered is None else altered.name
-    found = [
-        key
-        for key, one in definitions(state).items()
-        if (key if is_query else policy_key(one.target)) == (statement.database, name)
-        and _is_target_closed_early(state, one)
-    ]
-    if not found:
-        return ""
-    return (
-        "these continuous queries can fail, because their target can be downsampled before a window is computed: "
-        f"{_listed(found)}; write the results to a retention policy without DOWNSAMPLE, or increase AFTER"
-    )
+    changed = statement.database, statement.name if altered is None else altered.name
 
+    def policies(key: QueryKey, measurements: Iterable[ast.Measurement]) -> Iterator[RetentionPolicy]:
+        places = (place for place in map(policy_key, measurements) if (key if is_query else place) == changed)
+        return filter(None, (lookups.find_policy(state, *place) for place in places))
 
-def _is_target_closed_early(state: MetaState, query: Definition) -> bool:
-    policy = lookups.find_policy(state, *policy_key(query.target))
-    if policy is None or policy.downsampling is None:
-        return False
-    schedule = query.schedule
-    longest_window_ns = schedule.interval_ns * 31 // 30 if schedule.calendar else schedule.interval_ns
-    return policy.downsampling.after_ns <= max(longest_window_ns, schedule.every_ns)
+    expiring, summarized, warnings = [], [], []
+    for key, query in definitions(state).items():
+        schedule = query.schedule
+        window_ns = schedule.interval_ns
+        if calendar := schedule.calendar:  # Any four years have the longest bucket.
+            months = CalendarBuckets(calendar.months, calendar.offset_months)
+            window_ns = max(months.start(number + 1) - months.start(number) for number in range(-24, 24))
+        delay_ns = max(window_ns, schedule.every_ns)
+        if any(
+            0 < one.duration_ns < delay_ns + query.earlier_windows * window_ns for one in policies(key, query.sources)
+        ):
+            expiring.append(key)
+        if any(one.downsampling and one.downsampling.after_ns <= delay_ns for one in policies(key, [query.target])):
+            summarized.append(key)
+    if expiring:
+        warnings.append(
+            "these continuous queries can store incomplete results, because a window is longer than the retention of "
+            f"their source, whose points expire before the window is computed: {_listed(expiring)}; increase the "
+            "DURATION of the source's retention policy, or aggregate the results of a query with shorter windows"
+        )
+    if summarized:
+        warnings.append(
+            "these continuous queries can fail, because their target can be downsampled before a window is computed: "
+            f"{_listed(summarized)}; write the results to a retention policy without DOWNSAMPLE, or increase AFTER"
+        )
+    return "; ".join(warnings)
 
 
 def _depends_on(query: Definition, database: str, change: _ColumnChange) -> bool:

@@ -46,9 +46,9 @@ class Definition(msgspec.Struct, frozen=True):
         overwritten_windows: The number of windows before the time range of a run in which the run may store rows,
             because a bucket of a subquery starts there.
         is_batchable: True if the result of a window is known not to depend on the time range of the run.
-        keeps_point_times: True if results have the timestamps of selected points, so that a different result would be
-            stored next to the previous result instead of replacing it.
+        keeps_point_times: True if results have the timestamps of selected points instead of window starts.
         problem: The reason why past windows cannot be computed, or "" if they can.
+        writers: The queries whose results this query may read.
     """
 
     text: str
@@ -63,6 +63,7 @@ class Definition(msgspec.Struct, frozen=True):
     is_batchable: bool
     keeps_point_times: bool
     problem: str
+    writers: tuple[QueryKey, ...] = ()
 
     @property
     def read_fields(self) -> frozenset[str] | None:
@@ -72,12 +73,14 @@ class Definition(msgspec.Struct, frozen=True):
     @property
     def written_measurements(self) -> tuple[ast.Measurement, ...]:
         """The names or patterns of the measurements that the query writes to its target retention policy."""
-        return self.sources if self.target.is_back_reference else (self.target,)
+        if not self.target.is_back_reference:
+            return (self.target,)
+        return tuple(dict.fromkeys(replace(self.target, name=one.name, regex=one.regex) for one in self.sources))
 
     @property
     def is_correctable(self) -> bool:
         """True if windows that receive late points are recomputed automatically."""
-        return not self.problem and not self.keeps_point_times
+        return not self.problem
 
 
 def definitions(state: MetaState) -> Mapping[QueryKey, Definition]:
@@ -90,6 +93,11 @@ def definitions(state: MetaState) -> Mapping[QueryKey, Definition]:
         ),
         frozenset(database.name for database in state.databases.values() if AUTOGEN_ALIAS in database.policies),
     )
+
+
+def readers_of(state: MetaState, writer: Definition) -> list[QueryKey]:
+    """Return the correctable queries that may read the results of a query."""
+    return [key for key, one in definitions(state).items() if one.is_correctable and _feeds(writer, one)]
 
 
 def policy_key(measurement: ast.Measurement) -> tuple[str, str]:
@@ -131,6 +139,8 @@ def _analyze_all(
         key: [other for other in by_source.get(policy_key(one.target), ()) if _feeds(one, found[other])]
         for key, one in found.items()
     }
+    for key, keys in readers.items():
+        found |= {other: replace(found[other], writers=(*found[other].writers, key)) for other in keys}
     problem = "it reads its own results, directly or through other continuous queries"
     return {key: replace(one, problem=problem) if _is_in_cycle(key, readers) else one for key, one in found.items()}
 
@@ -145,10 +155,10 @@ def _analyze(text: str) -> Definition | None:
     select = simplify_select(statement.source)
     if schedule is None or select.target is None:
         return None
-    nodes = list(_walk(select))
+    nodes = list(walk(select))
     selects = [node for node in nodes if isinstance(node, ast.Select)]
     has_wildcard = any(
-        isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in _walk(one.fields)
+        isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in walk(one.fields)
     )
     names = frozenset(node.name for node in nodes if isinstance(node, ast.VarRef | ast.Distinct))
     lead = _lead_windows(select, schedule.interval_ns)
@@ -190,7 +200,7 @@ def _problem(select: ast.Select, lead_windows: int) -> str:
 
 
 def _calls(root: object) -> set[str]:
-    return {node.name for node in _walk(root) if isinstance(node, ast.Call)}
+    return {node.name for node in walk(root) if isinstance(node, ast.Call)}
 
 
 def _children(node: object) -> Sequence[object]:
@@ -199,7 +209,7 @@ def _children(node: object) -> Sequence[object]:
     return node if isinstance(node, tuple) else ()
 
 
-def _walk(root: object) -> Iterator[object]:
+def walk(root: object) -> Iterator[object]:
     """Yield every node of a syntax tree."""
     stack = [root]
     while stack:

@@ -11,7 +11,7 @@ import numpy as np
 import re2
 
 from dsdbd.coordinator.continuous.definition import Definition, QueryKey, definitions, policy_key
-from dsdbd.coordinator.continuous.schedule import Schedule
+from dsdbd.coordinator.continuous.schedule import Schedule, run_after
 from dsdbd.errors import NotFound
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
@@ -35,6 +35,14 @@ class LatePoints(NamedTuple):
     query: QueryKey
     interval_ns: int
     times_ns: Int64s
+    is_missed: bool = False
+    """True if the points are beyond the correction horizon."""
+
+
+def horizon_start(schedule: Schedule, now_ns: int, horizon_ns: int) -> int:
+    """Return the time before which neither a correction nor RESAMPLE FOR computes a window again."""
+    start_ns = schedule.window_start(now_ns - horizon_ns)
+    return min(start_ns, run_after(schedule, now_ns).start_ns) if schedule.lookback_ns > horizon_ns else start_ns
 
 
 class _Watch(msgspec.Struct, frozen=True, eq=False):
@@ -93,20 +101,27 @@ class LatenessDetector:
             ]
         found = []
         for watch, read in _read_times(policy, points).items():
-            late = read[(read >= watch.start_ns) & (read < watch.end_ns)]
-            if len(late):
-                found.append(LatePoints(watch.query, watch.definition.schedule.interval_ns, late))
+            late, interval_ns = read[read < watch.end_ns], watch.definition.schedule.interval_ns
+            is_missed = late < watch.start_ns
+            if self._horizon_ns and not is_missed.all():
+                found.append(LatePoints(watch.query, interval_ns, late[~is_missed]))
+            if is_missed.any():
+                found.append(LatePoints(watch.query, interval_ns, late[is_missed], is_missed=True))
         return found
 
     def _refresh(self, state: MetaState, now_ns: int) -> None:
         self._policies, self._databases, self._refreshed_ns = {}, state.databases, now_ns
-        window_start = cache(Schedule.window_start)  # Most queries share a few schedules.
-        for (database, name), definition in definitions(state).items():
+        window_start, first_start = cache(Schedule.window_start), cache(horizon_start)  # Queries share schedules.
+        known = definitions(state)
+        for (database, name), definition in known.items():
             if not definition.is_correctable:
                 continue
             last_run_ns = state.databases[database].continuous_queries[name].last_run_ns or 0
             computed_ns = max(now_ns + _REFRESH_NS + _CLOCK_MARGIN_NS, last_run_ns)
-            start_ns = window_start(definition.schedule, now_ns - self._horizon_ns)
+            # The scheduled runs of other queries are never beyond the horizon.
+            writers = (known[key].schedule for key in definition.writers)
+            horizon_ns = max([self._horizon_ns, *(one.lookback_ns + one.interval_ns for one in writers)])
+            start_ns = first_start(definition.schedule, now_ns, horizon_ns)
             watch = _Watch((database, name), definition, start_ns, window_start(definition.schedule, computed_ns))
             for source in definition.sources:
                 self._add(state, source, watch)
@@ -138,7 +153,21 @@ def _read_times(policy: _WatchedPolicy, points: Sequence[Points]) -> dict[_Watch
         for watch in policy.readers(part.measurement):
             if (fields := watch.definition.read_fields) is None or not fields.isdisjoint(map(field_of, part.fields)):
                 indexes.setdefault(watch, []).append(index)
-    return {watch: times_of([points[index] for index in read]) for watch, read in indexes.items()}
+    return {
+        watch: np.concatenate([_row_times(points[index], watch.definition.read_fields) for index in read])
+        for watch, read in indexes.items()
+    }
+
+
+def _row_times(part: Points, fields: frozenset[str] | None) -> Int64s:
+    """Return the timestamps of the rows that have any of the fields. None stands for all fields."""
+    masks = []
+    for key, column in part.fields.items():
+        if fields is None or field_of(key) in fields:
+            if column.valid is None:
+                return part.time_ns
+            masks.append(column.valid)
+    return part.time_ns.compress(np.logical_or.reduce(masks)) if masks else part.time_ns
 
 
 def _field_times(samples: Samples, indexes: list[int]) -> Int64s:

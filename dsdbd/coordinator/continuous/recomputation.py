@@ -29,12 +29,14 @@ _POINTS_PER_STEP = 50_000
 class Step(NamedTuple):
     """A SELECT of ``start_ns`` <= time < ``end_ns``, whose rows are stored if they are in ``windows``.
 
-    ``run_ns`` is the time of the scheduled run that the step repeats, or None for a batch of windows.
+    ``run_ns`` is the time of the scheduled run that the step repeats, or None for a batch of windows. ``finished``
+    lists the windows in which no later step stores rows.
     """
 
     start_ns: int
     end_ns: int
     windows: list[Range]
+    finished: list[Range]
     run_ns: int | None = None
 
 
@@ -56,7 +58,7 @@ def _windows_around(definition: Definition, ranges: Iterable[Range], before: int
 def unsafe_windows(definition: Definition, state: MetaState, now_ns: int, *, needs_raw: bool = True) -> list[Range]:
     """Return the windows whose source data is no longer complete, or whose results can no longer be written.
 
-    With ``needs_raw``, downsampled source data is treated as incomplete. Raises NotFound.
+    With ``needs_raw``, windows in which the source or the target is downsampled are included. Raises NotFound.
     """
     now_ns += _EXPIRY_MARGIN_NS
     lost: list[Range] = []
@@ -65,7 +67,7 @@ def unsafe_windows(definition: Definition, state: MetaState, now_ns: int, *, nee
         if needs_raw:
             lost += _downsampled_ranges(lookups.policy(state, *place))
     target = lookups.policy(state, *policy_key(definition.target))
-    closed = _downsampled_ranges(target)
+    closed = _downsampled_ranges(target) if needs_raw else []
     if target.duration_ns:
         closed.append((MIN_TIME_NS, now_ns - target.duration_ns))
     incomplete = _windows_around(definition, lost, 0, definition.earlier_windows)
@@ -80,6 +82,8 @@ def _lost_ranges(state: MetaState, database: str, name: str, now_ns: int) -> Ite
         oldest = lookups.group_for_time(policy, now_ns - policy.duration_ns)
         yield MIN_TIME_NS, now_ns - policy.duration_ns if oldest is None else oldest.start_ns
     # These groups may have expired under an earlier, shorter duration.
+    if policy.expired_before_ns is not None:
+        yield from subtract([(MIN_TIME_NS, policy.expired_before_ns)], _ranges(policy.shard_groups))
     deleted = list(policy.deleted_groups)
     for entry in state.dropped:
         if entry.kind is DroppedKind.GROUPS and entry.content.name == database and name in entry.content.policies:
@@ -110,6 +114,7 @@ class Recomputation:
         self._step_windows = 1
         self._max_step_windows = MAX_CONTINUOUS_QUERY_WINDOWS if definition.is_batchable else 1
         self._last_run_ns = MIN_TIME_NS
+        self._downsampled: list[ShardGroup] = []
 
     def next_step(self, state: MetaState, now_ns: int) -> Step | None:
         """Return the windows to compute next, or None if none remain. Raises NotFound."""
@@ -119,9 +124,8 @@ class Recomputation:
         policies = [lookups.policy(state, *place) for place in set(map(policy_key, definition.sources))]
         stored = [(group.start_ns, group.end_ns) for policy in policies for group in policy.shard_groups]
         with_data = intersect(self._remaining, affected_windows(definition, stored))
-        # With EVERY, a run can store part of a window, so the run that completes the window must not be skipped.
-        needs_raw = not definition.is_batchable and bool(definition.schedule.every_ns)
-        unsafe = unsafe_windows(definition, state, now_ns, needs_raw=needs_raw)
+        unsafe = unsafe_windows(definition, state, now_ns, needs_raw=False)
+        self._downsampled = [group for policy in policies for group in policy.shard_groups if group.downsampled_ns]
         self._remaining = with_data
         self._skip(_sharing_a_run(definition, unsafe))
         if not self._remaining:
@@ -133,19 +137,36 @@ class Recomputation:
         (start_ns, end_ns), window_start = self._remaining[0], self.definition.schedule.window_start
         edge_ns = min((edge for group in groups for edge in group if start_ns < edge < end_ns), default=end_ns)
         end_ns = max(window_start(start_ns, 1), min(window_start(edge_ns), window_start(start_ns, self._step_windows)))
-        return Step(start_ns, end_ns, [(start_ns, end_ns)])
+        return Step(start_ns, end_ns, [(start_ns, end_ns)], [(start_ns, end_ns)])
 
     def _next_run(self, now_ns: int) -> Step | None:
+        schedule, overwritten = self.definition.schedule, self.definition.overwritten_windows
         while self._remaining:
-            run = past_run(self.definition.schedule, max(self._last_run_ns, self._remaining[0][0]), now_ns)
+            run = past_run(schedule, max(self._last_run_ns, self._remaining[0][0]), now_ns)
             if run is None:
                 break
-            first_ns = self.definition.schedule.window_start(run.start_ns, -self.definition.overwritten_windows)
+            first_ns, end_ns = schedule.window_start(run.start_ns, -overwritten), run.end_ns
             self._remaining = subtract(self._remaining, [(self._remaining[0][0], first_ns)])
-            if windows := intersect(self._remaining, [(first_ns, run.end_ns)]):
-                return Step(run.start_ns, run.end_ns, windows, run.last_run_ns)
+            if self._resolution_ns(first_ns, schedule.window_start(end_ns - 1, 1)):
+                # Do not store part of a window, because the run that completes it may be inexact and be skipped.
+                end_ns = schedule.window_start(end_ns)
+            if run.start_ns < end_ns and (windows := intersect(self._remaining, [(first_ns, end_ns)])):
+                later = past_run(schedule, run.last_run_ns, now_ns)
+                open_ns = (
+                    schedule.window_start(later.start_ns, -overwritten) if later else schedule.window_start(end_ns)
+                )
+                return Step(run.start_ns, end_ns, windows, intersect(windows, [(first_ns, open_ns)]), run.last_run_ns)
             self._last_run_ns = run.last_run_ns
         return None
+
+    def _resolution_ns(self, start_ns: int, end_ns: int) -> int:
+        """Return the longest interval to which a source is downsampled in a time range, or 0."""
+        groups = (one for one in self._downsampled if one.start_ns < end_ns and start_ns < one.end_ns)
+        return max((one.downsampled_ns for one in groups), default=0)
+
+    def abandon(self, step: Step) -> None:
+        """Give up the windows of a failed step, so that later steps do not take their results for outdated."""
+        self._remaining = subtract(self._remaining, step.windows)
 
     def _skip(self, windows: list[Range]) -> None:
         self.skipped = union([*self.skipped, *intersect(self._remaining, windows)])
@@ -166,8 +187,12 @@ class Recomputation:
         Return False if neither can help.
         """
         if isinstance(error, NeedsRawPoints):
-            self._skip(step.windows)
-            self.complete(step, 0)
+            # Other intervals of the same shard group may have stayed raw.
+            fewest = max(self._resolution_ns(step.start_ns, step.end_ns) // self.definition.schedule.interval_ns, 1)
+            if self._step_windows <= fewest:
+                self._skip(step.windows)
+                self.complete(step, 0)
+            self._step_windows = min(fewest, self._max_step_windows)
             return True
         if self._step_windows == 1 or not isinstance(error, RequestError | Overloaded):
             return False

@@ -131,21 +131,23 @@ def past_run(schedule: Schedule, after_ns: int, now_ns: int) -> Run | None:
     Of consecutive runs that select the same windows, the last run that is due is returned. The time range ends no later
     than the time of the run, because later points did not exist yet.
     """
-    first = _run_after(schedule, after_ns)
+    first = run_after(schedule, after_ns)
     if first.last_run_ns > now_ns:
         return None
 
     def is_different(time_ns: int) -> bool:
-        run = _run_after(schedule, time_ns)
+        run = run_after(schedule, time_ns)
         return run.last_run_ns > now_ns or (run.start_ns, run.end_ns) != (first.start_ns, first.end_ns)
 
     times = range(first.last_run_ns, first.end_ns, schedule.run_interval_ns // 2 or 1)
     repeats = bisect_left(times, True, key=is_different)
-    run_ns = _run_after(schedule, times[repeats - 1]).last_run_ns if repeats else first.last_run_ns
+    run_ns = run_after(schedule, times[repeats - 1]).last_run_ns if repeats else first.last_run_ns
     return Run(first.start_ns, min(first.end_ns, run_ns), run_ns)
 
 
-def _run_after(schedule: Schedule, time_ns: int) -> Run:
+def run_after(schedule: Schedule, time_ns: int) -> Run:
+    """Return the first punctual run after a timestamp."""
+
     def progress_at(now_ns: int) -> int:
         if schedule.calendar is not None and not schedule.every_ns:
             return schedule.window_start(now_ns)

@@ -177,7 +177,7 @@ class Rewriter(NamedTuple):
         await self._delete(policy, query.Deletion(name, None, query.MIN_NS, query.MAX_NS), version)
 
     async def _delete(self, policy: RetentionPolicy, deletion: query.Deletion, version: int) -> None:
-        await self.deleter.delete_older(policy, deletion, version, delete_level(self.cancelled.options.consistency))
+        await self.deleter.delete_older(policy, [deletion], version, delete_level(self.cancelled.options.consistency))
 
     async def _has_points(self, name: str, below: int, matches: Callable[[Points], object] = len) -> bool:
         for one in await self._groups(name):

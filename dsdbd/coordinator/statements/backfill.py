@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from dsdbd.coordinator.continuous.definition import Definition, check_no_schema_change, definitions, policy_key
+from msgspec.structs import replace
+
+from dsdbd.coordinator.continuous.definition import Definition, definitions, policy_key
 from dsdbd.coordinator.continuous.recomputation import Recomputation, Step
-from dsdbd.coordinator.continuous.schedule import select_for_range
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.rewrite_guard import scope_of
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
-from dsdbd.coordinator.statements.select_into import SelectInto
+from dsdbd.coordinator.statements.recomputing.steps import StepRunner
 from dsdbd.errors import DSDBError, Forbidden, NotFound, RequestError
 from dsdbd.influxql.privileges import required_privileges
 from dsdbd.influxql.where import time_value
+from dsdbd.meta.commands import RecordBackfill
 from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import Privilege, lookups
 
@@ -34,14 +37,20 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
     definition = _definition(statement, context)
     start_ns, end_ns = _windows(statement, definition, context.now_ns)
     work = Recomputation(definition, [(start_ns, end_ns)])
+    runner = StepRunner(context.services, definition)
+    await context.services.late_writes.publish_everywhere(context.services.detector.down())
     options.first_index = node.metadata.state.index
+    done = RecordBackfill(statement.database, statement.name, start_ns, end_ns, options.first_index)
     options.stores_result, total = True, 0
     while (step := work.next_step(node.metadata.state, node.clock.now_ns())) is not None:
         try:
-            written = await _run_step(definition, step, context)
+            written = await _run_step(runner, step, cancelled)
         except DSDBError as error:
             if not cancelled() and work.recover(step, error):
                 continue
+            if node.metadata.has_leader():
+                with contextlib.suppress(DSDBError):
+                    await _record(replace(done, end_ns=step.windows[0][0]), context)
             reason = cancelled.reason if cancelled() else error.message
             message = (
                 f"{reason}; the backfill stopped after writing {total} points; to continue, repeat it with "
@@ -57,33 +66,37 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
     for source in definition.sources:
         scope = scope_of(*policy_key(source), [source], (start_ns, end_ns - 1))
         await context.services.reader.cluster.rewrites.wait(scope, cancelled)
+    await _record(done, context)
+    warnings = [options.warning, *runner.warnings()]
     if work.skipped:
-        warning = (
+        warnings.append(
             f"windows between {time_text(work.skipped[0][0])} and {time_text(work.skipped[-1][1])} were skipped, "
-            "because the source or the target has expired, the target is downsampled, or the query is not exact on the "
-            "downsampled source; existing results are unchanged"
+            "because the source or the target has expired, or the query is not exact on the downsampled source; "
+            "existing results are unchanged"
         )
-        options.warning = "; ".join(filter(None, (options.warning, warning)))
+    options.warning = "; ".join(filter(None, warnings))
     return total
 
 
-async def _run_step(definition: Definition, step: Step, context: StatementContext) -> int:
-    node, cancelled, now_ns = context.node, context.cancelled, context.now_ns
+async def _record(done: RecordBackfill, context: StatementContext) -> None:
+    """Clear the notice about the windows that were missed before the backfill began."""
+    metadata = context.node.metadata
+    query = lookups.database(metadata.state, done.database).continuous_queries.get(done.name)
+    if query is not None and query.missed and not context.cancelled.options.unverified:
+        await metadata.propose(done)
+
+
+async def _run_step(runner: StepRunner, step: Step, cancelled: Cancellation) -> int:
     cancelled.check()
-    select = select_for_range(definition.statement.source, step.start_ns, step.end_ns, now_ns)
-    into = SelectInto(node, context.services.reader, context.services.writer, recomputed=step.windows)
-    check_no_schema_change(node.metadata.state, select)
     # A failed read cancels its query, so each step needs its own cancellation for the backfill to continue.
-    step_cancelled, database = Cancellation(cancelled.options), definition.statement.database
-    running = asyncio.create_task(into.run(select, database=database, now_ns=now_ns, cancelled=step_cancelled))
+    step_cancelled = Cancellation(cancelled.options)
+    running = asyncio.create_task(runner.run(step, step_cancelled))
     try:
-        written = await cancelled.guard(asyncio.shield(running))
+        return await cancelled.guard(asyncio.shield(running))
     finally:
         step_cancelled.cancel()
         await asyncio.gather(running, return_exceptions=True)
         cancelled.options.repaired, cancelled.options.downsampled = {}, ""
-    check_no_schema_change(node.metadata.state, select)
-    return written
 
 
 def _definition(statement: ast.BackfillContinuousQuery, context: StatementContext) -> Definition:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING, TypeAlias
 
-from dsdbd.coordinator.continuous.conflicts import downsampling_warning
+from dsdbd.coordinator.continuous.conflicts import policy_warning
 from dsdbd.coordinator.reads.explain import explain
 from dsdbd.coordinator.schema_changes.edits import Alteration
 from dsdbd.coordinator.statements.backfill import backfill
@@ -71,7 +71,7 @@ async def _execute(statement: ast.Statement, context: StatementContext) -> Serie
         await change(statement, context)
         if isinstance(statement, ast.CreateContinuousQuery | ast.AlterRetentionPolicy):
             options = context.cancelled.options
-            options.downsampled = downsampling_warning(context.node.metadata.state, statement)
+            options.downsampled = policy_warning(context.node.metadata.state, statement)
         return iter(())
     if isinstance(statement, UNDROPS):
         with context.services.deleter.in_flight.track():

@@ -51,6 +51,8 @@ class SelectInto(msgspec.Struct, frozen=True):
     writes: PointsWriter
     refused: list[DroppedPoints] | None = None
     recomputed: Sequence[tuple[int, int]] | None = None
+    on_points: Callable[[list[Points]], None] | None = None
+    """Receives each batch of points in a query thread, before it is stored."""
 
     async def run(
         self,
@@ -141,6 +143,8 @@ class SelectInto(msgspec.Struct, frozen=True):
                     if self.recomputed is not None:
                         pieces = _in_ranges(pieces, self.recomputed)
                     while points := await cancelled.guard(self.reads.work(next, pieces, None)):
+                        if self.on_points is not None:
+                            await self.reads.work(self.on_points, points)
                         collided += await self._store(target, points)
                         written += sum(map(len, points))
         self._check_exact(cancelled)

@@ -123,12 +123,12 @@ class Deleter:
         Raises RequestError, NotFound or Unavailable if nothing was deleted. Raises OutcomeUnknown if some owners may
         have applied the delete, in which case the statement is safe to retry.
         """
-        async with self._deleting(database, statement.sources):
+        async with self.deleting(database, statement.sources):
             delete = partial(self._delete, database, statement, now_ns, policy, level, cancelled or Cancellation())
             await delete_despite_downsampling(self._node.metadata, delete)
 
     @contextlib.asynccontextmanager
-    async def _deleting(self, database: str, sources: Sequence[ast.Source]) -> AsyncIterator[None]:
+    async def deleting(self, database: str, sources: Sequence[ast.Source]) -> AsyncIterator[None]:
         """Update the metadata, and exclude schema changes, whose copies would bring deleted points back.
 
         A change that is already recorded makes the delete fail. A later change waits for the ``with`` block.
@@ -185,14 +185,14 @@ class Deleter:
         return await self._clock.next_reserved()
 
     async def delete_older(
-        self, policy: RetentionPolicy, deletion: Deletion, version: int, level: Consistency | None = None
+        self, policy: RetentionPolicy, deletions: Sequence[Deletion], version: int, level: Consistency | None = None
     ) -> None:
         """Delete the selected points whose write version is older than ``version``.
 
         Raises the same errors as ``delete``.
         """
         work: dict[int, list[Tombstone]] = {}
-        add_tombstones(work, policy, [deletion], version)
+        add_tombstones(work, policy, deletions, version)
         await self._delete_at_owners(work, version, level)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
@@ -212,7 +212,7 @@ class Deleter:
 
     async def drop_measurement(self, database: str, name: str, level: Consistency | None = None) -> None:
         """Execute DROP MEASUREMENT, which removes points and field types. Raises the same errors as ``delete``."""
-        async with self._deleting(database, [ast.Measurement(name)]):
+        async with self.deleting(database, [ast.Measurement(name)]):
             await self._drop_measurement(database, name, level)
 
     async def _drop_measurement(self, database: str, name: str, level: Consistency | None) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.cluster.health import FAIL, PASS, WARN
+from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.server.responses import json_response, no_content
 from dsdbd.meta import recovery
@@ -82,16 +83,22 @@ class HealthPages:
             await asyncio.sleep(_POLL_S)
         return True
 
-    async def _health(self, _: web.Request) -> web.StreamResponse:
+    async def _health(self, request: web.Request) -> web.StreamResponse:
         """Return this node's health as JSON, with status 200 for pass and warn, and 503 for fail."""
         node = self._node
         checks = node.health.failed()
         status = FAIL if any(check.status == FAIL for check in checks) else WARN if checks else PASS
+        if backfills := backfill_notices(node.metadata.state):
+            backfills = backfill_notices(node.metadata.state, names=await self._auth.is_admin(request))
         page = {
             "name": "dsdb",
             "message": checks[0].message if checks else "ready for queries and writes",
             "checks": [check._asdict() for check in checks],
-            "notices": [*recovery.notices(node.metadata.state, node.clock.now_ns()), *node.health.notices()],
+            "notices": [
+                *recovery.notices(node.metadata.state, node.clock.now_ns()),
+                *node.health.notices(),
+                *backfills,
+            ],
             "status": status,
             "version": INFLUXDB_VERSION,
             "dsdb_version": VERSION,

@@ -12,4 +12,7 @@ from dsdbd.coordinator.continuous.late_writes import LateWrites, ReportsRequest
 
 async def serve_reports(late_writes: LateWrites, _request: web.Request, body: bytes) -> web.StreamResponse:
     """Return the reports that the leader has not acknowledged."""
-    return web.Response(body=encode(await asyncio.to_thread(late_writes.reports, decode_request(body, ReportsRequest))))
+    request = decode_request(body, ReportsRequest)
+    if request.publishes_missed:
+        await late_writes.missed.publish()
+    return web.Response(body=encode(await asyncio.to_thread(late_writes.reports, request)))

@@ -127,10 +127,18 @@ def prune_shard_groups(state: MetaState, command: PruneShardGroups, _context: Co
                 if group.deleted_at_ns is None or group.deleted_at_ns >= command.deleted_before_ns
             )
             if len(kept) != len(policy.deleted_groups):
-                changed = with_policy(changed, replace(policy, deleted_groups=kept))
+                expired_ns = _expired_before(policy) if state.feature_level >= 8 else None
+                changed = with_policy(changed, replace(policy, deleted_groups=kept, expired_before_ns=expired_ns))
         if changed is not database:
             state = with_database(state, changed)
     return state, None
+
+
+def _expired_before(policy: RetentionPolicy) -> int | None:
+    """Return the latest end of any deleted group that preceded all live groups."""
+    first_ns = policy.shard_groups[0].start_ns if policy.shard_groups else MAX_TIME_NS
+    ends = [one.end_ns for one in policy.deleted_groups if one.end_ns <= min(first_ns, one.deleted_at_ns or 0)]
+    return max(ends if policy.expired_before_ns is None else [*ends, policy.expired_before_ns], default=None)
 
 
 def drop_shard(state: MetaState, command: DropShard, context: Context) -> Applied:

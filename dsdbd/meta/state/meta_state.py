@@ -30,6 +30,7 @@ Level 5 adds partition tags and fixed shard counts, and keeps the owners of shar
 Level 6 adds automatic balancing, and lets automatic replication factors follow a shrinking cluster.
 Level 7 lets a shard group end before its newest point.
 Level 8 adds exemptions from downsampling, raw points beside summaries, and renames onto existing series.
+It also records expired time ranges, and the windows of continuous queries that need a backfill.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -277,6 +278,16 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     shard_count: int = 0
     """The number of shards in new shard groups, or 0 to derive it from the number of data nodes."""
     pending_end: PendingEnd | None = None
+    expired_before_ns: int | None = None
+    """The end of the oldest shard groups that were deleted and have left ``deleted_groups``. Needs feature level 8."""
+
+
+class MissedRange(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Windows of a continuous query that need a backfill, and the Raft index at which this was last recorded."""
+
+    start_ns: int
+    end_ns: int
+    index: int
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -289,6 +300,8 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     See ``dsdbd.coordinator.continuous.schedule``.
     """
+    missed: tuple[MissedRange, ...] = ()
+    """Disjoint and sorted by time. Needs feature level 8."""
 
 
 class SchemaChange(msgspec.Struct, frozen=True, array_like=True):

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
-from dsdbd.model.columns import Bools, Column
+from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.calendar_buckets import ValueTime
 from dsdbd.query.cancel import never_cancelled
@@ -108,7 +108,8 @@ def _elapsed_units(plan: SelectPlan, rate: Transform, table: Table, moment: Valu
         return plan.calendar.distances(table.time)
     unit_ns = rate.arg or plan.interval_ns or _SECOND_NS
     if POINT_TIME in table.columns:
-        return np.diff(table.columns[POINT_TIME].values) / unit_ns
+        times_ns: Int64s = table.columns[POINT_TIME].values
+        return np.diff(times_ns) / unit_ns
     if moment is None:
         return np.diff(table.time) / unit_ns
     values = table.columns["value"].values

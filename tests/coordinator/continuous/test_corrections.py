@@ -79,7 +79,7 @@ def test_range_operations_match_sets() -> None:
         (["sum(v) INTO d.raw.n FROM (SELECT v FROM d.raw.m WHERE time > now() - 3h)"], [False]),
         (["sum(v) INTO d.raw.n FROM d.raw.m WHERE time > now() - 3h"], [True]),
         (["holt_winters(sum(v), 2, 0) INTO d.raw.n FROM d.raw.m"], [False]),
-        (["top(v, 1) INTO d.raw.n FROM d.raw.m"], [False]),
+        (["top(v, 1) INTO d.raw.n FROM d.raw.m"], [True]),
     ],
 )
 def test_only_repeatable_queries_are_corrected(selects: list[str], correctable: list[bool]) -> None:
@@ -96,6 +96,8 @@ def test_late_points_match_by_measurement_field_and_horizon(encode) -> None:
     )
     detector = LatenessDetector(6 * HOUR)
     found = detector.find(state, 11 * HOUR, ("d", "raw"), batch)
+    assert [one.times_ns.tolist() for one in found if one.is_missed] == [times[:1]]
+    found = [one for one in found if not one.is_missed]
     assert {one.query[1]: one.times_ns.tolist() for one in found} == {"q0": times[1:3], "q1": [6 * HOUR] * 2}
     assert detector.find(state, 11 * HOUR, ("d", "long"), batch) == []
 

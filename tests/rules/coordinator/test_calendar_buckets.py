@@ -47,7 +47,6 @@ def test_buckets_equal_date_trunc(cluster: InProcessCluster) -> None:
 def test_sql_days_with_a_clock_change_at_midnight(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     node.rows("CREATE DATABASE d WITH SHARD DURATION 1000d")
-    wrong = []
     for number, (zone, day) in enumerate(CHANGES):
         days = half_hours(zone, day)
         assert node.write("\n".join(f"m{number} v=1 {time}" for one in days for time in one), db="d").status == 204
@@ -59,6 +58,4 @@ def test_sql_days_with_a_clock_change_at_midnight(cluster: InProcessCluster) -> 
         ):
             text = f"SELECT {bucket}, count(v) FROM m{number} GROUP BY 1 ORDER BY 1"
             lines = node.get("/sql", db="d", format="csv", q=text).body.splitlines()[1:]
-            if [int(line.split(b",")[1]) for line in lines] != list(map(len, days)):
-                wrong.append((bucket, lines[3:6]))
-    assert not wrong, "\n".join(map(str, wrong))
+            assert [int(line.split(b",")[1]) for line in lines] == list(map(len, days)), text

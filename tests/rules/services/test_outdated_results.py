@@ -1,0 +1,192 @@
+"""Corrections and backfills remove the results that no longer apply, and nothing else."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from tests.inprocess.cluster import InProcessCluster
+from tests.live.daemons import Daemon, wait_until
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import DAY, HOUR, START, result
+from tests.rules.services.test_continuous_query_corrections import (
+    OFTEN,
+    create,
+    hours_ago,
+    start,
+    values,
+    wait_for,
+    write,
+)
+from tests.rules.services.test_missed_windows import advised
+
+ALARMS = "SELECT {} INTO o FROM m WHERE v > 100 GROUP BY time(1h), h"
+
+
+def backfill(node: Daemon, name: str = "q") -> str:
+    """Backfill a query, and return the warnings."""
+    response = result(node, f"BACKFILL CONTINUOUS QUERY {name} ON d FROM 0")
+    assert "error" not in response, response
+    return "".join(one["text"] for one in response.get("messages", ()))
+
+
+def stored(node: Daemon, source: str = "o") -> set[tuple]:
+    return {
+        (*filter(None, one.get("tags", {}).values()), time - START, field, value)
+        for one in result(node, f"SELECT * FROM {source} GROUP BY *").get("series", ())
+        for time, *row in one["values"]
+        for field, value in zip(one["columns"][1:], row, strict=True)
+        if value is not None
+    }
+
+
+@pytest.mark.parametrize(
+    ("select", "resample"),
+    [
+        ("count(v), max(w) INTO {}.o FROM m WHERE v > 80 GROUP BY time(1h), *", ""),
+        ("sum(*) INTO {}.:MEASUREMENT FROM /m/ WHERE v > 80 AND (h = 'a' OR w > 0) GROUP BY time(1h), /h/", ""),
+        ("top(v, h, 2) INTO {}.o FROM m GROUP BY time(1h)", ""),
+        ("max(/x/) INTO {}.o FROM (SELECT mean(v) AS x FROM m GROUP BY h) WHERE x > 70 GROUP BY time(1h)", ""),
+        ("sum(v) INTO {}.o FROM m WHERE v > 90 GROUP BY time(1h), h fill(previous)", "RESAMPLE FOR 3h"),
+        ("difference(sum(v)) INTO {}.o FROM m WHERE v > 60 GROUP BY time(1h), h", "RESAMPLE EVERY 40m FOR 150m"),
+    ],
+)
+def test_repeated_backfill_equals_a_first_backfill(cluster: InProcessCluster, select: str, resample: str) -> None:
+    rng, (node,) = random.Random(select), cluster.grow(1)
+    history.create(node)
+    for name in ("old", "new"):
+        node.rows(f"CREATE RETENTION POLICY {name} ON d DURATION INF REPLICATION 1")
+        create(node, name, f"SELECT {select.format(name)}", resample)
+    for _ in range(2):
+        before = stored(node, "old./.*/")
+        times = range(START, START + 12 * HOUR, 1800)
+        write(
+            node,
+            *(
+                f"{key} v={rng.randrange(100)}{rng.choice(('', ',w=1'))} {at}"
+                for key in ("m", "m,h=a", "m,h=b")
+                for at in times
+            ),
+        )
+        assert not backfill(node, "old")
+    backfill(node, "new")
+    expected = stored(node, "new./.*/")
+    assert {one[:-1] for one in before} - {one[:-1] for one in expected}
+    assert stored(node, "old./.*/") == expected
+
+
+def test_values_of_other_writers_survive(cluster: InProcessCluster) -> None:
+    node, at = start(cluster), START + HOUR
+    create(node, "q", "SELECT count(v) INTO o FROM m WHERE v > 100 AND h != 'b' GROUP BY time(1h), h")
+    create(node, "series_b", "SELECT count(v) INTO o FROM m WHERE h = 'b' GROUP BY time(1h), h")
+    create(node, "source_n", "SELECT count(v) INTO o FROM n GROUP BY time(1h), h")
+    create(node, "peak", ALARMS.format("max(v)"))
+    write(node, f"m,h=a v=999 {at}", f"m,h=b v=1 {at}", f"n,h=c v=1 {at}")
+    write(node, f'o,h=a note="seen",ok=true {at}', f"o,h=a,by=ann count=5i {at}", f"o,h=a count=6i {at + 1}")
+    assert not any(backfill(node, name) for name in ("series_b", "source_n", "peak", "q"))
+    expected = stored(node)
+    expected.remove(("a", HOUR, "count", 1))
+    write(node, f"m,h=a v=1 {at}")
+    assert not backfill(node)
+    assert stored(node) == expected
+
+    # An unknown series, a time before the source, and a series that two queries can write.
+    write(node, f"o,h=manual count=7i {at}", f"o,h=a count=8i {START}", f"m,h=c v=1 {at}")
+    expected = stored(node)
+    assert "still has 3 values" in backfill(node)
+    node.kill()
+    assert stored(node.start()) == expected
+
+
+def test_results_of_deleted_points_are_removed(cluster: InProcessCluster) -> None:
+    node = start(cluster)
+    create(node, "q", "SELECT sum(v) INTO o FROM m GROUP BY time(1h), *")
+    write(node, f"m,h=a v=1 {START}", f"m,h=a v=999 {START + 9 * HOUR}")
+    backfill(node)
+    node.rows("DELETE FROM m WHERE v = 999", db="d")
+    assert not backfill(node)
+    assert stored(node) == {("a", 0, "sum", 1)}
+
+
+def test_corrections_remove_shared_and_chained_results(cluster: InProcessCluster) -> None:
+    node, late = start(cluster), hours_ago(5)
+    create(node, "q", ALARMS.format("count(v)"))
+    create(node, "peak", ALARMS.format("max(v)"))
+    create(node, "chained", "SELECT sum(count) INTO total FROM o GROUP BY time(1h), *")
+    write(node, f"m,h=a v=999 {late}")
+    wait_for(node, "SELECT sum FROM total", {late: 1})
+    write(node, f"m,h=a v=1 {late}")
+    wait_until(lambda: not stored(node, "o, total"), "the results are removed")
+
+
+def test_concurrent_backfills_remove_fields_of_one_point(cluster: InProcessCluster) -> None:
+    nodes, calls = cluster.grow(3), ("count", "max", "min")
+    history.create(nodes[0], 3)
+    history.write(nodes[0], [f"m,h=a v=999 {START}", f"o,h=a note=1 {START}"])
+    for call in calls:
+        create(nodes[0], call, ALARMS.format(f"{call}(v)"))
+        backfill(nodes[0], call)
+    history.write(nodes[0], [f"m,h=a v=1 {START}"])
+    cluster.barrier()
+    assert not any(cluster.map(lambda pair: backfill(*pair), list(zip(nodes, calls, strict=True))))
+    assert [stored(node) for node in nodes] == [{("a", 0, "note", 1)}] * 3
+
+
+@pytest.mark.slow
+def test_only_part_of_a_point_needs_every_node(cluster: InProcessCluster) -> None:
+    (node, _, third), late = cluster.grow(3, settings=OFTEN), hours_ago(5)
+    history.create(node, 3)
+    create(node, "q", ALARMS.format("count(v)"))
+    create(node, "alone", ALARMS.format("count(v)").replace("INTO o", "INTO alone"))
+    cluster.barrier()
+    history.write(node, [f"m,h=a v=999 {late}", f"o,h=a note=1 {late}"])
+    wait_until(lambda: all(values(node, f"SELECT count FROM {name}") for name in ("o", "alone")), "the results exist")
+    third.stop()
+    cluster.leader()
+    write(node, f"m,h=a v=1 {late}")
+    (statement,) = wait_until(lambda: advised(node), "the correction is given up", 300, 1)
+    assert not stored(node, "alone")
+    assert "needs every node" in str(node.query(statement))
+    third.start()
+    wait_until(lambda: "error" not in str(node.query(statement)), "the backfill succeeds")
+    assert stored(node) == {("a", late - START, "note", 1)}
+
+
+@pytest.mark.slow
+def test_backfill_of_downsampled_data(cluster: InProcessCluster) -> None:
+    rng, (node,) = random.Random(1), cluster.grow(1, settings=history.SETTINGS)
+    history.create(node)
+    history.write(
+        node,
+        [
+            f"{key} v={rng.random() + 1} {at}"
+            for key in ("m,h=a", "m,h=b", "o,h=a")
+            for at in range(START, START + DAY, 10)
+        ],
+    )
+    history.write(node, [f"rare v=999 {START}", f"alarms note=1 {START}"])
+    expected = values(node, "SELECT max(v) FROM m WHERE h = 'b' GROUP BY time(1h) fill(none)")
+    summarized = values(node, "SELECT count(v) FROM o")
+    create(node, "q", "SELECT max(v) AS v INTO o FROM m GROUP BY time(1h), h")
+    create(
+        node, "runs", "SELECT max(v) INTO r FROM m WHERE h = 'b' GROUP BY time(1h) fill(linear)", "RESAMPLE EVERY 40m"
+    )
+    create(node, "alarms", "SELECT count(v) INTO alarms FROM rare WHERE v > 100 GROUP BY time(1h)")
+    history.downsample(node)
+    cluster.advance(6)
+    assert not advised(node)
+    assert "24 results could not be stored" in backfill(node)
+    assert values(node, "SELECT v FROM o WHERE h = 'b'") == expected
+    assert values(node, "SELECT count(v) FROM o WHERE h = 'a'") == summarized
+    assert not backfill(node, "runs")
+    assert values(node, "SELECT max FROM r") == expected
+
+    assert not backfill(node, "alarms")
+    assert len(stored(node, "alarms")) == 2
+    write(node, f"rare v=1 {START}")
+    assert not backfill(node, "alarms")
+    assert stored(node, "alarms") == {(0, "note", 1)}
+    node.rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE OFF")
+    node.rows(f"UNDROP {node.rows('SHOW DROPPED')[0][0]}")
+    assert stored(node, "alarms") == {(0, "note", 1)}
