@@ -135,6 +135,14 @@ DEFINITIONS = (
         "timezone(zone, system.main.date_trunc(part, timezone(zone, moment)))"
     ),
     (
+        # If midnight occurs twice, DuckDB puts the first hour of the day in the previous bucket.
+        "MACRO time_bucket(width, moment) AS system.main.time_bucket(width, moment), "
+        "(width, moment, origin) AS system.main.time_bucket(width, moment, origin), "
+        "(width, moment TIMESTAMPTZ, zone VARCHAR) AS CASE WHEN contains(CAST(CAST(width AS INTERVAL) AS TEXT), ':') "
+        "THEN system.main.time_bucket(width, moment, zone) "
+        "ELSE timezone(zone, system.main.time_bucket(width, timezone(zone, moment))) END"
+    ),
+    (
         "MACRO date_bin(length, moment, origin) AS "
         "time_bucket(CAST(length AS INTERVAL), moment, CAST(origin AS TIMESTAMPTZ))"
     ),
