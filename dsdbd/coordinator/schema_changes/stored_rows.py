@@ -152,11 +152,17 @@ class StoredRows(NamedTuple):
             peer.tcp_addr, "POST", EXPORT_PATH, body, timeout_s=_TIMEOUT_S, piece_bytes=_CHUNK_BYTES, last_resort=True
         )
 
-    async def write(self, group: ShardGroup, points: Sequence[Points], version: int) -> None:
-        """Store rows on all owners with the given version. Raises the errors of a write."""
+    async def write(
+        self, group: ShardGroup, points: Sequence[Points], version: int, *, is_retained: bool = False
+    ) -> None:
+        """Store rows on all owners with the given version. Raises the errors of a write.
+
+        Outside of a schema change, the raw points that downsampling keeps for UNDROP need ``is_retained``.
+        """
 
         async def store() -> None:
             parts = await asyncio.to_thread(self._split, group, points, version)
+            parts = [replace(part, is_retained=is_retained) for part in parts]
             await self.replicas.store(parts, Consistency.ALL, is_new=False)
 
         for delay_s in _RETRY_DELAYS_S:

@@ -80,7 +80,9 @@ class Removal(NamedTuple):
             # UNDROP must not bring the values back.
             groups += retained_groups(services.node.metadata.state, [group])
             for one in groups:
-                rows = await self._copy_other_fields(source.name, one, rows, cutoff.version)
+                rows = await self._copy_other_fields(
+                    source.name, one, rows, cutoff.version, is_retained=one is not group
+                )
         keys = sorted(await self.reader.tag_keys(source, (group.start_ns, group.end_ns)))
         policy, points = replace(self._policy(), shard_groups=()), list(rows)
         for start in range(0, len(points), _TOMBSTONES_PER_REQUEST):
@@ -90,7 +92,9 @@ class Removal(NamedTuple):
                 await services.deleter.delete_older(replace(policy, shard_groups=(one,)), deletions, cutoff.version)
         return [shard.id for shard in group.shards] if rows else []
 
-    async def _copy_other_fields(self, name: str, group: ShardGroup, rows: _Rows, version: int) -> _Rows:
+    async def _copy_other_fields(
+        self, name: str, group: ShardGroup, rows: _Rows, version: int, *, is_retained: bool
+    ) -> _Rows:
         """Store the other fields of rows again, and return the rows that can now be deleted."""
         if not rows:
             return rows
@@ -105,7 +109,7 @@ class Removal(NamedTuple):
         await stored.read(group, name, version, collect, (min(times), max(times)), must_be_intact=True)
         rows = await asyncio.to_thread(_raw_rows, found, rows)
         if copies := await asyncio.to_thread(lambda: list(filter(len, (_other_fields(one, rows) for one in found)))):
-            await stored.write(group, copies, version)
+            await stored.write(group, copies, version, is_retained=is_retained)
         return rows
 
     def _policy(self) -> RetentionPolicy:
