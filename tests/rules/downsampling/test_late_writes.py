@@ -254,7 +254,7 @@ def test_large_backfill_is_downsampled_too(cluster, has_raw_points):
 
 def test_present_gets_its_raw_points_back_when_the_clock_is_corrected(cluster):
     (node,) = loaded(cluster)
-    recent = int(time.time()) - 16 * HOUR
+    recent = int(time.time()) // DAY * DAY
     write_both(node, dense("m,host=a", recent) + dense("m,host=b", recent))
     node.rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
     history.wait_finished(node)
@@ -262,7 +262,7 @@ def test_present_gets_its_raw_points_back_when_the_clock_is_corrected(cluster):
     wait_until(lambda: node.status()["downsampling"][0]["downsampled"] > 1, "the present is downsampled", 60)
     history.wait_finished(node)
     cluster.shift_wall_clocks(-60 * DAY)
-    write_both(node, [f"m,host=a v=1 {int(time.time())}"])
+    write_both(node, [f"m,host=a v=1 {recent + 17 * HOUR}"])
     wait_until(lambda: node.status()["downsampling"][0]["downsampled"] == 1, "only the past is downsampled", 60)
     text = f"SELECT * FROM m WHERE time >= {recent}s GROUP BY *"
     assert result(node, text) == result(node, text, "raw")
