@@ -1,6 +1,6 @@
-"""The aggregate states that downsampling keeps for one field: how they are read, merged and stored.
+"""The aggregate states that downsampling keeps for one field: how they are read and stored.
 
-A summary belongs to the row of its interval's last point. A state is not stored if it equals the state of that point
+A summary belongs to the row of its last point. A state is not stored if it equals the state of that point
 alone, so a raw point needs no marker fields. The states are:
 
 ``count``
@@ -28,13 +28,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.errors import RequestError
-from dsdbd.model.columns import Bools, Column, Int64s
+from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
 from dsdbd.model.summary_fields import PREFIX, interval_of, state_field
 
-States = dict[str, Column]
-"""A column for each state, and ``last`` and ``time`` for the last point. No value is missing."""
 _OF_STRINGS = ("count", "first", "firstage")
 _OF_BOOLEANS = (*_OF_STRINGS, "min", "minage", "max", "maxage", "sum")
 _OF_FLOATS = (*_OF_BOOLEANS, "m2", "fall", "reset")
@@ -99,70 +97,19 @@ def _of_single_points(last: Column, state: str) -> Column:
         return Column(FieldType.INTEGER, last.values.astype(np.int64))
     if state in ("first", "last", "min", "max", "sum"):
         return Column(last.type, last.values)
-    if state in ("m2", "reset") or (state == "fall" and last.type is FieldType.FLOAT):
+    if state in ("m2", "reset", "negative", "area") or (state == "fall" and last.type is FieldType.FLOAT):
         return Column(FieldType.FLOAT, np.zeros(len(last.values)))
     return Column(FieldType.INTEGER, np.full(len(last.values), state == "count", np.int64))
 
 
-def states_of_points(values: Column, time_ns: Int64s) -> States:
-    """Return a summary of each single point."""
-    states = {state: _of_single_points(values, state) for state in ("last", *STATES[values.type])}
-    return states | {"time": Column(FieldType.INTEGER, time_ns)}
-
-
-def merge_states(states: States, starts: Int64s) -> States:
-    """Merge ranges of summaries that start at the rows ``starts``, each of which is in time order without overlaps."""
-    time_ns, counts = states["time"].values, states["count"].values
-    lengths = np.diff(starts, append=len(time_ns))
-    lasts = starts + lengths - 1
-    merged = {"time": time_ns[lasts], "last": states["last"].take(lasts).values}
-    merged["count"] = np.add.reduceat(counts, starts)
-    selected = {"first": starts}
-    for name, extreme in (("min", np.minimum), ("max", np.maximum)) if "min" in states else ():
-        values = states[name].values
-        rows = np.flatnonzero(values == np.repeat(extreme.reduceat(values, starts), lengths))
-        selected[name] = rows[rows.searchsorted(starts)]
-    for name, rows in selected.items():
-        merged[name] = states[name].take(rows).values
-        merged[name + "age"] = merged["time"] - time_ns[rows] + states[name + "age"].values[rows]
-    if states["last"].type is FieldType.BOOLEAN:
-        merged["sum"] = np.add.reduceat(states["sum"].values, starts)
-    elif "sum" in states:
-        with np.errstate(all="ignore"):
-            merged |= _merge_sums(states, starts, lengths, merged["count"]) | _merge_decreases(states, starts)
-    return {name: Column(states[name].type, values) for name, values in merged.items()}
-
-
-def _merge_sums(states: States, starts: Int64s, lengths: Int64s, total_counts: Int64s) -> dict[str, Any]:
-    sums, counts = states["sum"].values, states["count"].values
-    totals = np.add.reduceat(sums, starts)
-    merged = {"sum": totals}
-    if "wraps" in states:
-        sums = sums + states["wraps"].values * _WRAP
-        totals = np.add.reduceat(sums, starts)
-        merged["wraps"] = np.rint((totals - merged["sum"]) / _WRAP).astype(np.int64)
-    distance = sums / counts - np.repeat(totals / total_counts, lengths)
-    return merged | {"m2": np.add.reduceat(states["m2"].values + counts * distance * distance, starts)}
-
-
-def _merge_decreases(states: States, starts: Int64s) -> dict[str, Any]:
-    first, previous = states["first"].values, np.roll(states["last"].values, 1)
-    has_fallen = first < previous
-    has_fallen[starts] = False
-    return {
-        "fall": np.add.reduceat(states["fall"].values + (previous - first) * has_fallen, starts),
-        "reset": np.add.reduceat(states["reset"].values + previous * has_fallen, starts),
-    }
-
-
-def marker_columns(field: str, states: States) -> dict[str, Column]:
-    """Return the marker fields that store a field's summaries."""
-    last, columns = states["last"], {}
-    for state in STATES[last.type]:
-        column = states[state]
-        is_stored = _differ(column, _of_single_points(last, state))
+def marker_columns(field: str, last: Column, states: Mapping[str, Any]) -> dict[str, Column]:
+    """Return the marker fields for some states of a field's summaries, without the default values."""
+    columns = {}
+    for state, values in states.items():
+        default = _of_single_points(last, state)
+        is_stored = (values != default.values) | (np.signbit(values) != np.signbit(default.values))
         if is_stored.any():
-            columns[state_field(state, field, last.type)] = Column(column.type, column.values, is_stored)
+            columns[state_field(state, field, last.type)] = Column(default.type, values, is_stored)
     return columns
 
 
@@ -177,12 +124,3 @@ def with_checked_row_counts(fields: Mapping[str, Column]) -> dict[str, Column]:
             is_known |= (column.values == rows.values) & (True if column.valid is None else column.valid)
         checked[name] = Column(rows.type, np.where(is_known, rows.values, -1), rows.valid)
     return checked
-
-
-def _differ(first: Column, second: Column) -> Bools:
-    differ: Bools
-    if first.type is FieldType.STRING:
-        differ = pc.not_equal(first.values, second.values).to_numpy(zero_copy_only=False)
-    else:
-        differ = (first.values != second.values) | (np.signbit(first.values) != np.signbit(second.values))
-    return differ

@@ -1,14 +1,14 @@
 """The names of the marker fields in which downsampling stores aggregate states.
 
-Downsampling keeps the last point of each series, field and interval. If the interval had more points, the row of that
-point also gets a summary: one marker field per aggregate state. A point without a summary stands only for itself. The
-names in this module are part of the stored data and must never change.
+A summary replaces consecutive points of one series and interval. It consists of their last point, whose row also has
+one marker field per aggregate state. A point without a summary stands only for itself. The names in this module are
+part of the stored data and must never change.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from dsdbd.model.field_type import FieldType
 
@@ -31,8 +31,8 @@ def field_of_state(marker: str) -> str | None:
 def row_count_field(interval_ns: int) -> str:
     """Return the marker field for the number of raw rows that a row stands for.
 
-    The last row of an interval has the number for the whole interval, and its other rows have 0. The value is -1 if
-    the number is unknown because a field was dropped.
+    In summaries of version 0.3.0, the last row of an interval has the number for the whole interval, and its other rows
+    have 0. The value is -1 if the number is unknown because a field was dropped.
     """
     return f"{PREFIX}rows_{interval_ns // 10**9}s__"
 
@@ -41,6 +41,11 @@ def interval_of(marker: str) -> int:
     """Return the interval in the name of a ``row_count_field`` in nanoseconds, or 0 for any other field."""
     found = _ROW_COUNT.fullmatch(marker)
     return 0 if found is None else int(found[1]) * 10**9
+
+
+def intervals_in(fields: Collection[str]) -> list[int]:
+    """Return the downsampling intervals of a measurement with the given fields."""
+    return list(filter(None, map(interval_of, fields))) if may_have_summaries(fields) else []
 
 
 def is_summary_field(field: str) -> bool:

@@ -18,7 +18,7 @@ from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
-from dsdbd.promql.reading.selection import NS_PER_MS, Selection
+from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.reading.sparse_buckets import selected_samples
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system.memory import query_memory
@@ -57,7 +57,7 @@ def evaluate(
     used = sum([runs.cost() for runs in found.values()])
     charge(limits, 0, used)
     if any(runs.downsampled_ns for runs in found.values()):
-        notes.add(downsampling_note(query, steps, found))
+        notes.add(downsampling_note(found))
     scopes = bucket_scopes(query, steps) if any(runs.histograms for runs in found.values()) else {}
     samples = selected_samples(found, scopes, partial(charge, limits, used), notes)
     evaluator = Evaluator(query, samples, Budget(cancelled, limits), {})
@@ -88,15 +88,9 @@ def histogram_notes(found: FoundSamples) -> list[str]:
     ]
 
 
-def downsampling_note(query: Query, steps: Steps, found: Mapping[Selection, FoundSamples]) -> str:
-    """Return the warning about downsampled data. Raises EvaluationError for a subquery with a finer resolution."""
+def downsampling_note(found: Mapping[Selection, FoundSamples]) -> str:
+    """Return the warning about downsampled data."""
     interval = format_duration(max(runs.downsampled_ns for runs in found.values()))
-    for selection, step_ms in query.subquery_selections(query.expression, steps):
-        if step_ms * NS_PER_MS < found[selection].downsampled_ns:
-            raise EvaluationError(
-                f"the subquery needs raw samples, but part of the time range is downsampled to {interval}; query a "
-                f"more recent time range, or use a resolution of at least {interval}"
-            )
     return (
         f"PromQL warning: part of the time range is downsampled to {interval}, so the result does not show changes "
         f"within {interval}"

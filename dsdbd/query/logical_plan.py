@@ -189,6 +189,60 @@ class PlanPart(msgspec.Struct, array_like=True, frozen=True):
     sources: list[SourcePlan]
 
 
+class Shape(msgspec.Struct, frozen=True):
+    """What the points that are estimated from a summary preserve, in addition to its level (see ``summaries``).
+
+    Attributes:
+        peaks: Buckets of ``bucket_ns`` have their typical minimum and maximum.
+        variance: They also have their typical variance, and a whole summary has its true variance.
+        area: The area is true instead of the sum.
+        increase: The state, ``fall`` or ``reset``, from which the increase of a counter is preserved instead.
+    """
+
+    peaks: bool = False
+    variance: bool = False
+    area: bool = False
+    increase: str = ""
+    bucket_ns: int = 0
+
+
+class Requirement(msgspec.Struct, frozen=True):
+    """What a query must know about the points of each summary that is at least ``bucket_ns`` long.
+
+    Attributes:
+        kind: ``values`` (every value), ``pairs`` (which values of the fields belong together), ``product`` (the mean
+            of their product), ``direction`` (where they rise and fall), ``order`` (which of them is in the middle) or
+            ``decided`` (the result of ``condition``).
+        subject: The part of the query that an error names.
+        selected: The fields whose values the condition selects, or None for all fields.
+    """
+
+    kind: str
+    fields: list[str]
+    subject: str
+    bucket_ns: int = 0
+    condition: Expr | None = None
+    selected: list[str] | None = None
+
+
+class Demands(msgspec.Struct, frozen=True):
+    """How the rest of a query uses the rows of a plan, which determines how summaries are read.
+
+    Attributes:
+        shapes: The shape of each field, for a plan without calls.
+        combines_rows: True if the rows are aggregated.
+        reads_last_points: True if the stored row of a summary gives the same result as all of its points.
+        zones: The time zones in which SQL combines the plan's buckets into multiples of ``bucket_ns``.
+    """
+
+    requirements: list[Requirement] = []
+    shapes: dict[str, Shape] = {}
+    combines_rows: bool = False
+    reads_last_points: bool = False
+    bucket_ns: int = 0
+    zones: list[str] = []
+
+
 class SelectPlan(msgspec.Struct, frozen=True):
     """The executable plan of a SELECT statement.
 
@@ -208,6 +262,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
         months: The length of a calendar bucket in months, or 0 for a fixed interval. Nodes below feature level 3 ignore
             it, so they must not receive a plan that sets it.
         offset_months: The number of months by which calendar buckets are shifted.
+        demands: Set if the plan may read summaries. Otherwise, a plan without calls reads them as they are stored.
     """
 
     min_ns: int
@@ -234,6 +289,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     counts_rows: bool = False
     months: int = 0
     offset_months: int = 0
+    demands: Demands | None = None
 
     @property
     def calendar(self) -> CalendarBuckets:

@@ -17,6 +17,8 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.field_type import FieldType, wider_type
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Extent, MeasurementSummary
+from dsdbd.model.summary_fields import intervals_in
+from dsdbd.model.timestamps import MIN_TIME_NS
 from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 
 _MAX_EXTENTS = 256
@@ -166,10 +168,20 @@ def shard_schema(
         for name, found in summaries_of(reader, _names(reader, wanted)):
             if found.fields:
                 schema = MeasurementSchema(
-                    found.fields, frozenset(found.tags), found.extents, None, mixed_fields_of(found)
+                    found.fields, frozenset(found.tags), _point_extents(found), None, mixed_fields_of(found)
                 )
                 schemas[name] = merge_schema(schemas[name], schema) if name in schemas else schema
     return schemas
+
+
+def _point_extents(found: MeasurementSummary) -> tuple[Extent, ...]:
+    """Return a measurement's extents, including the time that downsampling summaries cover before their rows."""
+    if not (intervals := intervals_in(found.fields)):
+        return found.extents
+    return tuple(
+        Extent(one.rows, max(one.min_ns - max(one.min_ns % length for length in intervals), MIN_TIME_NS), one.max_ns)
+        for one in found.extents
+    )
 
 
 def summaries_of(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:

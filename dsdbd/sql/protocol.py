@@ -174,8 +174,6 @@ class OpenScan(_Message, frozen=True):
 
     scan: int
     plan: bytes
-    needs_every_point: bool = False
-    """Whether the statement aggregates the rows, so that downsampled data would give a wrong result."""
 
 
 class ContinueScan(_Message, frozen=True):
@@ -188,9 +186,6 @@ class ReadAggregates(_Message, frozen=True):
     """A SQL worker's request for the partial aggregates of an encoded query plan. The response is ``Aggregates``."""
 
     plan: bytes
-    bucket_ns: int = 0
-    zones: tuple[str, ...] = ()
-    """The time zones in which the statement combines the plan's buckets into multiples of ``bucket_ns``."""
 
 
 class Aggregates(_Message, frozen=True):

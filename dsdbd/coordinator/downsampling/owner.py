@@ -12,27 +12,26 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.downsampling.estimate import size_afterwards
 from dsdbd.coordinator.downsampling.requests import StepRequest, StepResult
 from dsdbd.errors import CorruptData, ShardUnavailable, Unavailable
 from dsdbd.meta.state.downsampling import find_attempt
 from dsdbd.model.columns import Batch
-from dsdbd.query.downsampling.estimate import size_ratio
-from dsdbd.query.downsampling.summarize import Summarizer
+from dsdbd.query.downsampling.summarize import Summarizer, in_batches
 from dsdbd.query.downsampling.verify import find_difference
+from dsdbd.replication.transfer.file_server import tree_bytes
 from dsdbd.storage import ShardSet, ShardSpan
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dsdbd.coordinator.services import Services
+    from dsdbd.meta.state import DownsamplingRule
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.model.columns import Points
     from dsdbd.storage.shard.replica import Replica
 
 _METADATA_TIMEOUT_S = 5.0
 _MEMORY_POLL_S = 0.05
-_BATCH_VALUES = 1 << 16
-"""The number of values from which the rows of small measurements are written, so that they share a WAL sync."""
 
 
 async def serve_step(services: Services, body: bytes) -> bytes:
@@ -60,6 +59,10 @@ class _LocalStep:
         step, services = self._request.step, self._services
         if step == "estimate":
             return StepResult(size_ratio=await asyncio.to_thread(self._estimate))
+        if step == "flush":
+            if self._store.shard(self._request.shard) in self._store.unflushed_shards():
+                await asyncio.to_thread(self._store.flush, self._request.shard)
+            return StepResult()
         if step == "inspect":
             await self._require_complete()
             return StepResult(idle_s=services.writer.idle_s(self._source.shard.id))
@@ -110,25 +113,28 @@ class _LocalStep:
     def _reader(self, place: ShardPlace) -> ShardSet:
         return ShardSet([ShardSpan(self._replica(place).shard, *place.group.digest_range, place.group.last_visible_ns)])
 
-    def _summarizers(self, interval_ns: int) -> Iterator[Summarizer]:
+    def _summarizers(self, interval_ns: int, rule: DownsamplingRule | None) -> Iterator[Summarizer]:
         reader, schema = self._reader(self._source), self._source.policy.schema
         for name in reader.measurements():
-            yield Summarizer(reader, name, schema.get(name) or {}, interval_ns, self._check)
+            is_exempt = rule is not None and rule.exempts(name)
+            yield Summarizer(reader, name, schema.get(name) or {}, 0 if is_exempt else interval_ns, self._check)
 
-    def _estimate(self) -> float | None:
-        return size_ratio(list(self._summarizers(self._request.interval_ns)))
+    def _compact(self) -> int:
+        """Give each series its longest runs of rows, since a summary cannot span runs. Return the size before that."""
+        shard = self._replica(self._source).shard
+        self._store.flush(shard.shard_id)
+        size_bytes = tree_bytes(shard.directory)
+        shard.merge(full=True)
+        return size_bytes
+
+    def _estimate(self) -> float:
+        size_bytes, request = self._compact(), self._request
+        return min(size_afterwards(list(self._summarizers(request.interval_ns, request.rule))) / size_bytes, 1.0)
 
     def _summarize(self, target: ShardPlace, version: int) -> None:
-        tables: list[Points] = []
-        values = 0
-        for summarizer in self._summarizers(target.group.downsampled_ns):
-            for table in summarizer.rows():
-                tables.append(table)
-                values += len(table) * len(table.fields)
-                if values >= _BATCH_VALUES:
-                    self._write(target, Batch(version, tables))
-                    tables, values = [], 0
-        if tables:
+        self._compact()
+        summarizers = self._summarizers(target.group.downsampled_ns, self._source.policy.downsampling)
+        for tables in in_batches(table for one in summarizers for table in one.rows()):
             self._write(target, Batch(version, tables))
 
     def _write(self, target: ShardPlace, batch: Batch) -> None:

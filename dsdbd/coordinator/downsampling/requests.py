@@ -8,7 +8,7 @@ import msgspec
 
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import ShardUnavailable
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import DownsamplingRule, lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -16,17 +16,18 @@ if TYPE_CHECKING:
 PATH = "/internal/downsample"
 _TIMEOUT_S = 60.0
 """The maximum silence of an owner, which sends keep-alive bytes while it works."""
-Step = Literal["inspect", "estimate", "summarize", "verify"]
+Step = Literal["inspect", "flush", "estimate", "summarize", "verify"]
 
 
 class StepRequest(msgspec.Struct, frozen=True):
-    """A step for a shard with raw points. ``interval_ns`` applies only to ``estimate``."""
+    """A step for a shard with raw points. ``interval_ns`` and ``rule`` apply only to ``estimate``."""
 
     step: Step
     shard: int
     metadata_index: int
     attempt: int = 0
     interval_ns: int = 0
+    rule: DownsamplingRule | None = None
 
 
 class StepResult(msgspec.Struct, frozen=True):
@@ -44,13 +45,13 @@ class StepResult(msgspec.Struct, frozen=True):
 
 
 async def run_step(
-    node: LocalNode, owner: int, step: Step, shard_id: int, *, attempt: int = 0, interval_ns: int = 0
+    node: LocalNode, owner: int, step: Step, shard_id: int, *, attempt: int = 0, rule: DownsamplingRule | None = None
 ) -> StepResult:
     """Run a step on an owner, which may be this node. Raises DSDBError."""
     state = node.metadata.state
     peer = lookups.data_node(state, owner)
     if peer is None:
         raise ShardUnavailable(f"data node {owner} is not registered")
-    body = encode(StepRequest(step, shard_id, state.index, attempt, interval_ns))
+    body = encode(StepRequest(step, shard_id, state.index, attempt, rule.interval_ns if rule else 0, rule))
     response = await node.peers.call(peer.tcp_addr, "POST", PATH, body, timeout_s=_TIMEOUT_S)
     return decode_response(response, StepResult, peer.tcp_addr)

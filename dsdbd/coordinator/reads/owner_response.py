@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
+from dsdbd import query
 from dsdbd.cluster.rpc.outcomes import NoResult
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.query import Listing, PartialResult, RowBatches, SchemaAndPartial
@@ -29,3 +30,11 @@ def size_bytes(answer: OwnerResponse) -> int:
     if isinstance(answer, bytes):
         return len(answer)
     return 0 if isinstance(answer, NoResult) else answer.size_bytes()
+
+
+def merged(plan: query.SelectPlan, responses: Sequence[OwnerResponse]) -> query.PartialResult:
+    """Decode and merge the partial results from all owners."""
+    parts = [
+        query.decode_partial(plan, response) if isinstance(response, bytes) else response for response in responses
+    ]
+    return query.merge(plan, [part for part in parts if isinstance(part, query.PartialResult)])

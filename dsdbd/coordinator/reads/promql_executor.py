@@ -27,11 +27,13 @@ from dsdbd.promql.reading.metric_names import candidate_measurements
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
+from dsdbd.promql.reading.summaries import SelectorDemands, selector_demands
 from dsdbd.promql.syntax.tree import RangeSelector
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
     from dsdbd.coordinator.reads.queried_shards import Source
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
 
 _MAX_RESPONSE_SAMPLES = MAX_INTERNAL_BODY_BYTES // SAMPLE_BYTES * 3 // 4
 """The maximum number of samples in the response of one owner. More samples are requested in several time ranges."""
+_DEMANDS_LEVEL = 8
 _SELECTIONS_PER_TURN = 4
 _SLICES_PER_BATCH = 3
 """The size of a batch relative to that of a slice. Batches are larger, because each searches all series again."""
@@ -54,7 +57,8 @@ class PromqlExecutor:
     Its methods raise RequestError, NotFound, Unavailable and QueryCancelled.
     """
 
-    def __init__(self, cluster: ClusterReader, threads: QueryThreads) -> None:
+    def __init__(self, cluster: ClusterReader, threads: QueryThreads, node: LocalNode) -> None:
+        self._metadata = node.metadata
         self._cluster = cluster
         self._threads = threads
         self._most = Limits.of_node(threads.max_result_bytes, str(threads.budget))
@@ -65,6 +69,8 @@ class PromqlExecutor:
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
         reader, steps = _Reader(self._cluster, self._threads, source, cancelled), query.steps()
+        if self._metadata.state.feature_level >= _DEMANDS_LEVEL:
+            reader.demands = selector_demands(query.expression)
         is_divisible = not isinstance(query.expression, RangeSelector)
         points, limits = cancelled.points.used, self._slice if steps.size > 1 else self._batch
         try:
@@ -129,6 +135,7 @@ class _Reader:
     def __init__(self, cluster: ClusterReader, threads: QueryThreads, source: Source, cancelled: Cancellation) -> None:
         self._cluster, self._threads, self._source, self._cancelled = cluster, threads, source, cancelled
         self.last_cost = 0
+        self.demands: SelectorDemands = {}
 
     async def samples(
         self, selections: Sequence[Selection], limits: Limits, batch: tuple[Matcher, ...]
@@ -139,13 +146,15 @@ class _Reader:
         for number, selection in enumerate(selections, 1):
             if number % _SELECTIONS_PER_TURN == 0:
                 await self._threads.wait_for_turn(self._cancelled)
-            samples = await self._read(selection.within(batch), limits, used)
+            demands = self.demands.get((selection.matchers, selection.function))
+            wanted = selection if demands is None else selection._replace(demands=demands)
+            samples = await self._read(wanted.within(batch), limits, used)
             if on_bounds:
                 if samples.histograms:  # These buckets depend on each other.
                     raise limits.too_many_samples()
                 samples.runs = [runs.matching(on_bounds) for runs in samples.runs]  # Owners always add le="+Inf".
             elif needs_all_bounds(samples, selection):
-                samples = await self._read(selection.without(BOUND_LABEL).within(batch), limits, used)
+                samples = await self._read(wanted.without(BOUND_LABEL).within(batch), limits, used)
             found[selection] = samples
             used += samples.cost()
         self.last_cost = used
@@ -167,7 +176,7 @@ class _Reader:
         names, times_ns = candidate_measurements(selection.exact_names()) or [], selection.times_ns()
         most = max(min(limit, _MAX_RESPONSE_SAMPLES), 1)
         request, points = (
-            ReadRequest("samples", *source, [], encode(selection), names, most_rows=most),
+            ReadRequest("samples", *source, [], encode(selection.for_owners()), names, most_rows=most),
             cancelled.points.used,
         )
         wanted = partial(predicates.of_selections, [selection])
@@ -197,7 +206,8 @@ class _Reader:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
         source, cancelled = self._source, self._cancelled
         await self._threads.wait_for_turn(cancelled)
-        read = ReadRequest("labels", *source, [], encode(request))
+        selections = [one.for_owners() for one in request.selections]
+        read = ReadRequest("labels", *source, [], encode((request.kind, selections, request.label, request.limit)))
         wanted = partial(predicates.of_selections, request.selections)
         responses = await self._cluster.gather(read, None, request.selections[0].times_ns(), cancelled, wanted=wanted)
         parts = [one for one in responses if isinstance(one, bytes)]

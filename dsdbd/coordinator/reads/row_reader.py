@@ -13,12 +13,13 @@ import msgspec
 
 from dsdbd import query
 from dsdbd.coordinator.reads.explained_shards import shard_lines
-from dsdbd.coordinator.reads.owner_response import lacks_result
+from dsdbd.coordinator.reads.owner_response import lacks_result, merged
 from dsdbd.coordinator.reads.pruning import predicates
-from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, has_columns, has_only_raw_points
+from dsdbd.coordinator.reads.pruning.schemas import has_columns, has_only_raw_points
 from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.coordinator.reads.summary_review import review
 from dsdbd.errors import ShardUnavailable
 from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
 from dsdbd.meta.state import lookups
@@ -102,17 +103,14 @@ class RowReader:
             self._cluster.pruned(request, None, _ALL_TIMES, options, lambda: likely)
         )
 
-    async def summary_schemas(self, plan: SelectPlan, cancelled: Cancellation) -> dict[str, MeasurementSchema]:
-        """Return a schema that shows whether a plan's measurement has summaries in the plan's time range."""
-        request, times = _schema_request(plan), (plan.min_ns, plan.max_ns)
-        use = SchemaUse(predicates.of_plan(plan, request.database, request.policy))
-        if lookup := self._cluster.pruned_lookup(request, times, cancelled.options, lambda: use):
-            policy = lookups.policy(self.metadata.state, request.database, request.policy)
-            if has_only_raw_points(policy, lookups.groups_overlapping(policy, *times), request.names[0]):
-                return {}
-            if lookup.suffices(found := await self._cluster.schemas(request, times, cancelled, wanted=lookup.series)):
-                return found
-        return await self._cluster.schemas(request, times, cancelled)
+    async def review(self, plan: SelectPlan, kind: str, cancelled: Cancellation, shards: Collection[int]) -> str:
+        """Return the warning for a read of ``rows`` or ``aggregates`` that uses estimates. Raises NeedsRawPoints."""
+        state, source = self.metadata.state, plan.sources[0]
+        policy = lookups.policy(state, source.database, source.policy)
+        groups = lookups.groups_overlapping(policy, plan.min_ns, plan.max_ns)
+        if has_only_raw_points(policy, groups, source.measurements[0].name):
+            return ""
+        return await review(self._cluster, state, plan, kind, cancelled, self._places(plan, shards))
 
     async def scan(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
@@ -242,11 +240,3 @@ def _series_of(plan: SelectPlan) -> WantedSeries:
 def _batches(responses: Sequence[OwnerResponse]) -> list[Any]:
     parts = [query.decode_batches(response) if isinstance(response, bytes) else response for response in responses]
     return [batch for part in parts if isinstance(part, query.RowBatches) for batch in part.batches]
-
-
-def merged(plan: SelectPlan, responses: Sequence[OwnerResponse]) -> PartialResult:
-    """Decode and merge the partial results from all owners."""
-    parts = [
-        query.decode_partial(plan, response) if isinstance(response, bytes) else response for response in responses
-    ]
-    return query.merge(plan, [part for part in parts if isinstance(part, query.PartialResult)])

@@ -434,7 +434,7 @@ class ScatterGather:
         try:
             response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except UnknownReadKind as error:
-            if request.kind in ("aggregates", "query"):
+            if request.kind in ("aggregates", "query") or request.kind.startswith("review"):
                 return NoResult.UNSUPPORTED  # The coordinator falls back to requests that every version supports.
             if request.kind in ("samples", "labels"):
                 raise ShardUnavailable(
@@ -444,7 +444,9 @@ class ScatterGather:
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
         return (
-            response if request.kind in ("schema", "show", "labels", "loads", "collisions") else read_result(response)
+            response
+            if request.kind.startswith(("schema", "show", "labels", "loads", "collisions", "review"))
+            else read_result(response)
         )
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:

@@ -17,26 +17,25 @@ from msgspec.structs import replace
 from dsdbd import query
 from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.cluster_reader import ClusterReader
-from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.interleaving import interleave
-from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, size_bytes
+from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, merged, size_bytes
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, use_of_select
 from dsdbd.coordinator.reads.pruning.subqueries import narrowed
 from dsdbd.coordinator.reads.queried_shards import schema_requests, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
-from dsdbd.coordinator.reads.row_reader import RowReader, merged
+from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
+from dsdbd.coordinator.reads.summary_review import StatementReview, have_summaries, is_downsampling
 from dsdbd.errors import RequestError
-from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.downsampling.resolution import statement_warning
 from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.select_limits import limit_buckets
+from dsdbd.query.summaries.influxql import with_demands
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -78,7 +77,7 @@ class SelectExecutor:
         self.cluster = cluster = ClusterReader(node, storage, health, repair.read_repair, threads)
         self._recent_schemas = prefetch.RecentSchemas()
         self.show = ShowExecutor(node, cluster, threads)
-        self.promql = PromqlExecutor(cluster, threads)
+        self.promql = PromqlExecutor(cluster, threads, node)
         self.rows = RowReader(node, cluster, threads)
 
     async def select(
@@ -97,7 +96,6 @@ class SelectExecutor:
         parsed = _Select(
             statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), use
         )
-        state = self._node.metadata.state
         schemas, prefetched = await self._schemas(parsed, cancelled)
         if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
             plans, warning = prefetched.typed
@@ -107,29 +105,21 @@ class SelectExecutor:
                 partial(self._plan, parsed, schemas), cancelled, may_be_small=may_be_small
             )
         cancelled.options.warning = cancelled.options.warning or warning
-        if not any(
-            is_downsampling(state, *source) or any(may_have_summaries(one.fields) for one in found.values())
-            for source, found in schemas.items()
-        ):
+        if not any(one.inner or one.plan.demands for one in plans):
             return await self._start(plans, schemas, prefetched, cancelled)
-
-        def warn() -> None:
-            ranges_of = partial(downsampled_ranges, state, self._node.metadata.state, schemas)
-            if found := statement_warning(plans, ranges_of, is_stored=statement.target is not None):
-                cancelled.options.warn_of_downsampling(found)
-
+        review = StatementReview(self.cluster, plans, schemas, is_stored=statement.target is not None)
+        await review.update(self._node.metadata.state, cancelled)
         parts = await self._start(plans, schemas, prefetched, cancelled)
-        warn()
-        return self._watched(parts, warn, self._node.metadata.state.index)
+        await review.update(self._node.metadata.state, cancelled)
+        return self._watched(parts, review, cancelled)
 
     async def _watched(
-        self, parts: AsyncGenerator[ResultPart, None], on_change: Callable[[], None], index: int
+        self, parts: AsyncGenerator[ResultPart, None], review: StatementReview, cancelled: Cancellation
     ) -> AsyncGenerator[ResultPart, None]:
-        """Yield the parts of a result, first calling ``on_change`` if the metadata has advanced past ``index``."""
+        """Yield the parts of a result, each of which may come from a shard group that has just been downsampled."""
         async with contextlib.aclosing(parts):
             async for part in parts:
-                if index != (index := self._node.metadata.state.index):
-                    on_change()
+                await review.update(self._node.metadata.state, cancelled)
                 yield part
 
     async def _start(
@@ -161,6 +151,8 @@ class SelectExecutor:
             # With subqueries, only validate the plan against the GROUP BY time bucket limit instead of restricting it.
             # Subquery rows are read regardless of the limit.
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
+        if have_summaries(schemas) or any(is_downsampling(self._node.metadata.state, *one) for one in schemas):
+            return typed._replace(plans=list(map(with_demands, typed.plans)))
         return typed
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:

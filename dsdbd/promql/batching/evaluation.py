@@ -80,9 +80,7 @@ class BatchedEvaluation:
         for selection, read in found.items():
             seen = self._seen[selection]
             seen.native_histograms = seen.native_histograms or read.native_histograms
-            if read.downsampled_ns > seen.downsampled_ns:
-                seen.downsampled_ns = read.downsampled_ns
-                downsampling_note(self._query, self._steps, self._seen)  # This rejects a subquery early.
+            seen.downsampled_ns = max(seen.downsampled_ns, read.downsampled_ns)
         return vector, max(peak, budget.peak_cells)
 
     def merge(self, merger: Merger, vector: Vector) -> None:
@@ -101,7 +99,7 @@ class BatchedEvaluation:
         self._budget.held_cells = 0  # The evaluator accounts for each value when it uses it.
         value, notes = self._rest.run(self._query.expression, self._steps), self._rest.notes
         if any(one.downsampled_ns for one in self._seen.values()):
-            notes.add(downsampling_note(self._query, self._steps, self._seen))
+            notes.add(downsampling_note(self._seen))
         for selection in self._seen.keys() - self._with_series:
             notes.update(histogram_notes(self._seen[selection]))
         return Result(shaped(value, self._steps), notes)

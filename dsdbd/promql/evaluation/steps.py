@@ -80,15 +80,6 @@ class Query(NamedTuple):
         """Return the distinct selections that the expression needs at the given steps."""
         return list(dict.fromkeys(self._selections(self.expression, steps)))
 
-    def subquery_selections(self, node: tree.Node, steps: Steps) -> Iterator[tuple[Selection, int]]:
-        """Yield the selections of each subquery in an expression, with the subquery's resolution."""
-        if isinstance(node, tree.Subquery):
-            inner = self.inner_steps(node, steps)
-            yield from ((one, inner.step_ms) for one in self._selections(node, steps))
-            steps = inner
-        for child in tree.children(node) if steps.size else ():
-            yield from self.subquery_selections(child, steps)
-
     def _selections(self, node: tree.Node, steps: Steps) -> Iterator[Selection]:
         if isinstance(node, tree.Selector | tree.RangeSelector):
             yield self.selection(node, steps)

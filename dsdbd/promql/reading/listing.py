@@ -29,6 +29,7 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
+from dsdbd.query.summaries.stored_rows import scan_overlapping
 from dsdbd.storage import CatalogReader, Inventory, inventory_of
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
@@ -173,7 +174,7 @@ class _Lister(NamedTuple):
     def add_inventory(self, inventory: Inventory) -> None:
         """Add what the inventory proves, and then read the measurements that may have further entries."""
         check_may_scan(_LOOKUP_COST + inventory.tags.count // _SERIES_PER_VALUE)
-        certain, doubtful = inventory.times.between(*self.selection.times_ns())
+        certain, doubtful = inventory.between(*self.selection.times_ns())
         if inventory.derived is None or self.request.kind == "series":
             self._search(inventory, certain, doubtful)
             return
@@ -207,7 +208,7 @@ class _Lister(NamedTuple):
         while not self.is_full() and (left := self._with_new_entries(search, left)).any():
             chosen = np.flatnonzero(inventory.measurements_of(left))[:count]
             if examine is not None and len(chosen) >= _SCANS_BEFORE_EXAMINING and (left & ~needs_scan).any():
-                (certain, doubtful), examine = examine(*times_ns), None
+                (certain, doubtful), examine = inventory.between(*times_ns, examines=True), None
                 self._add_rows(search, left & certain & ~needs_scan)
                 left &= doubtful | (certain & needs_scan)
                 continue
@@ -288,7 +289,10 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
                 fields=stored_fields(source, [metric]),
                 edge=Edge(1, newest=True),
             )
-            found = [_series_with_samples(chunk, metric.field) for chunk in reader.scan(request)]
+            found = [
+                _series_with_samples(chunk, metric.field)
+                for chunk in scan_overlapping(reader, request, source.summary.fields)
+            ]
         for series in found:
             rows = _selected_rows(series, metric, source)
             if len(rows):

@@ -19,18 +19,19 @@ from dsdbd.model.metric_storage import (
 )
 from dsdbd.model.predicate import AllOf, TagEquals, TagPredicate, flattened
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, runs_of
-from dsdbd.model.summaries import has_summaries, stored_states
-from dsdbd.model.summary_fields import interval_of, may_have_summaries
-from dsdbd.model.timestamps import MAX_TIME_NS
+from dsdbd.model.summaries import has_summaries
+from dsdbd.model.summary_fields import intervals_in
 from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.examples import EXAMPLES, Examples
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, sample_values
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
 from dsdbd.promql.reading.series_labels import series_labels
-from dsdbd.promql.reading.summaries import expand, needed_states
+from dsdbd.promql.reading.summaries import estimate_samples
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.summaries.field import ALL_STATES
+from dsdbd.query.summaries.stored_rows import scan_overlapping, state_fields
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
@@ -99,11 +100,8 @@ class SampleScan:
         self._charge(0)
         min_ns, max_ns = self._selection.times_ns()
         stored, fields = source.summary.fields, stored_fields(source, source.metrics, STALE, HISTOGRAM)
-        interval_ns = max(map(interval_of, stored)) if may_have_summaries(stored) else 0
-        if interval_ns:
-            states = needed_states(self._selection.function)
-            fields += {name for metric in source.metrics for name in stored_states(stored, metric.field, states)}
-            max_ns = min(max_ns + interval_ns, MAX_TIME_NS)  # A summary is stored with its interval's last point.
+        if interval_ns := max(intervals_in(stored), default=0):
+            fields += state_fields(stored, {metric.field for metric in source.metrics}, ALL_STATES)
         request = ScanRequest(
             measurement=source.measurement,
             predicate=source_predicate(source, with_infinite_bound=True),
@@ -112,7 +110,7 @@ class SampleScan:
             fields=fields,
         )
         chunks: dict[int, list[ScanChunk]] = {}
-        for chunk in reader.scan(request):
+        for chunk in scan_overlapping(reader, request, stored) if interval_ns else reader.scan(request):
             self._charge(len(chunk) + SERIES_COST * len(chunk.run_starts))
             chunks.setdefault(id(chunk.series), []).append(chunk)
         for of_series_set in chunks.values():
@@ -127,15 +125,16 @@ class SampleScan:
 
     def _expanded(self, chunks: list[ScanChunk], field: str, interval_ns: int) -> Iterator[ScanChunk]:
         """Yield the rows in the selected time range, with samples in place of downsampling summaries."""
-        function, times_ns = self._selection.function, self._selection.times_ns()
+        times_ns = self._selection.times_ns()
         for chunk in chunks:
             is_plain = chunk.time_ns <= times_ns[1]
             if has_summaries(chunk, field) and (column := chunk.fields[field]).type is not FieldType.STRING:
                 self.found.downsampled_ns = max(self.found.downsampled_ns, interval_ns)
-                if function:
-                    valid = np.ones(len(chunk), np.bool_) if column.valid is None else column.valid
-                    yield from filter(None, [expand(chunk.where(valid), field, function, times_ns, self._charge)])
-                    is_plain &= ~valid
+                valid = np.ones(len(chunk), np.bool_) if column.valid is None else column.valid
+                for samples in estimate_samples(chunk.where(valid), field, self._selection):
+                    self._charge(len(samples))
+                    yield samples
+                is_plain &= ~valid
             if is_plain.any():
                 yield chunk.where(is_plain)
 

@@ -9,6 +9,7 @@ from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, stored_label, stored_
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Matcher, anchored
+from dsdbd.query.logical_plan import Demands
 
 NS_PER_MS = 1_000_000
 INFINITE_BOUND = "+Inf"
@@ -21,7 +22,13 @@ class Selection(NamedTuple):
     min_ms: int
     max_ms: int
     function: str = ""
-    """The function for which downsampled intervals are expanded (see ``summaries``); empty for the stored samples."""
+    """The function that reads the samples, which determines how they are estimated from summaries."""
+    demands: Demands | None = None
+    """How the expression uses the samples. It is set only in a request to a shard owner."""
+
+    def for_owners(self) -> tuple[object, ...]:
+        """Return the form to encode, which version 0.3.0 can decode unless there are demands."""
+        return self[:-1] if self.demands is None else self
 
     def times_ns(self) -> tuple[int, int]:
         """Return the inclusive range of the stored timestamps, which are truncated to milliseconds when read."""

@@ -1,93 +1,110 @@
-"""Replaces downsampling summaries with evenly spaced samples, so that short windows and the lookback period find data.
-
-An interval gets its original number of samples, of which the first and the last are real. The values in between depend
-on the function that reads them, and are chosen so that the function's result for the whole interval is unchanged.
-"""
+"""Derives what an expression demands of summaries, and replaces summaries with samples (see ``query.summaries``)."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import pairwise
+from typing import TypeAlias
 
-import numpy as np
-
-from dsdbd.model.columns import Column, Int64s
+from dsdbd.errors import NeedsRawPoints
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
-from dsdbd.model.summaries import read_float_sums, read_state
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.errors import EvaluationError
-from dsdbd.promql.reading.runs import Floats
+from dsdbd.promql.labels import Matcher
+from dsdbd.promql.reading.selection import NS_PER_MS, Selection
+from dsdbd.promql.syntax import tree
+from dsdbd.query.logical_plan import Demands, Lit, Shape
+from dsdbd.query.summaries.checks import check_requirements
+from dsdbd.query.summaries.demands import DemandBuilder, Value
+from dsdbd.query.summaries.field import FieldSummaries
+from dsdbd.query.summaries.points import estimate_points
 
+_SAMPLE = "sample"
 _COUNTERS = ("increase", "irate", "rate")
-_TRENDS = ("delta", "deriv", "idelta", "predict_linear")
-_EXTREMES = {"min_over_time": "min", "max_over_time": "max"}
-_NEED_RAW_SAMPLES = ("changes", "quantile_over_time", "resets", "stddev_over_time", "stdvar_over_time")
+_CHANGES = (*_COUNTERS, "delta", "deriv", "idelta", "predict_linear")
+_AGGREGATES = {"avg": "mean", "stdvar": "stddev", "present": "count", "absent": "count"}
+_COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
+SelectorDemands: TypeAlias = dict[tuple[tuple[Matcher, ...], str], Demands]
 
 
-def needed_states(function: str) -> tuple[str, ...]:
-    """Return the states that ``expand`` reads for a function."""
-    if function in _COUNTERS:
-        return "first", "reset"
-    return ("first", _EXTREMES[function]) if function in _EXTREMES else ("first", "sum", "wraps", "min", "max")
+def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
+    """Yield the samples of a field in the selected time range. Raises EvaluationError."""
+    if (demands := selection.demands) is None:
+        builder = DemandBuilder()
+        _over_time(builder, selection.function, Value.of_field(_SAMPLE), selection.max_ms - selection.min_ms + 1)
+        demands = builder.demands()
+    summaries = FieldSummaries(chunk.fields, field)
+    try:
+        check_requirements(demands.requirements, chunk, {_SAMPLE: summaries})
+    except NeedsRawPoints as error:
+        raise EvaluationError(error.message.replace("raw points", "raw samples", 1)) from None
+    is_counter = selection.function in _COUNTERS and summaries.last.type is not FieldType.BOOLEAN
+    shape = Shape(increase="reset") if is_counter else demands.shapes.get(_SAMPLE, Shape())
+    return estimate_points(chunk, {field: (field, shape)}, selection.times_ns())
 
 
-def expand(
-    chunk: ScanChunk, field: str, function: str, times_ns: tuple[int, int], charge: Callable[[int], None]
-) -> ScanChunk | None:
-    """Return the samples of a field in an inclusive time range, or None. Every row must have a value for the field.
-
-    ``charge`` is called with the number of samples before they are allocated. Raises EvaluationError.
-    """
-    counts, ages = (read_state(chunk.fields, field, state).values for state in ("count", "firstage"))
-    first_ns, steps = chunk.time_ns - ages, np.maximum(counts - 1, 1)
-    step_ns = np.maximum(ages / steps, 1)
-    low, high = ((np.clip(bound, first_ns, chunk.time_ns) - first_ns) / step_ns for bound in times_ns)
-    start = low.astype(np.int64)
-    sizes = np.maximum(np.minimum(high.astype(np.int64) + 2, counts) - start, 1)
-    charge(int(sizes.sum()))
-    offsets, row = np.cumsum(sizes) - sizes, np.repeat(np.arange(len(chunk)), sizes)
-    position = np.arange(len(row)) + (start - offsets)[row]
-    is_last = position == (counts - 1)[row]
-    time_ns = np.where(is_last, chunk.time_ns[row], first_ns[row] + (position * step_ns[row]).astype(np.int64))
-    is_inside = (time_ns >= times_ns[0]) & (time_ns <= times_ns[1])
-    if function in _NEED_RAW_SAMPLES and (is_inside & ~is_last).any():
-        raise EvaluationError(
-            f'{function}() needs raw samples, but "{chunk.series.measurement}" is downsampled in part of the time '
-            "range; query a more recent time range, or use a function such as avg_over_time or max_over_time"
-        )
-    first, last = _floats(chunk.fields, field, "first")[row], _floats(chunk.fields, field, "last")[row]
-    if function in _COUNTERS:
-        values = _counter(first, last, _floats(chunk.fields, field, "reset")[row], position, steps[row])
-    elif function in _TRENDS:
-        values = first + (last - first) * (position / steps[row])
-    else:
-        values = np.where(position == 0, first, _inner_values(chunk.fields, field, function, counts)[row])
-    fields = {field: Column(FieldType.FLOAT, np.where(is_last, last, values))}
-    expanded = ScanChunk(chunk.series, chunk.run_series, offsets[chunk.run_starts], time_ns, fields)
-    return expanded.where(is_inside) if is_inside.any() else None
+@lru_cache(256)
+def selector_demands(expression: tree.Node) -> SelectorDemands:
+    """Return the demands of the selectors that have any, by their matchers and their ``Selection.function``."""
+    builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
+    paths: list[tuple[tree.Node, ...]] = [(expression,)]
+    while paths:
+        node = (path := paths.pop())[0]
+        paths += [(child, *path) for child in tree.children(node)]
+        if isinstance(node, tree.Selector | tree.RangeSelector):
+            function = "last_over_time" if isinstance(node, tree.Selector) else node.function
+            builder, value = builders.setdefault((node.matchers, function), DemandBuilder()), Value.of_field(_SAMPLE)
+            for operand, parent in pairwise(path):
+                value = _apply(builder, parent, operand, value) if value.fields else value
+    found = {key: builder.demands() for key, builder in builders.items()}
+    return {key: one for key, one in found.items() if one.requirements or one.shapes.get(_SAMPLE, Shape()) != Shape()}
 
 
-def _floats(fields: Mapping[str, Column], field: str, state: str) -> Floats:
-    values: Floats = read_state(fields, field, state).values.astype(np.float64, copy=False)
-    return values
+def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: Value) -> Value:
+    """Return the value of a node, given the value of one of its operands."""
+    if isinstance(node, tree.Call):
+        return _call(builder, node, operand, value)
+    if isinstance(node, tree.Negation):
+        return builder.operate("-", Value(expr=Lit(0)), value)
+    if isinstance(node, tree.Aggregation):
+        if node.name == "count_values":
+            builder.require("values", value, "count_values()")
+        if node.name in ("count", "count_values", "group"):
+            return Value()
+        return value._replace(origin=value.origin or "series") if node.name == "sum" else value
+    if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
+        return value
+    other = node.right if operand is node.left else node.left
+    if not isinstance(other, float):
+        return value._replace(origin=value.origin or "series")
+    operands = (value, Value(expr=Lit(other)))[:: 1 if operand is node.left else -1]
+    result = builder.operate("=" if node.operator == "==" else node.operator, *operands)
+    if node.operator not in _COMPARISONS:
+        return result
+    if value.origin != "series":  # One series' extremes do not bound a combination of series.
+        builder.select(result, None, "this comparison")
+    return Value() if node.returns_bool else value
 
 
-def _inner_values(fields: Mapping[str, Column], field: str, function: str, counts: Int64s) -> Floats:
-    """Return one value per interval for the samples between its first and its last sample."""
-    if function in _EXTREMES:
-        return _floats(fields, field, _EXTREMES[function])
-    first, last, low, high = (_floats(fields, field, state) for state in ("first", "last", "min", "max"))
-    means: Floats = (read_float_sums(fields, field) - first - last) / np.maximum(counts - 2, 1)
-    return np.clip(means, low, high)
+def _call(builder: DemandBuilder, node: tree.Call, operand: tree.Node, value: Value) -> Value:
+    if isinstance(operand, tree.RangeSelector | tree.Subquery):
+        return _over_time(builder, node.name, value, operand.range_ms)
+    if node.name in ("timestamp", "absent"):
+        return Value()
+    for limit in node.arguments[1:] if node.name.startswith("clamp") and value.origin != "series" else ():
+        if isinstance(limit, float):
+            operator = "<" if limit is node.arguments[1] and node.name != "clamp_max" else ">"
+            builder.select(builder.operate(operator, value, Value(expr=Lit(limit))), None, f"{node.name}()")
+    return value if node.name.startswith(("label_", "sort", "clamp", "round")) else builder.operate(node.name, value)
 
 
-def _counter(first: Floats, last: Floats, reset: Floats, position: Int64s, steps: Int64s) -> Floats:
-    """Return the values of a counter that rises steadily, with one reset from the value ``reset`` if it had any."""
-    has_reset = (reset > 0) & (reset >= first) & (last >= 0)
-    peak = np.where(has_reset, reset, last)
-    rise = peak - first + last
-    share = np.divide(peak - first, rise, out=np.zeros(len(rise)), where=has_reset & (rise > 0))
-    # The sample after the peak must be lower than the peak, or it would not count as a reset.
-    peak_at = np.where(has_reset, np.clip(np.rint(share * steps), peak > first, steps - 1 - (last >= peak)), steps)
-    before = np.where(position == peak_at, peak, first + (peak - first) * (position / np.maximum(peak_at, 1)))
-    after = last * ((position - peak_at) / np.maximum(steps - peak_at, 1))
-    return np.where(position <= peak_at, before, np.where((position == peak_at + 1) & (after >= peak), 0, after))
+def _over_time(builder: DemandBuilder, function: str, value: Value, range_ms: int) -> Value:
+    range_ns, name = min(range_ms * NS_PER_MS, MAX_TIME_NS), function.removesuffix("_over_time") or "last"
+    if function in _CHANGES:
+        return builder.change(value)._replace(bucket_ns=range_ns)
+    if function == "resets":
+        builder.require("direction", value, "resets() of values that both rise and fall")
+        return Value()
+    return builder.aggregate(_AGGREGATES.get(name, name), value, range_ns, f"{function}()")

@@ -1,64 +1,38 @@
-"""Reduces the points of a measurement to the last point and a summary per series, field and interval."""
+"""Replaces the points of a measurement with summaries where that saves space, and copies the other points."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import NamedTuple
+from functools import cache
 
 import numpy as np
 
 from dsdbd.limits import MAX_DOWNSAMPLED_FIELDS
-from dsdbd.model.columns import Column, Int64s, Points, concat_columns, non_empty_columns
+from dsdbd.model.columns import Bools, Column, Int64s, Points, non_empty_columns
 from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.model.metric_storage import HISTOGRAM, is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest, SeriesSet
-from dsdbd.model.summaries import States, marker_columns, merge_states, states_of_points
 from dsdbd.model.summary_fields import is_summary_field, row_count_field
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.downsampling.savings import Comparison, are_smaller
+from dsdbd.query.downsampling.states import summary_columns
+from dsdbd.query.downsampling.stretches import MIN_POINTS, Stretches, are_describable, divide
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.tables.column_ops import decode_dictionary, take_or_missing
-from dsdbd.query.tables.sorting import run_lengths, run_starts
+from dsdbd.query.tables.column_ops import decode_dictionary
 
-_MAX_SUMMARIES = 1 << 17
-"""The number of summaries to hold in memory, at about 100 bytes each."""
-_MAX_MERGED_POINTS = 1 << 16
 _MAX_BATCH_VALUES = 1 << 17
-_Field = tuple[str, FieldType]
-
-
-class Window(NamedTuple):
-    """An inclusive time range of whole intervals, and the number of passes that its series need to fit in memory."""
-
-    min_ns: int
-    max_ns: int
-    passes: int
-
-
-class _Summaries(NamedTuple):
-    series: Int64s
-    states: States
-
-
-def windows(reader: ShardReader, measurement: str, interval_ns: int) -> Iterator[Window]:
-    """Split the time range of a measurement's points, so that each part has a bounded number of summaries."""
-    fields, _, extents, _ = reader.summary(measurement)
-    if not fields or not extents:
-        return
-    min_ns, max_ns = min(one.min_ns for one in extents), max(one.max_ns for one in extents)
-    first, end = min_ns // interval_ns, max_ns // interval_ns + 1
-    per_interval = len(reader.series(measurement, EVERY_SERIES)) * len(fields)
-    summaries = min(per_interval * (end - first), sum(one.rows for one in extents) * len(fields))
-    step = max((end - first) * _MAX_SUMMARIES // max(summaries, 1), 1)
-    passes = summaries // (end - first) // (4 * _MAX_SUMMARIES) + 1
-    for number in range(first, end, step):
-        yield Window(max(number * interval_ns, min_ns), min((number + step) * interval_ns - 1, max_ns), passes)
+_COMPARED_VALUES = 1 << 22
+_GOLDEN_RATIO = 0.6180339887
+_MAX_ROWS = 1 << 18
+"""The number of rows to summarize at once, at about 150 bytes each."""
 
 
 class Summarizer:
     """Summarizes one measurement of one shard.
 
-    ``registered`` holds the measurement's field types in the metadata. ``check`` is called regularly, and may raise an
-    error to stop the work.
+    ``registered`` holds the measurement's field types in the metadata. With an interval of 0, all points are copied.
+    ``check`` is called regularly, and may raise an error to stop the work.
     """
 
     def __init__(
@@ -72,153 +46,157 @@ class Summarizer:
         self._reader = reader
         self._measurement = measurement
         self._registered = registered
-        self._interval_ns = interval_ns
         self._check = check
-        self._fields, _, self._extents, self._retyped = reader.summary(measurement)
-        self.value_count = sum(one.rows for one in self._extents) * len(self._fields)
+        self._fields, _, extents, retyped = reader.summary(measurement)
+        self.value_count = sum(one.rows for one in extents) * len(self._fields)
         """An upper bound on the number of raw values."""
-
-    @property
-    def _keeps_all_points(self) -> bool:
-        """True if the measurement is copied unchanged.
-
-        The buckets of a native or OpenTelemetry histogram are meaningful only together, and can be in different shards.
-        """
-        is_histogram = HISTOGRAM in self._registered or HISTOGRAM in self._fields
-        is_too_wide = len(self._fields) > MAX_DOWNSAMPLED_FIELDS
-        return is_histogram or is_too_wide or any(map(is_summary_field, self._fields))
+        # The buckets of a histogram are meaningful only together, and can be in different shards.
+        is_histogram = HISTOGRAM in registered or HISTOGRAM in self._fields
+        is_too_wide = sum(not is_summary_field(name) for name in self._fields) > MAX_DOWNSAMPLED_FIELDS
+        # A scan separates rows by the types of their fields, so a chunk would not hold consecutive points.
+        is_mixed = any(len(set(types.values())) > 1 for types in retyped.values())
+        self._interval_ns = 0 if is_histogram or is_too_wide or is_mixed else interval_ns
 
     def rows(self) -> Iterator[Points]:
         """Yield the rows that replace the measurement's points, in batches of bounded size."""
-        for window in windows(self._reader, self._measurement, self._interval_ns):
-            for number in range(window.passes):
-                for table in self._tables(window, number):
-                    step = max(_MAX_BATCH_VALUES // len(table.fields), 1)
-                    for start in range(0, len(table), step):
-                        yield table.slice(start, min(start + step, len(table)))
+        return (table for _, tables in self.parts() for table in tables)
 
-    def sample(self, values: int) -> tuple[Iterable[Points], Iterable[Points]]:
-        """Return the raw rows and the summarized rows of the first intervals, which have about ``values`` values."""
-        window = next(windows(self._reader, self._measurement, self._interval_ns))
-        length_ns = (max(one.max_ns for one in self._extents) - window.min_ns) * values // self.value_count
-        end_ns = ((window.min_ns + length_ns) // self._interval_ns + 2) * self._interval_ns
-        window = window._replace(max_ns=min(window.max_ns, end_ns - 1))
-        return map(self._copy, self._scan(window, 0)), self._tables(window, 0)
+    def parts(self) -> Iterator[tuple[ScanChunk, Iterable[Points]]]:
+        """Yield the raw points in parts, each with its replacement, which is computed only if it is read."""
+        trial = cache(self._trial)
 
-    def _tables(self, window: Window, number: int) -> Iterable[Points]:
-        tables = None if self._keeps_all_points else self._summarize(window, number)
-        return map(self._copy, self._scan(window, number)) if tables is None else tables
+        def replacement(chunk: ScanChunk) -> Iterator[Points]:
+            sample = trial() if self._interval_ns else {}
+            yield from sample.get(_identity(chunk)) or self._replacement(chunk, summarizes=bool(sample))
 
-    def _scan(self, window: Window, number: int, fields: Iterable[str] = ()) -> Iterator[ScanChunk]:
+        return ((chunk, replacement(chunk)) for chunk in self.chunks())
+
+    def _trial(self) -> dict[bytes, list[Points]]:
+        """Return the replacements of a sample of the chunks, or none if the measurement would not become smaller."""
+        sample, rows, share = [], 0, _COMPARED_VALUES / max(self.value_count, 1)
+        for number, chunk in enumerate(self.chunks()):
+            rows += len(chunk)
+            if is_sampled(number, share):
+                sample.append((chunk, list(self._replacement(chunk, summarizes=True))))
+        if all(sum(map(len, tables)) == len(chunk) for chunk, tables in sample):
+            return {}
+        comparison = Comparison()
+        for chunk, tables in sample:
+            comparison.add(self._replacement(chunk, summarizes=False), tables)
+        return {_identity(chunk): tables for chunk, tables in sample} if comparison.is_smaller(rows) else {}
+
+    def chunks(self) -> Iterator[ScanChunk]:
+        """Yield the raw points in parts that can be summarized separately."""
         request = ScanRequest(
             measurement=self._measurement,
             predicate=EVERY_SERIES,
-            min_ns=window.min_ns,
-            max_ns=window.max_ns,
-            fields=list(fields or self._fields),
+            min_ns=MIN_TIME_NS,
+            max_ns=MAX_TIME_NS,
+            fields=list(self._fields),
         )
-        for chunk in self._reader.scan(request):
+        for chunk in self._reader.scan(request) if self._fields else ():
+            parts = np.repeat(chunk.run_starts // _MAX_ROWS, chunk.run_lengths())
+            for part in np.unique(chunk.run_starts // _MAX_ROWS):
+                self._check()
+                yield chunk.where(parts == part)
+
+    def _replacement(self, chunk: ScanChunk, *, summarizes: bool) -> Iterator[Points]:
+        fields = non_empty_columns(chunk.fields)
+        series, is_raw = np.repeat(chunk.series.numbers[chunk.run_series], chunk.run_lengths()), _all(len(chunk))
+        for rows, cells in _field_sets(chunk, fields, self._interval_ns) if summarizes else ():
             self._check()
-            is_chosen = chunk.series.numbers[chunk.run_series] % window.passes == number
-            if is_chosen.any():
-                yield chunk.where(np.repeat(is_chosen, chunk.run_lengths()))
+            with np.errstate(all="ignore"):
+                replaced, lasts, summaries = self._summarize(chunk.time_ns, fields, rows, cells)
+            is_raw[replaced] = False
+            yield from self._tables(chunk.series, series[lasts], chunk.time_ns[lasts], summaries, _all(len(lasts)))
+        yield from self._tables(chunk.series, series, chunk.time_ns, fields, is_raw)
+
+    def _summarize(
+        self, time_ns: Int64s, fields: Mapping[str, Column], rows: Int64s, cells: Stretches
+    ) -> tuple[Int64s, Int64s, dict[str, Column]]:
+        """Return the ``rows`` that summaries replace, the last row of each summary, and the summaries."""
+        present = {name: one for name, one in fields.items() if one.valid is None or one.valid[rows[0]]}
+        values = _take(present, rows)
+        stretches, states = divide(cells, time_ns[rows], values)
+        is_candidate = stretches.each(are_describable(stretches, time_ns[rows], {one: values[one] for one in states}))
+        rows, stretches = rows[is_candidate], Stretches(stretches.is_start[is_candidate])
+        if not len(rows):
+            return rows, rows, {}
+        values, time_ns = _take(present, rows), time_ns[rows]
+        summaries = _take(values, stretches.lasts)
+        summaries[row_count_field(self._interval_ns)] = Column(FieldType.INTEGER, stretches.counts)
+        for name, column in values.items():
+            is_state = states[name][is_candidate] if name in states else None
+            summaries |= summary_columns(name, column, time_ns, stretches, is_state)
+        is_kept = are_smaller(stretches, time_ns, values, summaries)
+        kept = {name: column.take(np.flatnonzero(is_kept)) for name, column in summaries.items()}
+        return rows[stretches.each(is_kept)], rows[stretches.lasts[is_kept]], kept
+
+    def _tables(
+        self, known: SeriesSet, series: Int64s, time_ns: Int64s, fields: Mapping[str, Column], mask: Bools
+    ) -> Iterator[Points]:
+        chosen, step = np.flatnonzero(mask), _MAX_BATCH_VALUES // (len(fields) + 1) + 1
+        for rows in (chosen[start : start + step] for start in range(0, len(chosen), step)):
+            numbers, index = np.unique(series[rows], return_inverse=True)
+            keys = SeriesSet(self._measurement, known.all_keys, numbers, {}).series_keys()
+            columns = {self._key(name, one.type): decode_dictionary(one.take(rows)) for name, one in fields.items()}
+            yield Points(self._measurement, keys, index.astype(np.int32), time_ns[rows], non_empty_columns(columns))
 
     def _key(self, field: str, kind: FieldType) -> str:
-        return key_for(field, kind, self._registered.get(field, self._fields[field]))
-
-    def _copy(self, chunk: ScanChunk) -> Points:
-        fields = {self._key(name, one.type): decode_dictionary(one) for name, one in chunk.fields.items()}
-        return self._table(chunk.series, _series_of(chunk), chunk.time_ns, non_empty_columns(fields))
-
-    def _table(self, known: SeriesSet, series: Int64s, time_ns: Int64s, fields: Mapping[str, Column]) -> Points:
-        numbers, index = np.unique(series, return_inverse=True)
-        keys = SeriesSet(self._measurement, known.all_keys, numbers, {}).series_keys()
-        return Points(self._measurement, keys, index.astype(np.int32), time_ns, fields)
-
-    def _summarize(self, window: Window, number: int) -> list[Points] | None:
-        """Return the rows that summarize one pass over a window, or None if the states cannot represent the points."""
-        parts: dict[_Field, list[_Summaries]] = {}
-        row_counts: list[tuple[Int64s, Int64s, Int64s]] = []
-        known = None
-        for chunk in self._scan(window, number):
-            known = chunk.series
-            row_counts.append(self._count_rows(chunk))
-            if not self._retyped:
-                self._add(chunk, parts)
-        # A scan separates rows by the types of their fields, which would interleave the points of the other fields.
-        for field in self._fields if self._retyped else ():
-            for chunk in self._scan(window, number, [field]):
-                self._add(chunk, parts)
-        merged = {field: one for field in parts if (one := self._merge(parts[field])) is not None}
-        if len(merged) < len(parts):
-            return None
-        if known is None or not merged:
-            return []
-        series, interval, counts = map(np.concatenate, zip(*row_counts, strict=True))
-        order = np.lexsort((interval, series))
-        return [self._join(known, merged, np.add.reduceat(counts[order], run_starts(series[order], interval[order])))]
-
-    def _count_rows(self, chunk: ScanChunk) -> tuple[Int64s, Int64s, Int64s]:
-        """Return the series, the interval and the number of rows with an ordinary field, for each part of a chunk."""
-        series, interval = _series_of(chunk), chunk.time_ns // self._interval_ns
-        starts, is_visible = run_starts(series, interval), np.zeros(len(chunk), np.bool_)
-        for column in (column for name, column in chunk.fields.items() if not is_marker(name)):
-            is_visible |= True if column.valid is None else column.valid
-        return series[starts], interval[starts], np.add.reduceat(is_visible, starts, dtype=np.int64)
-
-    def _add(self, chunk: ScanChunk, parts: dict[_Field, list[_Summaries]]) -> None:
-        """Summarize each field of a chunk, and append the summaries to ``parts``."""
-        series, interval = _series_of(chunk), chunk.time_ns // self._interval_ns
-        run = np.repeat(chunk.run_starts, chunk.run_lengths())
-        for name, column in chunk.fields.items():
-            valid = np.arange(len(chunk)) if column.valid is None else np.flatnonzero(column.valid)
-            for at in range(0, len(valid), _MAX_MERGED_POINTS):
-                rows = valid[at : at + _MAX_MERGED_POINTS]
-                starts = run_starts(run[rows], interval[rows])
-                states = states_of_points(decode_dictionary(column.take(rows)), chunk.time_ns[rows])
-                found = _Summaries(series[rows[starts]], merge_states(states, starts))
-                parts.setdefault((name, column.type), []).append(found)
-
-    def _merge(self, parts: list[_Summaries]) -> _Summaries | None:
-        """Merge the summaries of one field from several chunks. Return None if they overlap or a state overflows."""
-        series = np.concatenate([one.series for one in parts])
-        states = {name: concat_columns([one.states[name] for one in parts]) for name in parts[0].states}
-        order = np.lexsort((states["time"].values, series))
-        series, states = series[order], {name: column.take(order) for name, column in states.items()}
-        time_ns = states["time"].values
-        if ((series[1:] == series[:-1]) & ((time_ns - states["firstage"].values)[1:] <= time_ns[:-1])).any():
-            return None
-        starts = run_starts(series, time_ns // self._interval_ns)
-        states = merge_states(states, starts)
-        is_finite = all(np.isfinite(one.values).all() for one in states.values() if one.type is FieldType.FLOAT)
-        return _Summaries(series[starts], states) if is_finite else None
-
-    def _join(self, known: SeriesSet, merged: Mapping[_Field, _Summaries], raw_rows: Int64s) -> Points:
-        """Combine the summaries of all fields into rows. ``raw_rows`` counts the rows by series and interval."""
-        series = np.concatenate([one.series for one in merged.values()])
-        time_ns = np.concatenate([one.states["time"].values for one in merged.values()])
-        order = np.lexsort((time_ns, series))
-        starts, row_of = run_starts(series[order], time_ns[order]), np.empty(len(order), np.int64)
-        row_of[order] = np.repeat(np.arange(len(starts)), run_lengths(starts, len(order)))
-        series, time_ns = series[order[starts]], time_ns[order[starts]]
-        fields: dict[str, Column] = {}
-        is_visible = np.zeros(len(starts), np.bool_)
-        for (name, kind), (own, states) in merged.items():
-            source = np.full(len(starts), -1)
-            source[row_of[: len(own)]], row_of = np.arange(len(own)), row_of[len(own) :]
-            columns = {self._key(name, kind): states["last"]}
-            if not is_marker(name):
-                columns |= marker_columns(name, states)
-                is_visible |= source >= 0
-            fields |= {key: take_or_missing(column, source) for key, column in columns.items()}
-        if any(map(is_summary_field, fields)):
-            starts = run_starts(series, time_ns // self._interval_ns)
-            last = np.maximum.reduceat(np.where(is_visible, np.arange(len(series)), -1), starts)
-            counts = np.zeros(len(series), np.int64)
-            counts[last[last >= 0]] = raw_rows[last >= 0]
-            fields[row_count_field(self._interval_ns)] = Column(FieldType.INTEGER, counts, is_visible)
-        return self._table(known, series, time_ns, fields)
+        return key_for(field, kind, self._registered.get(field, self._fields.get(field, kind)))
 
 
-def _series_of(chunk: ScanChunk) -> Int64s:
-    return np.repeat(chunk.series.numbers[chunk.run_series], chunk.run_lengths())
+def is_sampled(number: int, share: float) -> bool:
+    """Select a share of all numbers, including 0, evenly and without a period that the data could have too."""
+    return number * _GOLDEN_RATIO % 1 < share
+
+
+def _identity(chunk: ScanChunk) -> bytes:
+    """Identify the rows of a chunk. Two scans can divide the rows differently."""
+    series = chunk.series.numbers[chunk.run_series]
+    return np.concatenate([series, chunk.run_lengths(), chunk.time_ns[chunk.run_starts]]).tobytes()
+
+
+def in_batches(tables: Iterable[Points]) -> Iterator[list[Points]]:
+    """Group the rows of small measurements, so that they share a WAL sync."""
+    batch, values = [], 0
+    for table in tables:
+        batch.append(table)
+        values += len(table) * len(table.fields)
+        if values >= _MAX_BATCH_VALUES // 2:
+            yield batch
+            batch, values = [], 0
+    if batch:
+        yield batch
+
+
+def _all(count: int) -> Bools:
+    return np.ones(count, np.bool_)
+
+
+def _take(fields: Mapping[str, Column], rows: Int64s) -> dict[str, Column]:
+    return {name: decode_dictionary(Column(one.type, one.values).take(rows)) for name, one in fields.items()}
+
+
+def _field_sets(chunk: ScanChunk, fields: Mapping[str, Column], interval_ns: int) -> Iterator[tuple[Int64s, Stretches]]:
+    """Yield the rows that have the same fields, divided so that no other row has one of these fields in between.
+
+    Rows with a marker field, such as a stale marker or an earlier summary, are omitted.
+    """
+    masks = {name: _all(len(chunk)) if one.valid is None else one.valid for name, one in fields.items()}
+    is_marked = np.logical_or.reduce([~_all(len(chunk)), *(masks[name] for name in filter(is_marker, masks))])
+    is_cell_start = is_marked | (np.diff(chunk.time_ns // interval_ns, prepend=0) != 0)
+    is_cell_start[chunk.run_starts] = True
+    cell, field_set = np.cumsum(is_cell_start), is_marked.astype(np.int64)
+    distinct = {mask.tobytes(): mask for name, mask in masks.items() if not is_marker(name)}.values()
+    for mask in distinct:
+        field_set = field_set * 2 + mask
+        field_set = (np.cumsum(np.bincount(field_set) > 0) - 1)[field_set]
+    is_start = is_marked.copy()
+    for rows in map(np.flatnonzero, distinct):
+        is_start[rows] |= (np.diff(cell[rows], prepend=-1) != 0) | (np.diff(field_set[rows], prepend=-1) != 0)
+    order = np.argsort(field_set, kind="stable")
+    found = Stretches(is_start[order])
+    order = order[found.each(found.counts >= MIN_POINTS)]
+    for rows in np.split(order, np.flatnonzero(np.diff(field_set[order])) + 1) if len(order) else ():
+        yield rows, Stretches(is_start[rows])

@@ -11,14 +11,16 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import MeasurementSummary
-from dsdbd.query.downsampling.summarize import windows
+from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.query.execution.aggregate_state import AggregateStates, concat_states
 from dsdbd.query.execution.shard_runner import run_partial
 from dsdbd.query.functions.aggregates import INPUT_TYPES
 from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
+from dsdbd.query.schema import shard_schema
 from dsdbd.query.shard_reader import ShardReader
 
 _FUNCTIONS = ("count", "first", "last", "min", "max", "sum", "stddev")
+_MAX_STATES = 1 << 17
 _TOLERANCE = 1e-10
 """The allowed difference between sums of floats that were added in different orders, relative to the values."""
 
@@ -32,7 +34,7 @@ def find_difference(
         if not stored.fields and downsampled.summary(name).fields:
             return f'measurement "{name}"'
         sources = [SourcePlan("", "", [MeasurementPlan(name, predicate_to_wire(EVERY_SERIES))])]
-        for low, high, _ in windows(raw, name, interval_ns):
+        for low, high in _windows(raw, name, interval_ns):
             for calls in _calls(stored):
                 plan = SelectPlan(low, high, sources, [], [], calls, sorted(stored.tags), interval_ns=interval_ns)
                 with np.errstate(all="ignore"):
@@ -45,9 +47,22 @@ def find_difference(
     return None
 
 
+def _windows(reader: ShardReader, name: str, interval_ns: int) -> Iterator[tuple[int, int]]:
+    """Split a measurement's time range into whole intervals, so that each part has a bounded number of results."""
+    for schema in (one for one in shard_schema([reader], [name]).values() if one.extents):
+        min_ns, max_ns = min(one.min_ns for one in schema.extents), max(one.max_ns for one in schema.extents)
+        first, end = min_ns // interval_ns, max_ns // interval_ns + 1
+        states = min(len(reader.series(name, EVERY_SERIES)) * (end - first), sum(one.rows for one in schema.extents))
+        step = max((end - first) * _MAX_STATES // max(states, 1), 1)
+        for number in range(first, end, step):
+            yield max(number * interval_ns, min_ns), min((number + step) * interval_ns - 1, max_ns)
+
+
 def _calls(stored: MeasurementSummary) -> Iterator[list[CallPlan]]:
     """Yield the function calls for each field and type. Integers are read as floats if a field has both types."""
     for field, widest in stored.fields.items():
+        if is_summary_field(field):
+            continue
         functions = ("last",) if is_marker(field) else _FUNCTIONS
         for kind in {widest} | set(stored.changed.get(field, {}).values()) - {FieldType.INTEGER}:
             yield [CallPlan(one, Ref(field, kind.value)) for one in functions if kind in INPUT_TYPES[one]]

@@ -9,9 +9,11 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.errors import CorruptData
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.partial_result import TooManyRows
 from dsdbd.query.execution.scan import ScannedRows
+from dsdbd.query.execution.summary_scan import SummaryScan
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.tables.column_ops import is_dictionary
@@ -44,7 +46,11 @@ def scan_every_row(
             within = reader.between(plan.min_ns, plan.max_ns)
             if within is None:
                 continue
-            for rows in ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True):
+            if plan.demands is not None and may_have_summaries(stored := within.summary(measurement.name).fields):
+                found = SummaryScan(plan, measurement, stored, every_row=True).rows(within)
+            else:
+                found = ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True)
+            for rows in found:
                 if cancelled():
                     raise QueryCancelled("query interrupted")
                 yield rows

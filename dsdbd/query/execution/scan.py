@@ -15,7 +15,16 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Edge, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, runs_of
 from dsdbd.query.functions.expressions import evaluate, to_mask
-from dsdbd.query.logical_plan import FieldLeaf, MeasurementPlan, Ref, SelectPlan, Slot, TagLeaf, predicate_from_wire
+from dsdbd.query.logical_plan import (
+    Expr,
+    FieldLeaf,
+    MeasurementPlan,
+    Ref,
+    SelectPlan,
+    Slot,
+    TagLeaf,
+    predicate_from_wire,
+)
 from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.tables.column_ops import can_cast, cast_column, dictionary_column
 from dsdbd.query.tables.groups import GroupSet, group_series, tag_values
@@ -54,12 +63,11 @@ class ScannedRows(msgspec.Struct, frozen=True):
         upper: int,
         *,
         every_row: bool = False,
-        is_filtered: bool = True,
     ) -> Iterator[ScannedRows]:
         """Scan an inclusive time range and yield chunks of the rows that pass the filter.
 
         If ``every_row`` is set, rows without a value in any of the plan's columns are included, unless they have only
-        marker fields that the plan does not name. If ``is_filtered`` is false, the caller must call ``filtered``.
+        marker fields that the plan does not name.
         """
         refs = [*plan.refs, *(call.ref for call in plan.calls)]
         derived = measurement.derived
@@ -76,7 +84,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
             min_ns=lower,
             max_ns=upper,
             fields=sorted(field_names),
-            edge=_row_limit(plan, measurement, reader, field_names),
+            edge=row_limit(plan, measurement, reader, field_names),
             every_row=every_row,
         )
         series: SeriesSet | None = None
@@ -88,9 +96,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
             rows = ScannedRows(
                 points, groups, None, points.run_series, group, points.run_starts, points.time_ns, derived
             )
-            if is_filtered:
-                rows = rows.filtered(measurement)
-            if len(rows):
+            if len(rows := rows.filtered(measurement)):
                 yield rows
 
     @staticmethod
@@ -127,11 +133,12 @@ class ScannedRows(msgspec.Struct, frozen=True):
 
     def filtered(self, measurement: MeasurementPlan) -> ScannedRows:
         """Return the rows that pass a measurement's row filter."""
-        if measurement.filter is None:
-            return self
+        return self if measurement.filter is None else self.where(self.matches(measurement.filter))
+
+    def matches(self, condition: Expr) -> Bools:
+        """Return a mask of the rows that satisfy a condition. The rows must not be filtered."""
         # Cache lookups, because a statement may reference the same tag thousands of times.
-        lookup = cache(_FilterColumns(self).lookup)
-        return self.where(to_mask(evaluate(measurement.filter, lookup), len(self)))
+        return to_mask(evaluate(condition, cache(_FilterColumns(self).lookup)), len(self))
 
     def where(self, mask: Bools) -> ScannedRows:
         """Return the rows for which ``mask`` is True. Must not be called on rows that are already filtered."""
@@ -167,7 +174,7 @@ def _visible_fields(reader: ShardReader, measurement: str, named: set[str]) -> s
     return (stored.keys() - hidden) | named if hidden else None
 
 
-def _row_limit(
+def row_limit(
     plan: SelectPlan, measurement: MeasurementPlan, reader: ShardReader, field_names: set[str]
 ) -> Edge | None:
     """Return the per-series row limit that can be pushed down to the scan, or None if all rows are needed.
@@ -176,8 +183,7 @@ def _row_limit(
     only applies if every scanned row contributes to the result, so there must be no row filter and no column that is
     read as an incompatible type.
     """
-    # Without a filter, ``filter_fields`` holds only summary fields, which have no rows of their own.
-    edge = None if measurement.filter is not None else _edge(plan, len(field_names - set(measurement.filter_fields)))
+    edge = None if measurement.filter is not None else _edge(plan, len(field_names))
     if edge is None:
         return None
     stored = reader.summary(measurement.name).fields

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import numpy as np
 from msgspec.structs import replace
 
+from dsdbd.influxql.durations import format_duration
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.model.summary_fields import intervals_in, may_have_summaries
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.aggregate_state import AggregateStates
@@ -17,11 +18,12 @@ from dsdbd.query.execution.partial_result import PartialCollector, PartialResult
 from dsdbd.query.execution.raw_points import raw_point_table
 from dsdbd.query.execution.row_batches import scan_every_row
 from dsdbd.query.execution.scan import ScannedRows
-from dsdbd.query.execution.summary_scan import reduce_summaries
+from dsdbd.query.execution.summary_scan import SummaryScan
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
 from dsdbd.query.schema import shard_schema
 from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
+from dsdbd.query.summaries.influxql import is_copy
 from dsdbd.query.tables.groups import group_series
 
 _MIN_MEASUREMENTS_FOR_COMBINED_SCAN = 16
@@ -47,7 +49,7 @@ def run_partial(
     """
     collected = PartialCollector(plan, most_rows)
     measurements = _measurements(plan, source)
-    if with_summaries and plan.calls:
+    if with_summaries and (plan.calls or plan.demands) and not is_copy(plan):
         measurements = _add_summarized(collected, measurements, readers, cancelled)
     left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
     if len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN:
@@ -89,20 +91,48 @@ def _add_summarized(
     every_row: bool = False,
 ) -> list[MeasurementPlan]:
     """Add the measurements that have downsampling summaries to ``collected``, and return the remaining measurements."""
-    plan, scanned, remaining = collected.plan, read_range(collected.plan), []
-    readers = [within for reader in readers if (within := reader.between(*scanned)) is not None]
+    plan, summarized = collected.plan, set()
+    for name, _, scan, reader in _summary_scans(plan, measurements, readers, "aggregates" if every_row else "select"):
+        summarized.add(name)
+        tables = ((None, [raw_point_table(plan, rows, all_rows=False)]) for rows in scan.rows(reader))
+        for states, points in scan.reduce(reader) if plan.calls or every_row else tables:
+            collected.add(states, points)
+            if cancelled():
+                raise QueryCancelled("query interrupted")
+    return [one for one in measurements if one.name not in summarized]
+
+
+def _summary_scans(
+    plan: SelectPlan, measurements: Sequence[MeasurementPlan], readers: Sequence[ShardReader], kind: str
+) -> Iterator[tuple[str, int, SummaryScan, ShardReader]]:
+    """Yield the name, the downsampling interval and a scan for each reader of each measurement that has summaries."""
+    readers = [within for reader in readers if (within := reader.between(*read_range(plan))) is not None]
     schemas = shard_schema(readers, [one.name for one in measurements])
-    for measurement in measurements:
-        schema = schemas.get(measurement.name)
-        if schema is None or not may_have_summaries(schema.fields):
-            remaining.append(measurement)
-            continue
-        for reader in readers:
-            for reduced in reduce_summaries(plan, measurement, schema.fields, reader, every_row=every_row):
-                collected.add(*reduced)
-                if cancelled():
-                    raise QueryCancelled("query interrupted")
-    return remaining
+    for one in measurements:
+        if one.name in schemas and may_have_summaries(stored := schemas[one.name].fields):
+            scan = SummaryScan(plan, one, stored, every_row=kind != "select", is_aggregate=kind == "aggregates")
+            interval_ns = max(intervals_in(stored), default=0)
+            yield from ((one.name, interval_ns, scan, reader) for reader in readers)
+
+
+def review_summaries(
+    plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardReader], cancelled: Callable[[], bool], kind: str
+) -> str:
+    """Return a warning if a read of the kind ``select``, ``rows`` or ``aggregates`` would use estimated points.
+
+    Raises NeedsRawPoints if they would be misleading, and QueryCancelled.
+    """
+    warning = ""
+    for name, interval_ns, scan, reader in _summary_scans(plan, _measurements(plan, source), readers, kind):
+        if cancelled():
+            raise QueryCancelled("query interrupted")
+        if (scan.may_fail or not warning) and scan.review(reader) and not warning:
+            interval = format_duration(interval_ns)
+            effect = f"where the result is an estimate; for exact results, aggregate by multiples of {interval} in UTC"
+            if is_copy(plan):
+                effect = "and a time bound or a condition divides a summary, which is selected by its last point"
+            warning = f'measurement "{name}" is downsampled to {interval} in part of the time range, {effect}'
+    return warning
 
 
 def _add_small(

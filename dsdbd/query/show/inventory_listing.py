@@ -65,7 +65,7 @@ class Question(NamedTuple):
         rows = np.zeros(inventory.tags.count, np.bool_)
         for predicate, some in self.predicates(names).items():
             rows |= inventory.rows_of(some) & inventory.tags.matches(predicate)
-        certain, doubtful = inventory.times.between(*times_ns)
+        certain, doubtful = inventory.between(*times_ns)
         is_unsure = inventory.measurements_of(rows & doubtful)
         rows &= certain
         if self.kind in ("measurements", "fields"):

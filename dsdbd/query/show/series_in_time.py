@@ -9,8 +9,10 @@ import numpy as np
 
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import Edge, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
+from dsdbd.query.summaries.stored_rows import scan_overlapping
 from dsdbd.storage import CatalogReader
 
 
@@ -23,7 +25,8 @@ class SeriesInTime(msgspec.Struct, frozen=True):
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have a point in the time range."""
-        if isinstance(self.reader, CatalogReader):
+        stored = self.reader.summary(measurement).fields
+        if isinstance(self.reader, CatalogReader) and not may_have_summaries(stored):
             series = self.reader.series_between(measurement, predicate, self.min_ns, self.max_ns)
             if series is not None:
                 return series
@@ -37,7 +40,7 @@ class SeriesInTime(msgspec.Struct, frozen=True):
             fields=[],
             edge=newest,
         )
-        pieces = list(self.reader.scan(request))
+        pieces = list(scan_overlapping(self.reader, request, stored))
         if not pieces:
             return SeriesSet(measurement, [], np.empty(0, dtype=np.int64), {})
         found = np.unique(np.concatenate([piece.run_series for piece in pieces]))

@@ -78,29 +78,27 @@ class Conversation:
                 return protocol.Tables([self._lookup.find(path, use) for path in paths]), b""
             case protocol.ListCatalog(with_tables):
                 return self._lookup.catalog(with_tables=with_tables), b""
-            case protocol.OpenScan(scan, plan, needs_every_point):
-                return self._next_chunk(scan, self._open_scan(decode_plan(plan), needs_every_point))
+            case protocol.OpenScan(scan, plan):
+                return self._next_chunk(scan, self._open_scan(decode_plan(plan)))
             case protocol.ContinueScan(scan):
                 return self._next_chunk(scan, self._scans.pop(scan))
-            case protocol.ReadAggregates(plan, bucket_ns, zones):
-                partial = self.reads.aggregate(decode_plan(plan), bucket_ns, zones)
+            case protocol.ReadAggregates(plan):
+                partial = self.reads.aggregate(decode_plan(plan))
                 return protocol.Aggregates(partial is not None), b"" if partial is None else encode_partial(partial)
             case protocol.ExplainScan(plan):
                 return protocol.Explained(self.reads.explain(decode_plan(plan))), b""
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
-    def _open_scan(self, plan: SelectPlan, needs_every_point: bool) -> Generator[protocol.Frame, None, None]:
+    def _open_scan(self, plan: SelectPlan) -> Generator[protocol.Frame, None, None]:
         """Start a scan.
 
         Many scans can be open at once, because DuckDB interleaves the branches of UNION ALL and abandons a scan when it
         reaches a LIMIT.
         """
         if len(self._scans) < _MAX_FAST_SCANS:
-            return _chunks(self.reads.read(plan, needs_every_point=needs_every_point), protocol.CHUNK_BYTES)
+            return _chunks(self.reads.read(plan), protocol.CHUNK_BYTES)
         if len(self._scans) < MAX_SQL_OPEN_SCANS:
-            return _chunks(
-                self.reads.read_in_small_slices(plan, needs_every_point=needs_every_point), _SMALL_CHUNK_BYTES
-            )
+            return _chunks(self.reads.read_in_small_slices(plan), _SMALL_CHUNK_BYTES)
         raise SqlError(
             f"the statement exceeds the limit of {MAX_SQL_OPEN_SCANS} unfinished scans; split it", "Too Large"
         )

@@ -9,18 +9,15 @@ import weakref
 from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from msgspec.structs import replace
-
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.reads.downsampled_ranges import downsampled_ranges, is_downsampling
 from dsdbd.coordinator.reads.pruning.schemas import has_only_raw_points
 from dsdbd.coordinator.reads.read_options import ReadOptions
-from dsdbd.errors import Forbidden
+from dsdbd.coordinator.reads.summary_review import is_downsampling
+from dsdbd.errors import Forbidden, NeedsRawPoints
 from dsdbd.meta.state import lookups
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query import QueryCancelled
-from dsdbd.query.downsampling.resolution import loss_of
 from dsdbd.query.schema import without_markers
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import quoted
@@ -141,14 +138,14 @@ class Reads:
         """Allow scans of a measurement for which the user's privileges have been checked."""
         self._extents[database, policy, name] = extents
 
-    def read(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
+    def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
         """Execute a query plan and yield its rows as record batches."""
         extents, cancelled = self._check_allowed(plan), self._cancellation()
         lazy = self.wait(self._rows.scan(plan, cancelled, self._shards)) if self._is_lazy else None
         batches = self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if lazy is None else lazy
-        yield from self._checked(batches, plan, needs_every_point)
+        yield from self._checked(batches, plan)
 
-    def read_in_small_slices(self, plan: SelectPlan, *, needs_every_point: bool = False) -> Generator[Any, None, None]:
+    def read_in_small_slices(self, plan: SelectPlan) -> Generator[Any, None, None]:
         """Execute a query plan like ``read``, but fetch fewer rows at a time.
 
         This is slower, but a scan that is paused holds little memory.
@@ -156,14 +153,13 @@ class Reads:
         slices = self._rows.read(
             plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
         )
-        yield from self._checked(self._from_slices(slices), plan, needs_every_point)
+        yield from self._checked(self._from_slices(slices), plan)
 
-    def aggregate(self, plan: SelectPlan, bucket_ns: int = 0, zones: Sequence[str] = ()) -> PartialResult | None:
+    def aggregate(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan)
         found = self.wait(self._rows.aggregate(plan, self._cancellation(), self._shards))
-        for grouped in [replace(plan, interval_ns=bucket_ns, timezone=zone) for zone in zones] or [plan]:
-            self._check_resolution(grouped, is_aggregate=True)
+        self._review(plan, "aggregates")
         return found
 
     def explain(self, plan: SelectPlan) -> str:
@@ -173,33 +169,23 @@ class Reads:
         table = ".".join(map(quoted, (source.database, source.policy, source.measurements[0].name)))
         return "\n  ".join([f"Shards of {table}:", *(lines or ["none"])])
 
-    def _checked(self, batches: Iterator[Any], plan: SelectPlan, needs_every_point: bool) -> Iterator[Any]:
+    def _checked(self, batches: Iterator[Any], plan: SelectPlan) -> Iterator[Any]:
         """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""
         state = self._rows.metadata.state
-        self._check_resolution(plan, needs_every_point=needs_every_point)
+        self._review(plan, "rows")
         yield from batches
         if state is not self._rows.metadata.state:
-            self._check_resolution(plan, needs_every_point=needs_every_point)
+            self._review(plan, "rows")
 
-    def _check_resolution(
-        self, plan: SelectPlan, *, is_aggregate: bool = False, needs_every_point: bool = False
-    ) -> None:
-        """Add a warning if downsampling changes what a plan reads, or raise SqlError if every point is needed."""
-        source, name = (plan.sources[0].database, plan.sources[0].policy), plan.sources[0].measurements[0].name
-        if not self.may_be_downsampled(*source, name):
+    def _review(self, plan: SelectPlan, kind: str) -> None:
+        """Add a warning if a plan reads estimated points, or raise SqlError if they would be misleading."""
+        if plan.demands is None:
             return
-        schemas = self.wait(self._rows.summary_schemas(plan, self._cancellation()))
-        ranges = downsampled_ranges(self._first_state, self._rows.metadata.state, {source: schemas}, plan)
-        if (loss := loss_of(plan, ranges, is_sql_aggregate=is_aggregate)) is None:
-            return
-        if needs_every_point:
-            raise SqlError(
-                f'an aggregate in this statement needs raw points, but measurement "{name}" is downsampled in part of '
-                "the time range; add AND time >= with a more recent constant, or apply only count, sum, avg, min and "
-                "max directly to the measurement's numeric fields, grouped by tags and time buckets",
-                "Not implemented",
-            )
-        self._options.warn_of_downsampling(loss.warning())
+        try:
+            if warning := self.wait(self._rows.review(plan, kind, self._cancellation(), self._shards)):
+                self._options.warn_of_downsampling(warning)
+        except NeedsRawPoints as error:
+            raise SqlError(error.message, "Not implemented") from error
 
     def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent] | None:
         """Check that the statement may scan the single measurement of a query plan. Raises Forbidden.

@@ -1,9 +1,12 @@
-"""Finds the aggregate calls that would be wrong if they saw only the last point of each downsampled interval."""
+"""Finds the aggregate functions, and the statements whose aggregates need only the last point of a summary."""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
+
+from dsdbd.sql.pushdown.table_select import Node, scalar_operands
+from dsdbd.sql.statements.statement import folded
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -11,10 +14,6 @@ if TYPE_CHECKING:
     from dsdbd.sql.statements.statement import Statement
 
 _CALL = re.compile(r'(\w+)"?\(')
-_SELECT_ONE_ROW = frozenset(
-    {"any_value", "last", "lag", "lead", "first_value", "last_value", "row_number", "rank", "dense_rank", "fill"}
-)
-_BY_LAST_ARGUMENT = frozenset({"min", "max", "arg_max", "max_by"})
 
 
 def aggregate_names(functions: Iterable[tuple[str, str, str | None]]) -> frozenset[str]:
@@ -28,20 +27,58 @@ def aggregate_names(functions: Iterable[tuple[str, str, str | None]]) -> frozens
     return frozenset(names)
 
 
-def needs_every_point(statement: Statement, aggregates: Collection[str], tags: Collection[str]) -> bool:
-    """Return True if a statement has an aggregate that needs all points. ``tags`` holds lowercase tag keys."""
-    for node in statement.typed_nodes:
-        name = node.get("function_name", "").lower()
-        if name in aggregates and name not in _SELECT_ONE_ROW:
-            column = _last_column(node)
-            is_by_time = name in _BY_LAST_ARGUMENT and column in ("time", "time_ns")
-            if not is_by_time and not (column in tags and (node.get("distinct") or name in ("min", "max"))):
-                return True
-    return False
+def reads_last_points(statement: Statement, aggregates: Collection[str], tags: Collection[str]) -> bool:
+    """Return True if a statement only lists tags, or finds the latest values and times for each combination of tags."""
+    node = statement.tree["statements"][0]["node"]
+    if node["type"] != "SELECT_NODE" or node["from_table"]["type"] != "BASE_TABLE" or node["cte_map"]["map"]:
+        return False
+    modifiers = node["modifiers"]
+    is_grouped = bool(node["group_expressions"]) or any(one["type"] == "DISTINCT_MODIFIER" for one in modifiers)
+    left = [*node["select_list"], *node["group_expressions"], *filter(None, [node["having"], node["qualify"]])]
+    left += [order["expression"] for one in modifiers for order in one.get("orders", ())]
+    left += [target for one in modifiers for target in one.get("distinct_on_targets", ())]
+    while left:
+        item = left.pop()
+        if item["class"] == "FUNCTION" and folded(item["function_name"]) in aggregates:
+            if not (is_grouped := _needs_last_point(item, tags)):
+                return False
+        elif _column(item) not in tags:
+            if (operands := scalar_operands(item)) is None:
+                return False
+            left += operands
+    return is_grouped and _selects_ranges(node["where_clause"], tags)
 
 
-def _last_column(call: dict[str, Any]) -> str:
-    """Return the lowercase name of a call's last argument if it is a column, and otherwise an empty string."""
-    last = (call.get("arguments") or [{}])[-1]
-    name: str = last.get("expression", {}).get("column_names", [""])[-1]
-    return name.lower()
+def _needs_last_point(call: Node, tags: Collection[str]) -> bool:
+    name, columns = folded(call["function_name"]), [_column(one["expression"]) for one in call["arguments"]]
+    orders = [(_column(one["expression"]), one["type"] == "DESCENDING") for one in call["order_bys"]["orders"]]
+    if call["filter"] or not columns or not all(columns) or orders not in ([], [("time", False)]):
+        return False
+    if set(columns) <= set(tags) and (call["distinct"] or name in ("min", "max")):
+        return True
+    return (name == "last" and len(columns) == 1) or (
+        name in ("last", "max", "arg_max", "max_by") and columns[-1] == "time"
+    )
+
+
+def _selects_ranges(condition: Node | None, tags: Collection[str]) -> bool:
+    """Return True if a condition can exclude the last point of a summary only by a bound that the scan receives."""
+    if condition is None or _is_fixed(condition, tags):
+        return True
+    if condition["type"] == "CONJUNCTION_AND":
+        return all(_selects_ranges(one, tags) for one in condition["children"])
+    if "THAN" not in condition["type"] and condition["type"] != "COMPARE_BETWEEN":
+        return False
+    value, *limits = scalar_operands(condition) or ()
+    return _column(value) == "time" and all(_is_fixed(one, ()) for one in limits)
+
+
+def _is_fixed(node: Node, tags: Collection[str]) -> bool:
+    """Return True if an expression has one value for each series."""
+    operands = scalar_operands(node)
+    return _column(node) in tags if operands is None else all(_is_fixed(one, tags) for one in operands)
+
+
+def _column(node: Node) -> str:
+    """Return the folded name of a column reference, or an empty string for any other expression."""
+    return folded(node.get("column_names", [""])[-1])

@@ -27,12 +27,12 @@ from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
 from dsdbd.sql.worker import column_use
 from dsdbd.sql.worker.advice import table_advice
-from dsdbd.sql.worker.aggregate_calls import needs_every_point
 from dsdbd.sql.worker.bound_statement import BoundStatement, BoundTable
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
 from dsdbd.sql.worker.dialect import translate_query
 from dsdbd.sql.worker.parameter_values import wider_casts
+from dsdbd.sql.worker.summary_demands import summary_demands
 from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
@@ -91,10 +91,8 @@ class Binder:
             bound.reads_sorted_rows = any(one["query_location"] not in by_time for *_, calls in found for one in calls)
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
-        if bound.statement.functions and self._daemon.may_read_downsampled():
-            tags = {one.name.lower() for table in bound.tables for one in table.columns if one.role.role == "tag"}
-            self._daemon.needs_every_point = needs_every_point(bound.statement, self._instance.aggregates, tags)
-            self._daemon.needs_every_point |= bound.reads_sorted_rows
+        if self._daemon.may_read_downsampled():
+            self._daemon.demands = summary_demands(bound, self._instance.aggregates, parameters, self._client.time_zone)
         bound.translation = translation
         return bound
 

@@ -6,6 +6,8 @@ import itertools
 import threading
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from msgspec.structs import replace
+
 from dsdbd.query import decode_partial, encode_plan
 from dsdbd.sql import protocol
 
@@ -13,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from dsdbd.query import PartialResult, SelectPlan
+    from dsdbd.query.logical_plan import Demands
     from dsdbd.sql.pushdown.limit_pushdown import LimitPushdown
 
 _Response = TypeVar("_Response")
@@ -37,8 +40,8 @@ class DaemonLink:
         """The columns that the statement needs from its table, or None if it needs complete schemas."""
         self.limit: LimitPushdown | None = None
         """The row limit to push down if the statement reads a single table, or None."""
-        self.needs_every_point = False
-        """Whether the statement has an aggregate that must not be computed from downsampled rows."""
+        self.demands: Demands | None = None
+        """How the statement uses its rows, if it may read summaries."""
         self.on_read: Callable[[SelectPlan], None] | None = None
         """If set, it is called before each plan is read."""
         self.failure: Exception | None = None
@@ -47,7 +50,7 @@ class DaemonLink:
     def begin_statement(self) -> None:
         """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
-        self._tables, self.needs_every_point, self.use = {}, False, None
+        self._tables, self.demands, self.use = {}, None, None
         self.on_read = None
 
     def end_statement(self) -> None:
@@ -84,10 +87,8 @@ class DaemonLink:
         """Execute a query plan and yield its rows as record batches."""
         if self.on_read:
             self.on_read(plan)
-        scan = next(self._scans)
-        request: protocol.Request = protocol.OpenScan(
-            scan, encode_plan(self.limit.apply(plan) if self.limit else plan), self.needs_every_point
-        )
+        scan, plan = next(self._scans), replace(plan, demands=self.demands)
+        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
         while True:
             rows, payload = self._request(request, protocol.Rows)
             if payload:
@@ -100,9 +101,9 @@ class DaemonLink:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         if self.on_read:
             self.on_read(plan)
-        response, payload = self._request(
-            protocol.ReadAggregates(encode_plan(plan), bucket_ns, tuple(zones)), protocol.Aggregates
-        )
+        if self.demands is not None:
+            plan = replace(plan, demands=replace(self.demands, bucket_ns=bucket_ns, zones=list(zones)))
+        response, payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)
         return decode_partial(plan, bytes(payload)) if response.has_result else None
 
     def explain(self, plan: SelectPlan) -> str:

@@ -10,6 +10,8 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Presence, SeriesTimes
 from dsdbd.storage.sized_cache import SizedCache
@@ -40,6 +42,18 @@ class Inventory(NamedTuple):
     examine: Callable[[int, int], Presence] | None = None
     derived: SizedCache | None = None
     unlisted: frozenset[str] = frozenset()
+
+    def between(self, min_ns: int, max_ns: int, *, examines: bool = False) -> Presence:
+        """Return the series with points in an inclusive time range, which a later downsampling summary may cover."""
+        certain, doubtful = (self.examine if examines and self.examine else self.times.between)(min_ns, max_ns)
+        if (
+            max_ns < MAX_TIME_NS
+            and (later := np.logical_or(*self.times.between(max_ns + 1, MAX_TIME_NS)) & ~certain).any()
+        ):
+            summarized = {one for one in set(self.fields) if may_have_summaries(key for key, _ in one)}
+            if summarized:
+                doubtful = doubtful | (later & np.array([one in summarized for one in self.fields])[self.measurements])
+        return Presence(certain, doubtful)
 
     def measurements_of(self, rows: Bools) -> Bools:
         """Return a mask of the measurements that have one of the chosen rows."""

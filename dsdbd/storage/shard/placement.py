@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.value_table import series_of
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import is_sparse
@@ -126,11 +127,18 @@ class Placement:
             is_crowded &= in_head >= _MIN_VALUES_TO_SAVE_KEYS
         is_own |= is_crowded
         if np.count_nonzero(is_held & ~is_own) == 1 and not state.shared:
-            is_own = is_held
+            only = state.catalog.fields.measurement_name(int(np.argmax(is_held & ~is_own)))
+            is_own = is_held if self._columns_per_field(only) == 1 else is_own
         names = map(state.catalog.fields.measurement_name, np.flatnonzero(is_own).tolist())
         with state.lock:
             own = [name for name in names if not max_values or not self._is_sparse(head, name)]
         return own, bool((is_large & ~is_own).any())
+
+    def _columns_per_field(self, name: str) -> float:
+        """Return the factor by which downsampling summaries increase the number of a measurement's columns."""
+        numbers = self._state.catalog.fields
+        keys = list(self._state.fields.of(name)) if numbers.has_summaries else []
+        return max(len(keys), 1) / max(sum(not is_summary_field(key) for key in keys), 1)
 
     def _are_metrics(self, is_marked: Bools) -> Bools:
         """Mark the Prometheus metrics among the marked measurements."""
@@ -176,7 +184,8 @@ class Placement:
         """Yield the marked measurements whose rows in ``files`` are neither too wide nor too sparse for a table."""
         state = self._state
         for name in map(state.catalog.fields.measurement_name, np.flatnonzero(is_marked).tolist()):
-            if self._cells_per_value(name, files) > _MAX_CELLS_PER_VALUE:
+            # The columns of summaries are empty in the raw rows between them, but take almost no space there.
+            if self._cells_per_value(name, files) > _MAX_CELLS_PER_VALUE * self._columns_per_field(name):
                 continue
             fields = np.array(state.catalog.fields.of(name), np.int64)
             series = series_of(np.concatenate([file.columns[_places(file, fields)] for file in files]))

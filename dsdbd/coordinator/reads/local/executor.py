@@ -29,6 +29,7 @@ from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.downsampling.collisions import collisions_with_stored
+from dsdbd.query.execution.shard_runner import review_summaries
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
@@ -112,7 +113,7 @@ class LocalExecutor:
             except NeedsRawPoints:
                 result = NoResult.DECLINED  # The plan is a guess; the plan for the actual field types may succeed.
             return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
-        if request.kind in ("select", "groups", "rows", "aggregates"):
+        if request.kind.removeprefix("review ") in ("select", "groups", "rows", "aggregates"):
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
@@ -149,6 +150,8 @@ class LocalExecutor:
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[StoredReader], cancelled: Cancellation
     ) -> OwnerResponse:
         source = (request.database, request.policy)
+        if request.kind.startswith("review "):
+            return review_summaries(plan, source, readers, cancelled, request.kind.removeprefix("review ")).encode()
         limited = self._with_limits(plan, source, readers, cancelled)
         if request.kind == "groups":
             return query.run_groups(plan, source, limited, cancelled)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NamedTuple
 import re2
 
 from dsdbd.coordinator.reads.pruning.predicates import of_condition
-from dsdbd.coordinator.reads.pruning.shards import are_downsampled
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import field_of, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
@@ -72,16 +71,13 @@ class PrunedLookup:
 
     def suffices(self, found: Mapping[str, MeasurementSchema]) -> bool:
         """Return True if the schemas of the other shards cannot change the statement's result or its warnings."""
-        is_downsampled = are_downsampled(self._groups)
-        if not is_downsampled and not self._use.names:
+        if not self._use.names:
             return True
         if found.keys() != self._registered.keys():
             return False
         # A name that one measurement lacks is compared as a field if another measurement has such a field.
         required = self._use.names if len(found) > 1 else self._use.columns
         for measurement, schema in found.items():
-            if is_downsampled and not may_have_summaries(schema.fields):
-                return False
             if not _resolves(schema, self._registered[measurement], self._use.names, required):
                 return False
         return True

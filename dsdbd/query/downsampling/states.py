@@ -1,0 +1,82 @@
+"""Computes the summaries of one field (see ``model.summaries`` and ``model.summary_details``)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from dsdbd.model.columns import Bools, Column, Int64s, non_empty_columns
+from dsdbd.model.field_type import FieldType
+from dsdbd.model.summaries import marker_columns
+from dsdbd.model.summary_details import CONSTANT, DETAILS, SWING_POINTS, encode_runs, encode_swing
+from dsdbd.model.summary_fields import state_field
+from dsdbd.query.downsampling.stretches import NUMBERS, Stretches
+from dsdbd.query.tables.column_ops import take_or_missing
+
+
+def summary_columns(
+    field: str, column: Column, time_ns: Int64s, stretches: Stretches, is_state: Bools | None
+) -> dict[str, Column]:
+    """Return the marker fields, with a row for each stretch. Strings and booleans must be constant in a stretch."""
+    last, last_ns = column.take(stretches.lasts), time_ns[stretches.lasts]
+    states = {"count": stretches.counts, "firstage": last_ns - time_ns[stretches.starts]}
+    if column.type is FieldType.STRING:
+        steps = Column(FieldType.STRING, pa.repeat(CONSTANT, len(last)))
+        return marker_columns(field, last, states) | {state_field("steps", field, column.type): steps}
+    values = column.values
+    states |= {"first": values[stretches.starts], "sum": stretches.total(values)}
+    for name, extremes in (("min", stretches.low(values)), ("max", stretches.high(values))):
+        rows = np.flatnonzero(values == stretches.each(extremes))
+        rows = rows[rows.searchsorted(stretches.starts)]
+        states |= {name: values[rows], f"{name}age": last_ns - time_ns[rows]}
+    if column.type not in NUMBERS:
+        return marker_columns(field, last, states)
+    previous, heights = np.roll(values, 1), (values - stretches.each(states["min"])).astype(np.float64)
+    has_fallen = (values < previous) & ~stretches.is_start
+    states["fall"] = stretches.total(np.where(has_fallen, previous - values, 0))
+    states["reset"] = stretches.total(np.where(has_fallen, previous, 0.0))
+    states["m2"] = _squares(stretches, heights)
+    if column.type is FieldType.INTEGER:
+        states["wraps"] = np.rint((stretches.total(values * 1.0) - states["sum"]) / 2.0**64).astype(np.int64)
+    assert is_state is not None, "the field is a number"
+    varies, has_steps = states["min"] < states["max"], is_state[stretches.starts]
+    has_signs = ~has_steps & (np.sign(states["min"]) != np.sign(states["max"]))
+    numbers = {
+        "negative": stretches.total(np.minimum(values, 0.0)) * has_signs,
+        "area": stretches.extra_area(stretches.gaps(time_ns), values),
+        "swing": _swing(stretches, heights) * (~has_steps & (states["fall"] > 0)),
+    }
+    details = {name: Column(DETAILS[name], one, one != 0) for name, one in numbers.items()}
+    details["steps"] = _runs(stretches, values, varies & has_steps)
+    details["signs"] = _runs(stretches, np.sign(values).astype(np.int8), has_signs)
+    named = {state_field(name, field, column.type): one for name, one in non_empty_columns(details).items()}
+    return marker_columns(field, last, states) | named
+
+
+def _squares(stretches: Stretches, values: Any) -> Any:
+    return stretches.total((values - stretches.each(stretches.mean(values))) ** 2)
+
+
+def _swings(stretches: Stretches, values: Any) -> list[Any]:
+    mean = stretches.mean(values)
+    deviation = np.sqrt(_squares(stretches, values) / np.maximum(stretches.counts - 1, 1))
+    return [stretches.high(values) - mean, mean - stretches.low(values), deviation]
+
+
+def _swing(stretches: Stretches, values: Any) -> Int64s:
+    ratios, wholes = [], _swings(stretches, values)
+    for points in SWING_POINTS:
+        groups = Stretches(stretches.positions % points == 0)
+        owners, is_full = Stretches(stretches.is_start[groups.starts]), groups.counts == points
+        for part, whole in zip(_swings(groups, values), wholes, strict=True):
+            ratios.append(owners.total(part * is_full) / owners.total(is_full) / whole)
+    return encode_swing(ratios)
+
+
+def _runs(stretches: Stretches, values: Any, is_chosen: Bools) -> Column:
+    if not is_chosen.any():
+        return Column.missing(FieldType.STRING, len(is_chosen))
+    strings = encode_runs(values[stretches.each(is_chosen)], stretches.counts[is_chosen])
+    return take_or_missing(Column(FieldType.STRING, strings), np.where(is_chosen, np.cumsum(is_chosen) - 1, -1))

@@ -1,0 +1,159 @@
+"""Divides raw points into stretches, and decides which of them a summary can describe.
+
+A stretch consists of consecutive points of one series and interval that have the same fields. Queries assume that its
+points are evenly spaced and of one kind, so it ends at a gap, a change of state, a counter reset and a jump.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import pyarrow.compute as pc
+
+from dsdbd.model.columns import Bools, Column, Int64s
+from dsdbd.model.field_type import FieldType
+
+MIN_POINTS = 12
+_MAX_POINTS = 1 << 16
+_POINTS_PER_CUT = 60
+"""Optional cuts are made if there are at most two, or if they leave this many points per stretch on average."""
+_POINTS_PER_TRANSITION = 8
+"""A number is a state if it keeps its value for this many points on average."""
+_MAX_STATE_RANGE = 8
+"""Whole numbers that differ by at most this much are also a state."""
+_SHORT_GAP, _LONG_GAP = 1.5, 8
+"""The multiples of the mean spacing from which a gap is an optional cut and a required cut."""
+_JUMP = 15
+"""The multiple of the mean change from which a change is a spike or a new level."""
+_MAX_DISPLACEMENT, _MAX_AREA_ERROR = 0.15, 0.03
+"""How far even spacing may move a point, relative to the stretch, and how much it may change the area."""
+_MAX_EXACT_SUM = 2.0**52
+NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
+
+
+class Stretches:
+    """A division of rows into consecutive ranges. Methods convert between values per row and values per range."""
+
+    def __init__(self, is_start: Bools) -> None:
+        self.is_start = is_start
+        self.starts = np.flatnonzero(is_start)
+        self.counts = np.diff(self.starts, append=len(is_start))
+        self.lasts = self.starts + self.counts - 1
+
+    @cached_property
+    def positions(self) -> Any:
+        """The index of each row within its stretch."""
+        return np.arange(len(self.is_start)) - self.each(self.starts)
+
+    def each(self, values: Any) -> Any:
+        """Repeat the value of each stretch for its rows."""
+        return np.repeat(values, self.counts)
+
+    def total(self, values: Any) -> Any:
+        """Return the sum of each stretch."""
+        return np.add.reduceat(values, self.starts)
+
+    def mean(self, values: Any) -> Any:
+        """Return the mean of each stretch."""
+        return np.add.reduceat(values, self.starts, dtype=np.float64) / self.counts
+
+    def low(self, values: Any) -> Any:
+        """Return the minimum of each stretch."""
+        return np.minimum.reduceat(values, self.starts)
+
+    def high(self, values: Any) -> Any:
+        """Return the maximum of each stretch."""
+        return np.maximum.reduceat(values, self.starts)
+
+    def changes(self, values: Any) -> Any:
+        """Return a mask of the rows that differ from the previous row of their stretch."""
+        if isinstance(values, np.ndarray):
+            differs = values[1:] != values[:-1]
+        else:
+            differs = np.asarray(pc.not_equal(values[1:], values[:-1]))
+        return np.append(False, differs) & ~self.is_start
+
+    def gaps(self, time_ns: Int64s) -> Any:
+        """Return the time since the previous row as a multiple of the mean spacing, or 1 for a first row."""
+        spacing = (time_ns[self.lasts] - time_ns[self.starts]) / np.maximum(self.counts - 1, 1)
+        return np.where(self.is_start, 1, np.diff(time_ns, prepend=0) / self.each(np.maximum(spacing, 1)))
+
+    def extra_area(self, gaps: Any, values: Any) -> Any:
+        """Return the state ``area`` of each stretch."""
+        heights = values.astype(np.float64) - self.each(values[self.starts])
+        return self.total((gaps - 1) * (heights + np.roll(heights, 1))) / 2
+
+    def cut(self, rows: Bools) -> Stretches:
+        """Start further stretches at the given rows."""
+        return Stretches(self.is_start | rows) if rows.any() else self
+
+    def if_few(self, rows: Bools) -> Any:
+        """Return the given cuts, except in the stretches that have too many."""
+        return rows & self.each(self.total(rows & ~self.is_start) <= np.maximum(self.counts // _POINTS_PER_CUT, 2))
+
+
+def divide(cells: Stretches, time_ns: Int64s, fields: dict[str, Column]) -> tuple[Stretches, dict[str, Bools]]:
+    """Divide ranges of rows that have all ``fields``. Also return the rows in which each number is a state."""
+    cells = cells.cut(cells.positions % _MAX_POINTS == 0)
+    cells = cells.cut(cells.gaps(time_ns) > _LONG_GAP)
+    gaps = cells.gaps(time_ns)
+    required = (gaps > _LONG_GAP) | cells.if_few(gaps > _SHORT_GAP)
+    transitions, signs, jumps = (np.zeros(len(time_ns), np.bool_) for _ in range(3))
+    states = {}
+    for name, column in fields.items():
+        changes = cells.changes(column.values)
+        if column.type not in NUMBERS:
+            required |= changes
+            continue
+        is_state = states[name] = cells.each(_are_states(cells, column.values, changes))
+        transitions |= changes & is_state
+        if not is_state.all():
+            values = column.values.astype(np.float64, copy=False)
+            required |= _resets(cells, values) & ~is_state
+            signs |= cells.if_few(cells.changes(np.sign(values)) & ~is_state)
+            jumps |= cells.if_few(_jumps(cells, values) & ~is_state)
+    found = cells.cut(required | cells.if_few(transitions) | cells.if_few(signs) | cells.if_few(jumps))
+    # The state ``steps`` preserves the time of a transition only if the points are evenly spaced.
+    return found.cut(transitions & found.each(found.high(found.gaps(time_ns) != 1))), states
+
+
+def _are_states(cells: Stretches, values: Any, changes: Bools) -> Any:
+    low, high = cells.low(values), cells.high(values)
+    has_two_values = cells.low((values == cells.each(low)) | (values == cells.each(high)))
+    is_code = (high - low.astype(np.float64) <= _MAX_STATE_RANGE) & cells.low(values == np.rint(values))
+    return has_two_values | is_code | (cells.total(changes) * _POINTS_PER_TRANSITION <= cells.counts)
+
+
+def _resets(cells: Stretches, values: Any) -> Any:
+    """Return the rows at which a value that seldom decreases loses most of its value or of its range."""
+    drops = np.where(cells.is_start, 0, -np.diff(values, prepend=0))
+    is_counter = cells.total(drops > 0) * 4 <= cells.total(drops < 0)
+    halves = cells.each(cells.high(values) - cells.low(values)) / 2
+    return cells.each(is_counter) & (drops > np.minimum(halves, np.abs(values)))
+
+
+def _jumps(cells: Stretches, values: Any) -> Any:
+    changes = np.where(cells.is_start, 0, np.abs(np.diff(values, prepend=0)))
+    return changes > cells.each(np.maximum(_JUMP * cells.mean(changes), (cells.high(values) - cells.low(values)) / 4))
+
+
+def are_describable(stretches: Stretches, time_ns: Int64s, numbers: dict[str, Column]) -> Any:
+    """Return a mask of the stretches that evenly spaced points can stand for."""
+    gaps, counts = stretches.gaps(time_ns), stretches.counts
+    found, varies = counts >= MIN_POINTS, np.zeros(len(counts), np.bool_)
+    if is_uneven := (gaps != 1).any():
+        found &= stretches.high(np.abs(np.cumsum(gaps - 1))) <= _MAX_DISPLACEMENT * counts
+    for column in numbers.values():
+        low, high = stretches.low(column.values), stretches.high(column.values)
+        varies |= low < high
+        if column.type is FieldType.INTEGER:
+            found &= (high - low.astype(np.float64)) * counts < _MAX_EXACT_SUM
+        else:
+            found &= np.isfinite((np.maximum(high, -low) * counts) ** 2)
+        if is_uneven:
+            allowed = _MAX_AREA_ERROR * stretches.total(np.abs(column.values.astype(np.float64)))
+            found &= np.abs(stretches.extra_area(gaps, column.values)) <= allowed
+    # Equal points at irregular times are events, whose timestamps are all that they have.
+    return found & (varies | (stretches.high(np.abs(gaps - 1)) < _SHORT_GAP - 1))

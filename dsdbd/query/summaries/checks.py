@@ -1,0 +1,82 @@
+"""Rejects a query if summaries do not meet its requirements."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+import numpy as np
+
+from dsdbd.errors import NeedsRawPoints
+from dsdbd.model.scan import ScanChunk
+from dsdbd.query.logical_plan import Expr, Requirement
+from dsdbd.query.summaries.conditions import undecided
+from dsdbd.query.summaries.field import FieldSummaries
+from dsdbd.query.summaries.stored_rows import row_ages
+
+FAILING_QUERIES = (
+    (
+        "distribution",
+        "percentile, median, mode, distinct, top, bottom, sample, quantile_over_time",
+        "the field is a state",
+    ),
+    ("condition on values", "WHERE watts > 500", "the limit is 0 or outside each summary's range"),
+    ("related fields", "max(a + b), mean(a * b), max(a) with b", "only one of the fields varies widely"),
+    ("peak of short buckets", "max() of 1m means or of a derivative", "the buckets are multiples of the interval"),
+    (
+        "counter function of a gauge",
+        "non_negative_derivative(mean(temperature))",
+        "the buckets are multiples of the interval",
+    ),
+)
+"""For EXPLAIN, the kinds of query that ``check_requirements`` rejects, with examples and exceptions."""
+_MAX_PRODUCT_ERROR = 0.05
+_ADVICE = {
+    "decided": "compare with 0 or with a limit outside the range of the values",
+    "direction": "use time buckets that are multiples of the downsampling interval",
+}
+_USE_AGGREGATES = "use an aggregate such as the mean, minimum or maximum directly on the field"
+
+
+def needs_raw_points(subject: str, measurement: str, advice: str = _USE_AGGREGATES, where: str = "") -> NeedsRawPoints:
+    """Return the error for a part of a query whose result on downsampled data would be misleading."""
+    return NeedsRawPoints(
+        f'{subject} needs raw points, but measurement "{measurement}" is downsampled in part of the time range{where}; '
+        f"query a more recent time range, or {advice}"
+    )
+
+
+def check_requirements(
+    requirements: Iterable[Requirement],
+    chunk: ScanChunk,
+    fields: Mapping[str, FieldSummaries],
+    holds: Callable[[Expr], Any] | None = None,
+) -> None:
+    """Raise NeedsRawPoints if a summary does not meet a requirement. ``fields`` holds all fields that are read."""
+    ages = row_ages(chunk)
+    for one in requirements:
+        with np.errstate(all="ignore"):
+            failures = _failures(one, fields, holds) & (ages >= one.bucket_ns)
+        if failures.any():
+            where = f", for example at {np.datetime64(int((chunk.time_ns - ages)[failures][0]) // 10**9, 's')}Z"
+            raise needs_raw_points(one.subject, chunk.series.measurement, _ADVICE.get(one.kind, _USE_AGGREGATES), where)
+
+
+def _failures(one: Requirement, fields: Mapping[str, FieldSummaries], holds: Callable[[Expr], Any] | None) -> Any:
+    used = [fields[name] for name in one.fields if name in fields]
+    numbers = [field for field in used if field.is_number]
+    if one.condition is not None:
+        varies, is_unknown = undecided(one.condition, fields, holds)
+        # A summary does not tell which values of one field belong to the points that another field selects.
+        selected = fields.keys() if one.selected is None else fields.keys() & set(one.selected)
+        others = np.any([fields[name].is_lossy for name in selected if name not in one.fields], axis=0)
+        return is_unknown | (varies & (others | (sum(field.is_lossy for field in used) > 1)))
+    if one.kind in ("direction", "order"):
+        return np.any([field.is_lossy & ~field.has_one_direction & ~field.has_one_reset for field in numbers], axis=0)
+    if one.kind == "product":
+        # The mean of a product differs from the product of the means by at most the product of the deviations.
+        variations = [np.sqrt(field["m2"] * field.counts) / np.abs(field.floats("sum")) for field in numbers]
+        largest = np.sort(np.nan_to_num(variations), axis=0)[-2:].prod(axis=0)
+        return (len(numbers) > 1) & (largest > _MAX_PRODUCT_ERROR) & np.any([one.is_lossy for one in numbers], axis=0)
+    is_lossy = np.any([field.is_lossy for field in used], axis=0)
+    return is_lossy & (sum(field.varies for field in used) > 1) if one.kind == "pairs" else is_lossy

@@ -1,0 +1,86 @@
+"""The summaries of one field in a chunk of stored rows."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from dsdbd.model.columns import Column, Int64s
+from dsdbd.model.field_type import FieldType
+from dsdbd.model.summaries import STATES, read_float_sums, read_state
+from dsdbd.model.summary_details import DETAILS
+from dsdbd.model.summary_fields import state_field
+
+ALL_STATES = (*STATES[FieldType.INTEGER], *DETAILS)
+_MAX_COUNTERMOVEMENT = 0.03
+
+
+class FieldSummaries:
+    """Returns each state as an array with one entry per row. A raw point is a summary of itself."""
+
+    def __init__(self, columns: Mapping[str, Column], name: str) -> None:
+        self._columns, self._name = columns, name
+        self.last = columns[name]
+        self.valid = np.ones(len(self.last), np.bool_) if self.last.valid is None else self.last.valid
+        self.is_number = self.last.type in (FieldType.FLOAT, FieldType.INTEGER)
+
+    def __getitem__(self, state: str) -> Any:
+        return read_state(self._columns, self._name, state).values
+
+    def floats(self, state: str) -> Any:
+        """Return a state of a number or a boolean as floats."""
+        return read_float_sums(self._columns, self._name) if state == "sum" else self[state].astype(np.float64)
+
+    def take(self, rows: Int64s) -> FieldSummaries:
+        """Return the summaries in some rows."""
+        keys = self._columns.keys() & {self._name, *(self._key(state) for state in ALL_STATES)}
+        return FieldSummaries({key: self._columns[key].take(rows) for key in keys}, self._name)
+
+    def _key(self, state: str) -> str:
+        return state_field(state, self._name, self.last.type)
+
+    def runs(self, state: str) -> tuple[Any, Any]:
+        """Return a mask of the rows that have the state ``steps`` or ``signs``, and the strings in these rows."""
+        column = self._columns.get(self._key(state))
+        if column is None or column.type is not FieldType.STRING:
+            return np.zeros(len(self.valid), np.bool_), None
+        valid = self.valid if column.valid is None else column.valid
+        return valid, column.take(np.flatnonzero(valid)).values
+
+    @cached_property
+    def counts(self) -> Any:
+        """The number of points, which is 0 if the row has no value."""
+        return self["count"] * self.valid
+
+    @cached_property
+    def ages(self) -> Any:
+        """The nanoseconds from the first point to the last point."""
+        return self["firstage"] * self.valid
+
+    @cached_property
+    def varies(self) -> Any:
+        """A mask of the summaries whose values may differ."""
+        if self.last.type is FieldType.STRING:
+            return (self.counts > 1) & ~self.runs("steps")[0]
+        return (self.counts > 1) & (self["min"] != self["max"])
+
+    @cached_property
+    def is_lossy(self) -> Any:
+        """A mask of the summaries that do not determine every value."""
+        return self.varies & (self.counts > 2) & ~self.runs("steps")[0]
+
+    @cached_property
+    def has_one_direction(self) -> Any:
+        """A mask of the summaries whose values almost only rise, or almost only fall."""
+        fall, change = self.floats("fall"), self.floats("last") - self.floats("first")
+        return np.minimum(fall, fall + change) <= _MAX_COUNTERMOVEMENT * np.abs(change)
+
+    @cached_property
+    def has_one_reset(self) -> Any:
+        """A mask of the summaries whose only decrease ends at their minimum."""
+        reset, fall = self["reset"], self.floats("fall")
+        is_single = np.abs(reset - fall - self.floats("min")) <= 1e-9 * np.abs(reset)
+        return is_single & (fall > 0) & (reset <= self["max"]) & (self["minage"] < self.ages)

@@ -1,0 +1,107 @@
+"""Derives the demands of an InfluxQL statement, following each value from the stored points through the subqueries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from dsdbd.model.summary_fields import is_summary_field
+from dsdbd.model.timestamps import MAX_TIME_NS
+from dsdbd.query.logical_plan import CallPlan, Demands, Expr, FieldLeaf, MathCall, Op, SelectPlan, Slot, SourcePlan
+from dsdbd.query.plan.subqueries import NestedPlan
+from dsdbd.query.summaries.conditions import COMPARISONS, fields_in
+from dsdbd.query.summaries.demands import DemandBuilder, Value
+
+_Columns = Callable[[str], Value]
+
+
+def with_demands(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> NestedPlan:
+    """Add the demands to a plan and its subqueries. ``outer`` holds the enclosing statements, innermost first."""
+    plan = replace(nested.plan, demands=demands_of(nested, outer)) if nested.stored().sources else nested.plan
+    return replace(nested, plan=plan, inner=tuple(with_demands(one, (nested, *outer)) for one in nested.inner))
+
+
+def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:
+    """Return the demands on the stored measurements of a plan."""
+    builder, plan = DemandBuilder(), nested.stored()
+    if is_copy(plan):
+        return Demands(reads_last_points=True)
+    for condition in _filters(plan.sources):
+        builder.select(Value(fields_in(condition), condition), None)
+    columns = _Statement(builder, nested, Value.of_field).columns()
+    for one in outer:
+        statement = _Statement(builder, one, _lookup(columns))
+        for condition in _filters(one.plan.sources):
+            builder.select(statement.value(condition, is_filter=True), None)
+        columns = statement.columns()
+    return replace(builder.demands(), combines_rows=any(one.plan.calls for one in outer))
+
+
+def is_copy(plan: SelectPlan) -> bool:
+    """Return True if a plan reads summary fields, and therefore needs the rows as they are stored."""
+    return any(is_summary_field(ref.name) for ref in (*plan.refs, *(call.ref for call in plan.calls)))
+
+
+def bucket_length(plan: SelectPlan) -> int:
+    """Return the length of a plan's buckets, or of its time range if it has no buckets."""
+    return plan.interval_ns or min(max(plan.max_ns - plan.min_ns + 1, 0), MAX_TIME_NS)
+
+
+def _lookup(columns: Mapping[str, Value]) -> _Columns:
+    return lambda name: columns.get(name, Value())
+
+
+def _filters(sources: Sequence[SourcePlan]) -> list[Expr]:
+    found = (one.filter for source in sources for one in source.measurements)
+    return list({repr(one): one for one in found if one is not None}.values())
+
+
+class _Statement:
+    def __init__(self, builder: DemandBuilder, nested: NestedPlan, inputs: _Columns) -> None:
+        self._builder, self._nested, self._plan, self._inputs = builder, nested, nested.plan, inputs
+
+    def columns(self) -> dict[str, Value]:
+        values = [self.value(one.expr) for one in self._plan.columns]
+        names = [one.name for one in self._plan.columns]
+        return dict(zip(names, values, strict=True)) | dict(zip(self._nested.output_names, values, strict=False))
+
+    def value(self, expr: Expr, *, is_filter: bool = False) -> Value:
+        match expr:
+            case Slot("call", index):
+                return self._call(self._plan.calls[index])
+            case Slot(_, index):
+                return self._reference(self._plan.refs[index].name)
+            case FieldLeaf(name):
+                return self._inputs(name)
+            case Op(name, lhs, rhs):
+                found = self._builder.operate(name, *(self.value(one, is_filter=is_filter) for one in (lhs, rhs)))
+                if name in COMPARISONS and not is_filter:
+                    self._builder.select(found, found)
+                return found
+            case MathCall(name, arguments):
+                return self._builder.operate(name, *map(self.value, arguments))
+        return Value(expr=expr)
+
+    def _reference(self, name: str) -> Value:
+        value = self._inputs(name)
+        for call in self._plan.calls:
+            if call.function not in ("first", "last", "raw") and call.ref.name != name:
+                self._builder.require("values", value, f"{call.function}() together with other fields of its point")
+        return value
+
+    def _call(self, call: CallPlan) -> Value:
+        builder, value = self._builder, self._inputs(call.ref.name)
+        if call.function != "raw":
+            subject = f"{call.function.removeprefix('count_')}()"
+            value = builder.aggregate(call.function, value, bucket_length(self._plan), subject)
+        for position, name in enumerate(one.name for one in call.transforms):
+            is_direct = call.function == "raw" and not position and not self._nested.inner
+            if name.startswith("non_negative") and not is_direct:
+                builder.require("direction", value, f"{name}() of values that both rise and fall")
+            if name == "elapsed" and not value.origin:
+                builder.require("values", value, "elapsed()")
+            is_change = name.endswith(("difference", "derivative"))
+            value = builder.change(value) if is_change else value._replace(origin=value.origin or "mean")
+            value = Value() if name == "cumulative_sum" else value
+        return value

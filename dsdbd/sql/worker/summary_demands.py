@@ -1,0 +1,268 @@
+"""Derives what a statement demands of summaries (see ``query.summaries``), by following values through its queries.
+
+Columns are matched by name alone, so fields of different tables that have the same name share their demands.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from dsdbd.query.logical_plan import Demands, Lit
+from dsdbd.query.summaries.demands import DemandBuilder, Value
+from dsdbd.query.time_zones import SECOND_NS
+from dsdbd.sql.pushdown.table_select import Node, literal
+from dsdbd.sql.pushdown.time_steps import time_step
+from dsdbd.sql.statements.statement import folded, nodes
+from dsdbd.sql.worker.aggregate_calls import reads_last_points
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping, Sequence
+
+    from dsdbd.sql.worker.bound_statement import BoundStatement
+
+_Columns = list[tuple[str, Value]]
+_AGGREGATES = {
+    name: function
+    for function, names in {
+        "count": "count count_star count_if countif",
+        "sum": "sum fsum kahan_sum sumkahan",
+        "mean": "avg mean favg bool_and bool_or",
+        "median": "median",
+        "min": "min",
+        "max": "max",
+        "stddev": "stddev stddev_samp stddev_pop variance var_samp var_pop sem",
+        "last": "first last any_value arbitrary arg_min arg_max min_by max_by arg_min_null arg_max_null",
+    }.items()
+    for name in names.split()
+}
+"""The InfluxQL function with the same demands. Any other aggregate needs the individual values."""
+_OTHER_ROW = frozenset({"lag", "lead", "first_value", "last_value", "nth_value"})
+_KEEP_BOUNDS = frozenset({"round", "postgres_numeric", "postgres_numeric_key", "fill"})
+_OPERATORS = {
+    "COMPARE_LESSTHAN": "<",
+    "COMPARE_LESSTHANOREQUALTO": "<=",
+    "COMPARE_GREATERTHAN": ">",
+    "COMPARE_GREATERTHANOREQUALTO": ">=",
+}
+_CHOICES = {"greatest": "<", "least": ">", "nullif": "="}
+_NEAR_POINT = "another point"
+
+
+def summary_demands(
+    bound: BoundStatement, aggregates: Collection[str], parameters: Sequence[Any] | Mapping[str, Any], zone: str
+) -> Demands:
+    """Return the demands of all scans of a statement. ``aggregates`` holds the names of the aggregate functions."""
+    analysis = _Analysis(bound, aggregates, parameters, zone)
+    try:
+        analysis.query(bound.statement.tree["statements"][0]["node"], [])
+    except RecursionError:
+        every = Value.of_all(value for columns in analysis.tables.values() for _, value in columns)
+        analysis.builder.aggregate("", every, 0, "such a deeply nested statement")
+    tags = {folded(one.name) for table in bound.tables for one in table.columns if one.role.role == "tag"}
+    demands = analysis.builder.demands()
+    is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
+    return replace(demands, reads_last_points=is_last)
+
+
+def _expressions(tree: Any) -> Iterator[Node]:
+    """Yield the outermost expressions below a part of the syntax tree."""
+    for child in tree.values() if isinstance(tree, dict) else tree if isinstance(tree, list) else ():
+        yield from [child] if isinstance(child, dict) and "class" in child else _expressions(child)
+
+
+def _renamed(columns: _Columns, names: Sequence[str]) -> _Columns:
+    return [(folded(names[at]) if at < len(names) else name, value) for at, (name, value) in enumerate(columns)]
+
+
+def _either(values: Sequence[Value]) -> Value:
+    """Return a value that is one of several values."""
+    used = [one for one in values if one.fields]
+    return used[0] if used and all(one == used[0] for one in used) else Value.of_all(used)
+
+
+class _Analysis:
+    def __init__(self, bound: BoundStatement, aggregates: Collection[str], parameters: Any, zone: str) -> None:
+        self.builder, self.aggregates, self.zone = DemandBuilder(), aggregates, zone
+        self.parameters = parameters if hasattr(parameters, "get") else {str(n): v for n, v in enumerate(parameters, 1)}
+        self.tables = {
+            table.name.start: [
+                (folded(one.name), Value.of_field(one.ref.name) if one.ref and not one.ref.is_tag else Value())
+                for one in table.columns
+            ]
+            for table in bound.tables
+        }
+        for columns in self.tables.values():
+            columns[:] = [(name, Value(bucket_ns=1) if name in ("time", "time_ns") else one) for name, one in columns]
+        self._named: dict[str, _Columns] = {}
+
+    def query(self, node: Node, outer: _Columns) -> _Columns:
+        """Return the result columns of a query. ``outer`` holds the columns of the enclosing queries."""
+        for cte in node["cte_map"]["map"]:
+            if "query_node" in cte["value"]:
+                columns = self.query(cte["value"]["query_node"], outer)
+                self._named[folded(cte["key"])] = _renamed(columns, cte["value"]["aliases"])
+        if node["type"] == "SELECT_NODE":
+            return _Select(self, self._table(node["from_table"], outer), outer).columns(node)
+        children = node.get("children") or [node[side] for side in ("left", "right") if side in node]
+        parts = [self.query(child, outer) for child in children]
+        if node.get("setop_type") == "UNION_BY_NAME":
+            return [column for part in parts for column in part]
+        return [(same[0][0], _either([value for _, value in same])) for same in zip(*parts, strict=False)]
+
+    def _table(self, node: Node, outer: _Columns) -> _Columns:
+        if node["type"] == "BASE_TABLE":
+            found = self.tables.get(node["query_location"]) or self._named.get(folded(node["table_name"]), [])
+        elif node["type"] == "SUBQUERY":
+            found = self.query(node["subquery"]["node"], outer)
+        elif node["type"] == "JOIN":
+            found = self._table(node["left"], outer)
+            found = found + self._table(node["right"], found + outer)
+            _Select(self, found, outer).condition(node.get("condition"), None)
+            keys = [value for name, value in found if name in map(folded, node["using_columns"])]
+            self.builder.require("values", Value.of_all(keys), "a join on a field")
+        else:
+            tables = [one for one in nodes(node) if one.get("type") == "BASE_TABLE"]
+            found = [column for one in tables for column in self._table(one, outer)]
+            if node.get("show_type") == "SUMMARY":
+                self.builder.aggregate("", Value.of_all(value for _, value in found), 0, "SUMMARIZE")
+            for expression in _expressions(node):
+                _Select(self, found, outer).value(expression)
+        return _renamed(found, node.get("column_name_alias", ()))
+
+
+class _Select:
+    """Evaluates the expressions of one SELECT. A value without fields has a ``bucket_ns`` if it depends on time."""
+
+    def __init__(self, analysis: _Analysis, inputs: _Columns, outer: _Columns) -> None:
+        self._analysis, self._builder, self._inputs, self._outer = analysis, analysis.builder, inputs, outer
+        self._outputs: _Columns = []
+        self._bucket_ns = 0
+
+    def columns(self, node: Node) -> _Columns:
+        items = node["select_list"]
+        groups = [self._resolved(one, items) for one in node["group_expressions"]]
+        if node["aggregate_handling"] != "STANDARD_HANDLING":
+            groups = [one for one in items if not any(map(self._is_aggregate, nodes(one)))]
+        keys = list(map(self.value, groups))
+        self._bucket_ns = min((one.bucket_ns for one in keys if one.bucket_ns and not one.fields), default=0)
+        for item in items:
+            name = folded(item["alias"] or item.get("column_names", [item.get("function_name", "")])[-1])
+            self._outputs += self._inputs if item["class"] == "STAR" else [(name, self.value(item))]
+        for clause in ("where_clause", "having", "qualify"):
+            self.condition(node[clause], None)
+        for modifier in node["modifiers"]:
+            values = [self.value(self._resolved(one, items)) for one in _expressions(modifier)]
+            if modifier["type"] == "DISTINCT_MODIFIER":
+                keys += values or [value for _, value in self._outputs]
+            elif modifier["type"] == "ORDER_MODIFIER" and (limit := node["modifiers"][-1].get("limit")):
+                is_extreme = literal(limit, "INTEGER") == "1" and not values[0].origin
+                self._builder.require("pairs" if is_extreme else "values", values[0], "ranking by a field")
+        if not any(one.bucket_ns == 1 for one in keys):
+            self._builder.require("values", Value.of_all(keys), "grouping by a field")
+        return self._outputs
+
+    def _resolved(self, node: Node, items: Sequence[Node]) -> Node:
+        """Return the entry of the select list that a position or an alias refers to."""
+        if (position := literal(node, "INTEGER") or "").isdecimal() and 0 < int(position) <= len(items):
+            return items[int(position) - 1]
+        names = list(map(folded, node.get("column_names", ())))
+        return next((one for one in items if [folded(one["alias"])] == names), node)
+
+    def _is_aggregate(self, node: Node) -> bool:
+        return folded(node.get("function_name", "")) in self._analysis.aggregates
+
+    def condition(self, node: Node | None, selected: Value | None) -> None:
+        """Report each comparison in a condition that chooses among the values ``selected``, or among rows."""
+        if node is None:
+            return
+        if node["class"] == "CONJUNCTION" or node["type"] == "OPERATOR_NOT":
+            for child in node["children"]:
+                self.condition(child, selected)
+            return
+        if node["class"] == "BETWEEN":
+            left, tests = node["input"], [(">=", node["lower"]), ("<=", node["upper"])]
+        elif node["class"] == "COMPARISON":
+            left, tests = node["left"], [(_OPERATORS.get(node["type"], "="), node["right"])]
+        elif node["type"] in ("COMPARE_IN", "COMPARE_NOT_IN"):
+            left, tests = node["children"][0], [("=", one) for one in node["children"][1:]]
+        else:
+            self._builder.select(self.value(node), selected)
+            return
+        value = self.value(left)
+        for operator, right in tests:
+            self._builder.select(self._operate(operator, value, self.value(right)), selected)
+
+    def value(self, node: Node) -> Value:
+        kind = node["class"]
+        if kind in ("COLUMN_REF", "STAR", "CONSTANT", "PARAMETER"):
+            return self._leaf(node)
+        if (step := time_step(node, self._analysis.zone)) is not None and not self.value(step.column).fields:
+            return Value(bucket_ns=step.local_seconds * SECOND_NS)
+        if kind in ("COMPARISON", "BETWEEN", "CONJUNCTION") or node["type"].startswith("COMPARE"):
+            self.condition(node, Value())
+            return Value()
+        if kind == "CASE":
+            results = [self.value(one) for one in (node["else_expr"], *(c["then_expr"] for c in node["case_checks"]))]
+            for check in node["case_checks"]:
+                if check["then_expr"].get("function_name") != "error":  # A guard of the PostgreSQL dialect.
+                    self.condition(check["when_expr"], Value.of_all(results))
+            return _either(results) if any(one.fields for one in results) else results[0]
+        return self._call(node) if kind in ("FUNCTION", "WINDOW") else self._operator(node)
+
+    def _leaf(self, node: Node) -> Value:
+        if node["class"] == "STAR":
+            return Value.of_all(value for _, value in self._inputs)
+        if node["class"] == "COLUMN_REF":
+            for columns in (self._inputs, self._outputs, self._outer):
+                if found := [value for name, value in columns if name == folded(node["column_names"][-1])]:
+                    return _either(found) if any(one.fields for one in found) else found[0]
+            return Value()
+        text: Any = node["literal"]["text"] if "literal" in node else self._analysis.parameters.get(node["identifier"])
+        with contextlib.suppress(TypeError, ValueError, OverflowError):
+            return Value(expr=Lit(float(text)))
+        return Value()
+
+    def _operator(self, node: Node) -> Value:
+        if node["class"] == "SUBQUERY":
+            values = [value for _, value in self._analysis.query(node["subquery"]["node"], self._inputs + self._outer)]
+            values += [self.value(node["child"])] if node.get("child") else []
+            return Value() if node["subquery_type"] == "EXISTS" else Value.of_all(values)
+        if node["class"] == "CAST":
+            return self.value(node["child"])
+        values = list(map(self.value, _expressions(node)))
+        return Value() if node["type"] in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL") else _either(values)
+
+    def _call(self, node: Node) -> Value:
+        name, builder = folded(node["function_name"]), self._builder
+        values = [self.value(one["expression"]) for one in node["arguments"]] or [Value()]
+        orders = [
+            self.value(one) for one in _expressions([node.get(key) for key in ("order_bys", "orders", "partitions")])
+        ]
+        self.condition(node.get("filter") or node.get("filter_expr"), Value.of_all(values))
+        builder.require("values", Value.of_all(orders), f"{name}() in the order of a field")
+        if name in _OTHER_ROW:
+            return values[0]._replace(origin=_NEAR_POINT) if values[0].fields else Value()
+        if name in _KEEP_BOUNDS:
+            return values[0]
+        if self._is_aggregate(node):
+            function = "" if node["distinct"] else _AGGREGATES.get(name, "")
+            builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{name}() by another field")
+            is_window = node["class"] == "WINDOW"
+            value = values[0] if function else Value.of_all(values)
+            return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
+        for other in values[1:] if name in _CHOICES else ():
+            builder.select(self._operate(_CHOICES[name], values[0], other), Value.of_all(values), f"{name}()")
+        if name == "-" and len(values) == 1:
+            values = [Value(expr=Lit(0)), *values]
+        if name in _CHOICES or name in ("isinf", "isnan", "isfinite"):
+            return _either(values) if name in _CHOICES else Value()
+        return self._operate("pow" if name in ("power", "^", "**") else name, *values)
+
+    def _operate(self, name: str, *values: Value) -> Value:
+        if any(one.origin == _NEAR_POINT for one in values):
+            return self._builder.change(Value.of_all(values))
+        found = self._builder.operate(name, *values)
+        return found if found.fields else found._replace(bucket_ns=max(one.bucket_ns for one in values))
