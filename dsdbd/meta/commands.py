@@ -311,12 +311,14 @@ class StartDownsampling(_Command, frozen=True):
 class FinishDownsampling(_Command, frozen=True):
     """Replace a shard group with its summaries, unless its shards or their owners differ from ``verified``.
 
-    ``id`` is the Raft index of StartDownsampling.
+    ``id`` is the Raft index of StartDownsampling. With ``keeps_shards``, which needs feature level 8, the summaries are
+    discarded instead, and the group is only marked as downsampled.
     """
 
     id: Int64
     verified: tuple[Shard, ...]
     keep_ns: Int64
+    keeps_shards: bool = False
 
 
 class CreateDownsampledGroup(_Command, frozen=True):

@@ -36,6 +36,7 @@ log = structlog.get_logger("downsampling")
 _INTERVAL_S = 2.0
 _IDLE_S = 60.0
 """How long a shard group must have had no writes, so that an import or a delayed agent is not interrupted."""
+_DISK_BLOCK_BYTES = 4096
 _MAX_RETRY_DELAY_S = 3600.0
 _FAILURES_BEFORE_WARNING = 5
 
@@ -166,14 +167,18 @@ class Downsampling(LeaderJob):
         attempt = find_attempt(self._node.metadata.state, attempt_id)
         if attempt is None:
             raise Unavailable("a concurrent change cancelled the attempt")
-        await asyncio.gather(*(self._summarize(shard, attempt_id) for shard in attempt.source.shards))
+        growth = await asyncio.gather(*(self._summarize(shard, attempt_id) for shard in attempt.source.shards))
         verified, keep_s = (*attempt.source.shards, *attempt.target.shards), self._node.config.data.keep_dropped_s
-        await self._node.metadata.propose(FinishDownsampling(attempt_id, verified, int(keep_s * 1e9)))
+        # A group that was ended early is always replaced, because only a raw group hides the rows after its end.
+        keeps_shards = sum(growth) > _DISK_BLOCK_BYTES and attempt.source.original_end_ns is None
+        await self._node.metadata.propose(FinishDownsampling(attempt_id, verified, int(keep_s * 1e9), keeps_shards))
 
-    async def _summarize(self, shard: Shard, attempt_id: int) -> None:
+    async def _summarize(self, shard: Shard, attempt_id: int) -> int:
+        """Write and verify the summaries of a shard. Return the bytes by which its average replica would grow."""
         await run_step(self._node, shard.owners[0], "summarize", shard.id, attempt=attempt_id)
         results = await asyncio.gather(
             *(run_step(self._node, owner, "verify", shard.id, attempt=attempt_id) for owner in shard.owners)
         )
         if len({result.digests for result in results}) > 1:
             raise Unavailable(f"the replicas of shard {shard.id} differ")
+        return sum(result.growth_bytes for result in results) // len(results)

@@ -75,7 +75,8 @@ class _LocalStep:
         await services.repair.read_repair.repair_from_all(own, [self._source, target])
         digests = await asyncio.to_thread(self._verify, target)
         await self._require_complete()
-        return StepResult(digests=digests)
+        before, after = [await asyncio.to_thread(self._flushed_bytes, one) for one in (self._source, target)]
+        return StepResult(digests=digests, growth_bytes=after - before)
 
     async def _require_complete(self) -> None:
         """Raise ShardUnavailable if the raw points may be incomplete, because points cannot be added later."""
@@ -119,16 +120,18 @@ class _LocalStep:
             is_exempt = rule is not None and rule.exempts(name)
             yield Summarizer(reader, name, schema.get(name) or {}, 0 if is_exempt else interval_ns, self._check)
 
-    def _compact(self) -> int:
-        """Give each series its longest runs of rows, since a summary cannot span runs. Return the size before that."""
-        shard = self._replica(self._source).shard
-        self._store.flush(shard.shard_id)
-        size_bytes = tree_bytes(shard.directory)
-        shard.merge(full=True)
-        return size_bytes
+    def _flushed_bytes(self, place: ShardPlace) -> int:
+        self._store.flush(place.shard.id)
+        return tree_bytes(self._replica(place).shard.directory)
+
+    def _compact(self) -> None:
+        """Give each series its longest runs of rows, because a summary cannot span two runs."""
+        self._store.flush(self._source.shard.id)
+        self._replica(self._source).shard.merge(full=True)
 
     def _estimate(self) -> float:
-        size_bytes, request = self._compact(), self._request
+        size_bytes, request = self._flushed_bytes(self._source), self._request
+        self._compact()
         return min(size_afterwards(list(self._summarizers(request.interval_ns, request.rule))) / size_bytes, 1.0)
 
     def _summarize(self, target: ShardPlace, version: int) -> None:

@@ -37,11 +37,13 @@ class StepResult(msgspec.Struct, frozen=True):
         idle_s: The time since the last write (``inspect``).
         size_ratio: The size of the summaries divided by the size of the raw points (``estimate``).
         digests: The digests of the raw points and of the summaries (``verify``).
+        growth_bytes: The size of the new files minus the size of the raw files (``verify``).
     """
 
     idle_s: float = 0.0
     size_ratio: float | None = None
     digests: tuple[int, ...] = ()
+    growth_bytes: int = 0
 
 
 async def run_step(

@@ -110,8 +110,12 @@ def finish_downsampling(state: MetaState, command: FinishDownsampling, context: 
         raise _cancelled()
     _, database, policy, source, target = attempt
     state = replace(state, dropped=tuple(entry for entry in state.dropped if entry.id != attempt.id))
-    keep_ns = max(command.keep_ns, _MIN_KEEP_NS)
-    state = retain_group(state, context, keep_ns, database, policy, source, DroppedKind.RAW_POINTS)
+    if command.keeps_shards:
+        state = retain_hidden(state, context, _MIN_KEEP_NS, database, with_groups_only(policy, (target,)))
+        target = replace(source, downsampled_ns=target.downsampled_ns)
+    else:
+        keep_ns = max(command.keep_ns, _MIN_KEEP_NS)
+        state = retain_group(state, context, keep_ns, database, policy, source, DroppedKind.RAW_POINTS)
     groups = tuple(target if group is source else group for group in policy.shard_groups)
     return with_database(state, with_policy(database, replace(policy, shard_groups=groups))), None
 

@@ -15,7 +15,7 @@ from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.syntax import tree
-from dsdbd.query.logical_plan import Demands, Lit, Shape
+from dsdbd.query.logical_plan import Demands, Expr, Lit, Op, Shape
 from dsdbd.query.summaries.checks import check_requirements
 from dsdbd.query.summaries.demands import DemandBuilder, Value
 from dsdbd.query.summaries.field import FieldSummaries
@@ -76,16 +76,21 @@ def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: V
         return value._replace(origin=value.origin or "series") if node.name == "sum" else value
     if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
         return value
-    other = node.right if operand is node.left else node.left
-    if not isinstance(other, float):
+    if (other := _constant(node.right if operand is node.left else node.left)) is None:
         return value._replace(origin=value.origin or "series")
-    operands = (value, Value(expr=Lit(other)))[:: 1 if operand is node.left else -1]
+    operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
     result = builder.operate("=" if node.operator == "==" else node.operator, *operands)
     if node.operator not in _COMPARISONS:
         return result
     if value.origin != "series":  # One series' extremes do not bound a combination of series.
         builder.select(result, None, "this comparison")
     return Value() if node.returns_bool else value
+
+
+def _constant(node: tree.Node) -> Expr | None:
+    if isinstance(node, tree.Binary) and (left := _constant(node.left)) and (right := _constant(node.right)):
+        return Op(node.operator, left, right)
+    return Lit(node) if isinstance(node, float) else None
 
 
 def _call(builder: DemandBuilder, node: tree.Call, operand: tree.Node, value: Value) -> Value:

@@ -16,7 +16,6 @@ from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.execution.summary_scan import SummaryScan
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.tables.column_ops import is_dictionary
 from dsdbd.system.memory import query_memory
 
 TIME = "time"
@@ -63,7 +62,7 @@ def scan_batches(
     names = [TIME, *(str(at) for at in range(len(plan.refs)))]
     for rows in scan_every_row(plan, source, readers, cancelled):
         columns = [rows.column(ref) for ref in plan.refs]
-        arrays = [column.values if is_dictionary(column) else column.to_arrow() for column in columns]
+        arrays = [one.values if ref.is_tag else one.to_arrow() for ref, one in zip(plan.refs, columns, strict=True)]
         yield pa.RecordBatch.from_arrays([pa.array(rows.time_ns), *arrays], names=names)
 
 

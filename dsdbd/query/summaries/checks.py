@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from itertools import combinations
 from typing import Any
 
 import numpy as np
@@ -74,9 +75,14 @@ def _failures(one: Requirement, fields: Mapping[str, FieldSummaries], holds: Cal
     if one.kind in ("direction", "order"):
         return np.any([field.is_lossy & ~field.has_one_direction & ~field.has_one_reset for field in numbers], axis=0)
     if one.kind == "product":
-        # The mean of a product differs from the product of the means by at most the product of the deviations.
-        variations = [np.sqrt(field["m2"] * field.counts) / np.abs(field.floats("sum")) for field in numbers]
-        largest = np.sort(np.nan_to_num(variations), axis=0)[-2:].prod(axis=0)
-        return (len(numbers) > 1) & (largest > _MAX_PRODUCT_ERROR) & np.any([one.is_lossy for one in numbers], axis=0)
+        return np.any([_may_correlate(*pair) for pair in combinations(numbers, 2)], axis=0)
     is_lossy = np.any([field.is_lossy for field in used], axis=0)
     return is_lossy & (sum(field.varies for field in used) > 1) if one.kind == "pairs" else is_lossy
+
+
+def _may_correlate(first: FieldSummaries, second: FieldSummaries) -> Any:
+    """Return the summaries in which the sum of two fields' products is uncertain, if that matters for the total."""
+    both = first.valid & second.valid
+    errors = np.where(both & (first.is_lossy | second.is_lossy), np.sqrt(first["m2"] * second["m2"]), 0)
+    allowed = np.where(both, _MAX_PRODUCT_ERROR * np.abs(first.floats("sum") * second.floats("sum")) / first.counts, 0)
+    return (errors > allowed) & (errors.sum() > allowed.sum())

@@ -82,9 +82,10 @@ class _Estimate:
             varied = self._with_variation(values, time_ns, is_divided, shape)
             values = np.where(self._each(is_steady), values, varied)
         if not self._is_float:
-            values = self._rounded(values, is_steady & (summaries["fall"] == 0))
+            values = self._rounded(values)
         for name, at in self._at.items():
             values[self._starts + at] = summaries[name]
+        self._sort(values, is_steady & (summaries["fall"] == 0))
         if shape.increase and (has_fallen := summaries["fall"] > 0).any():
             values = values.astype(np.float64) if shape.increase == "reset" else values
             is_inner = (self._position > 0) & (self._position < self._each((self._counts - 1) * has_fallen))
@@ -160,16 +161,19 @@ class _Estimate:
     def _sides(self) -> list[Any]:
         return [True] if self._is_negative is None else [self._is_negative, ~self._is_negative]
 
-    def _rounded(self, values: Any, never_falls: Any) -> Any:
+    def _rounded(self, values: Any) -> Any:
         """Round to integers without changing the sums."""
         whole = np.floor(values)
         fractions = values - whole
         for mask in self._sides():
             whole += _carries(fractions * mask, self._starts)
-        rows = np.flatnonzero(self._each(never_falls))
-        if (np.diff(whole[rows], prepend=0) * self._position[rows] < 0).any():
-            whole[rows] = whole[rows][np.lexsort((whole[rows], rows - self._position[rows]))]
         return np.clip(whole, -_MAX_INTEGER, _MAX_INTEGER).astype(np.int64) + self._each(self._origin)
+
+    def _sort(self, values: Any, never_falls: Any) -> None:
+        """Remove the decreases that rounding has caused, because a query would take each of them for a reset."""
+        falls = np.append(False, values[1:] < values[:-1]) & (self._position > 0)
+        rows = np.flatnonzero(self._each(never_falls & np.logical_or.reduceat(falls, self._starts)))
+        values[rows] = values[rows][np.lexsort((values[rows], rows - self._position[rows]))]
 
     # --- variation within buckets
 

@@ -22,6 +22,7 @@ from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, Op
 _COMPARISONS = {"equal": "=", "not_equal": "!=", "less": "<", "less_equal": "<=", "greater": ">", "greater_equal": ">="}
 MICROSECOND_NS = 1_000
 _CONNECTIVES = {"and_kleene": "AND", "or_kleene": "OR"}
+_NUMBERS = (pa.float64(), pa.int64())
 _MAX_DEPTH = 16
 """The maximum nesting depth of a translated condition.
 
@@ -232,6 +233,8 @@ def _on_tags(tree: Any, columns: Mapping[str, TableColumn]) -> TagPredicate | No
 def _on_fields(tree: Any, columns: Mapping[str, TableColumn]) -> tuple[Expr, frozenset[str]] | None:
     """Translate a numeric condition on fields and return it with the field keys, or return None."""
     match tree:
+        case _Call("is_valid", [_Field(field)]) if columns[field].role == "field" and columns[field].type in _NUMBERS:
+            return Op(">", FieldLeaf(columns[field].key), Lit(-math.inf)), frozenset((columns[field].key,))
         case _Call(name, args) if name in _CONNECTIVES:
             parts = [part for arg in args if (part := _on_fields(arg, columns)) is not None]
             if len(parts) < len(args):

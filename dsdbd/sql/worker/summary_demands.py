@@ -161,7 +161,7 @@ class _Select:
                 is_extreme = literal(limit, "INTEGER") == "1" and not values[0].origin
                 self._builder.require("pairs" if is_extreme else "values", values[0], "ranking by a field")
         if not any(one.bucket_ns == 1 for one in keys):
-            self._builder.require("values", Value.of_all(keys), "grouping by a field")
+            self._builder.select(Value.of_all(keys), None, "grouping by a field")
         return self._outputs
 
     def _resolved(self, node: Node, items: Sequence[Node]) -> Node:
@@ -202,7 +202,7 @@ class _Select:
         if (step := time_step(node, self._analysis.zone)) is not None and not self.value(step.column).fields:
             return Value(bucket_ns=step.local_seconds * SECOND_NS)
         if kind in ("COMPARISON", "BETWEEN", "CONJUNCTION") or node["type"].startswith("COMPARE"):
-            self.condition(node, Value())
+            self.condition(node, None)
             return Value()
         if kind == "CASE":
             results = [self.value(one) for one in (node["else_expr"], *(c["then_expr"] for c in node["case_checks"]))]

@@ -4,7 +4,7 @@ import math
 import random
 import time
 
-from tests.live.daemons import wait_until
+from tests.live.daemons import request, wait_until
 
 HOUR, DAY = 3600, 86400
 START = 1_711_670_400
@@ -31,38 +31,38 @@ def write(node, lines, database="d"):
 
 
 def write_regular(node, database="d"):
-    """Write a gauge, and a counter with resets, every minute for two hosts."""
+    """Write a gauge, a counter with resets and a state every minute for two hosts."""
     rng, lines = random.Random(1), []
     for host in "ab":
         total = 0
         for second in range(START, END, 60):
-            total = rng.randrange(5) if rng.random() < 0.01 else total + rng.randrange(100)
-            lines.append(f"m,host={host} v={rng.uniform(-5, 30):.2f},total={total}i,on={rng.random() < 0.3} {second}")
+            total = rng.randrange(5) if rng.random() < 0.002 else total + rng.randrange(100)
+            lines.append(f"m,host={host} v={rng.uniform(5, 30)},total={total}i,on={second % 20000 < 6000} {second}")
     write(node, lines, database)
 
 
 def write_irregular(node, seed):
     """Write sparse fields of every type out of order, with overwrites, a delete and a changed field type."""
     rng, lines = random.Random(seed), []
-    series = [("m,host=a,room=x", 150), ("m,host=b,room=x", 500), ("m,host=c", 5000), ("n,host=a", 700)]
-    for key, mean_gap in [*series, *((f"small{number},host=a", 2500) for number in range(18))]:
-        second, counter = START, 0
+    series = [("m,host=a,room=x", 12), ("m,host=b,room=x", 60), ("m,host=c", 5000), ("n,host=a", 700)]
+    for key, gap in [*series, *((f"small{number},host=a", 2500) for number in range(18))]:
+        second, counter, states, absent = START, 0, {}, []
         while second < END:
-            counter = rng.randrange(3) if rng.random() < 0.05 else counter + rng.randrange(50)
-            fields = {
-                "f": f"{rng.uniform(-50, 50):.2f}",
-                "i": f"{rng.randrange(-3, 4)}i",
+            counter = rng.randrange(3) if rng.random() < 0.001 else counter + rng.randrange(10**9)
+            if not states or rng.random() < 0.002:
+                states = {"s": f'"{rng.choice(["", "on", "off", "é"])}"', "b": rng.random() < 0.5, "constant": 0.5}
+                absent = rng.sample([*FUNCTIONS, *["sparse"] * 4], 3)
+            fields = states | {
+                "f": rng.uniform(-50, 50),
+                "i": f"{rng.randrange(-30, 40)}i",
                 "counter": f"{counter}i",
-                "huge": f"{rng.randrange(2**62, 2**63)}i",
-                "s": f'"{rng.choice(["", "on", "off", "é"])}"',
-                "b": rng.random() < 0.5,
-                "constant": 0.5,
-                "retyped": f"{rng.randrange(9)}{'i' * ((second - START) // DAY % 2)}",
-                **({"sparse": rng.gauss(1000, 1)} if rng.random() < 0.2 else {}),
+                "huge": f"{2**62 + rng.randrange(2**40)}i",
+                "retyped": f"{rng.randrange(90)}{'i' * ((second - START) // DAY % 2)}",
+                "sparse": rng.gauss(1000, 1),
             }
-            chosen = rng.sample(sorted(fields.items()), rng.randrange(4, len(fields) + 1))
-            lines.append((second, f"{key} {','.join(f'{name}={value}' for name, value in chosen)} {second}"))
-            second += 10 * rng.randrange(0, mean_gap // 5)
+            chosen = ",".join(f"{name}={value}" for name, value in fields.items() if name not in absent)
+            lines.append((second, f"{key} {chosen} {second}"))
+            second += 0 if rng.random() < 0.002 else gap + rng.randrange(-3, 4) * (gap > 12)
     rng.shuffle(lines)
     for part in (lines[::2], lines[1::2]):
         for day in range(DAYS):
@@ -122,6 +122,23 @@ def result(node, statement, database="d"):
     response = node.query(statement, db=database, epoch="s")
     assert "results" in response, (statement, response)
     return response["results"][0]
+
+
+def warning(found):
+    return " ".join(one["text"] for one in found.pop("messages", []))
+
+
+def sql(node, text, database="d", dialect="duckdb"):
+    response = request("POST", node.url("/sql", db=database, dialect=dialect), text.encode())
+    return response.json, " ".join(value for name, value in response.headers.items() if "warning" in name.lower())
+
+
+def promql(node, text, database="d", step=HOUR, seconds=(START + HOUR, END)):
+    times = {"start": str(seconds[0]), "end": str(seconds[1]), "step": str(step)}
+    found = node.get(f"/prometheus/{database}/api/v1/query_range", query=text, **times).json
+    for series in found.get("data", {}).get("result", []):
+        series["values"] = [[second, float(value)] for second, value in series["values"]]
+    return found
 
 
 def is_close(first, second):

@@ -30,5 +30,18 @@ def test_histograms_and_stale_markers_are_unchanged(cluster, write):
     assert sum(map(bool, before)) == 50
 
     history.downsample(*nodes)
-    assert len(nodes[0].rows("SELECT value FROM up", db="d")) == 2
     assert repr([api.instant(*query).series for query in queries]) == repr(before)
+
+
+def test_stale_marker_between_summaries_is_kept(cluster):
+    (node,), rng = cluster.grow(1, settings=history.SETTINGS), random.Random(1)
+    history.create(node)
+    api, values = database_api(f"http://{node.address}", "d"), [rng.random() for _ in range(2000)]
+    values[100:102] = math.inf, STALE
+    times_ms = range(START * 1000, (START + 20_000) * 1000, 10_000)
+    api.write_encoded(series({"__name__": "load"}, *zip(times_ms, values, strict=True)))
+    before = [api.instant("load", at).series for at in times_ms[99:103]]
+
+    history.downsample(node)
+    assert history.warning(history.result(node, "SELECT value FROM load"))
+    assert [api.instant("load", at).series for at in times_ms[99:103]] == before

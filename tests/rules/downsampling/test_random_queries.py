@@ -28,10 +28,12 @@ def test_aggregates_are_unchanged(cluster, size):
     assert sum("series" in one for one in expected) > 0.9 * len(queries)
 
     history.downsample(*nodes)
-    assert len(nodes[0].rows(f"SELECT f FROM n WHERE time < {history.RAW_FROM}s", db="d")) <= 24 * history.OLD_DAYS
-    old = f"time >= {history.START + history.HOUR}s AND time < {history.RAW_FROM}s"
-    text = f"SELECT count(f), first(f), last(i), max(sparse) FROM m WHERE {old} GROUP BY time(%s) fill(none)"
-    assert history.is_close(nodes[0].rows(text % "1m", db="d"), nodes[0].rows(text % "1h", db="d"))
+    replaced = nodes[0].rows("SELECT sum(__summary_rows_3600s__) FROM m", db="d")[0][1]
+    assert replaced > 10_000
+    # A subquery reads estimated points instead of whole summaries.
+    times = f"time >= {history.START + 777}s AND time < {history.END}s"
+    text = f"SELECT count(s), sum(f), sum(counter), first(f), last(i) FROM %s WHERE {times} GROUP BY time(100m), host"
+    assert history.is_close(*(nodes[0].rows(text % source, db="d") for source in ("m", "(SELECT * FROM m)")))
     for step in (1, 5):
         for text, before in list(zip(queries, expected, strict=True))[::step]:
             after = history.result(rng.choice(nodes), text)

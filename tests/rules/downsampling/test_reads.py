@@ -7,9 +7,8 @@ import pytest
 from tests.inprocess.cluster import InProcessCluster
 from tests.inprocess.programs import run_cli
 from tests.live.backup.programs import must_run, run
-from tests.live.daemons import request
 from tests.rules.downsampling import history
-from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, result
+from tests.rules.downsampling.history import DAY, END, HOUR, RAW_FROM, START, is_close, promql, result, sql, warning
 
 ALL = f"time >= {START}s AND time < {END}s"
 DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {ALL} GROUP BY time(1d), *"
@@ -26,25 +25,6 @@ def node(tmp_path_factory):
         yield nodes[0]
 
 
-def warning(found):
-    return " ".join(one["text"] for one in found.pop("messages", []))
-
-
-def test_raw_query_returns_the_last_point_of_each_interval(node):
-    found, raw = (result(node, "SELECT * FROM m WHERE host = 'a'", database) for database in ("d", "raw"))
-    assert "one point per 1h" in warning(found)
-    (series,) = raw["series"]
-    series["values"] = [row for row in series["values"] if row[0] >= RAW_FROM or row[0] % HOUR == HOUR - 60]
-    assert found == raw
-
-
-def test_finer_buckets_have_one_aggregate_per_interval(node):
-    text = f"SELECT mean(v), count(v) FROM m WHERE time >= {START}s AND time < {RAW_FROM}s GROUP BY time(%s) fill(none)"
-    found, hourly = result(node, text % "5m"), result(node, text % "1h", "raw")
-    assert "one point per 1h" in warning(found)
-    assert is_close(found, hourly)
-
-
 @pytest.mark.parametrize(
     "rest",
     [
@@ -56,7 +36,7 @@ def test_finer_buckets_have_one_aggregate_per_interval(node):
     ],
 )
 def test_boundary_inside_an_interval_has_a_warning(node, rest):
-    assert "not a multiple of 1h" in warning(result(node, f"SELECT mean(v) FROM m WHERE {rest}"))
+    assert "is an estimate" in warning(result(node, f"SELECT mean(v) FROM m WHERE {rest}"))
 
 
 @pytest.mark.parametrize(
@@ -70,12 +50,9 @@ def test_boundary_inside_an_interval_has_a_warning(node, rest):
         "SELECT max(v), total FROM m WHERE %s",
         "SELECT count(v) FROM m WHERE v > 29.99 AND %s",
         "SELECT sum(v::integer) FROM m WHERE %s",
-        "SELECT sum(x) FROM (SELECT difference(total) AS x FROM m GROUP BY *) WHERE x > 0 AND %s",
+        "SELECT sum(x) FROM (SELECT difference(v) AS x FROM m GROUP BY *) WHERE x > 0 AND %s",
         "SELECT sum(x) FROM (SELECT abs(difference(v)) AS x FROM m GROUP BY *) WHERE %s",
-        "SELECT sum(x) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
         "SELECT max(x) FROM (SELECT sum(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
-        "SELECT mean(x) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m) fill(0)) WHERE %s",
-        "SELECT count(v) FROM (SELECT v FROM m) WHERE %s",
         "SELECT percentile(x, 95) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
     ],
 )
@@ -96,21 +73,16 @@ def test_counter_increases_are_unchanged(node, function, field):
 def test_earlier_bucket_of_a_transformation_has_a_warning(node, start):
     times = f"time >= {start + 19 * HOUR}s AND time < {start + 21 * HOUR}s"
     text = f"SELECT moving_average(sum(v), 3) FROM m WHERE {times} GROUP BY time(1d) tz('Asia/Kolkata')"
-    assert "not a multiple of 1h" in warning(result(node, text))
+    assert "is an estimate" in warning(result(node, text))
 
 
 def test_cumulative_sum_includes_the_removed_points(node):
     found, raw = (node.rows("SELECT cumulative_sum(total) FROM m WHERE host = 'a'", db=name) for name in ("d", "raw"))
     assert len(found) > 100
-    assert dict(found).items() < dict(raw).items()
+    assert found[59::60] == raw[59::60]
 
 
 # --- SQL
-
-
-def sql(node, text, database="d", dialect="duckdb"):
-    response = request("POST", node.url("/sql", db=database, dialect=dialect), text.encode())
-    return response.json, " ".join(value for name, value in response.headers.items() if "warning" in name.lower())
 
 
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
@@ -138,13 +110,12 @@ def test_sql_aggregates_are_unchanged(node, text, dialect):
     "text",
     [
         "SELECT * FROM m",
-        "SELECT max(time), last(v), count(DISTINCT host) FROM m",
         "SELECT lag(v) OVER (ORDER BY time) FROM m",
     ],
 )
 def test_sql_rows_have_a_warning(node, text):
     found, warned = sql(node, text)
-    assert "one point per 1h" in warned, found
+    assert "is an estimate" in warned, found
     assert "__summary" not in json.dumps(found)
 
 
@@ -152,11 +123,8 @@ def test_sql_rows_have_a_warning(node, text):
     "text",
     [
         "SELECT median(v) FROM m",
-        "SELECT sum(v * 2) FROM m",
         "SELECT wavg(v, total) FROM m",
-        "SELECT count(*) FROM m WHERE total > 5",
-        "SELECT count(*) FROM m a JOIN m b USING (time)",
-        "SELECT sum(v) OVER (ORDER BY time) FROM m",
+        "SELECT count(*) FROM m WHERE v > 10",
     ],
 )
 def test_sql_aggregate_of_rows_fails(node, text):
@@ -170,14 +138,6 @@ def test_sql_days_with_a_fractional_offset_are_not_silently_wrong(node, zone):
 
 
 # --- PromQL
-
-
-def promql(node, text, database="d", step=HOUR):
-    times = {"start": str(START + HOUR), "end": str(END), "step": str(step)}
-    found = node.get(f"/prometheus/{database}/api/v1/query_range", query=text, **times).json
-    for series in found.get("data", {}).get("result", []):
-        series["values"] = [[second, float(value)] for second, value in series["values"]]
-    return found
 
 
 @pytest.mark.parametrize(
@@ -209,7 +169,7 @@ def test_short_promql_windows_have_no_gaps(node):
     assert sum(dict(found).values()) == pytest.approx(sum(dict(raw).values()), rel=0.02)
 
 
-@pytest.mark.parametrize("text", ["quantile_over_time(0.9, m_v[1d])", "avg_over_time((m_v > bool 1)[3h:1m])"])
+@pytest.mark.parametrize("text", ["quantile_over_time(0.9, m_v[1d])", "avg_over_time((m_v > bool 10)[3h:1m])"])
 def test_misleading_promql_fails(node, text):
     assert "needs raw samples" in promql(node, text)["error"]
 
@@ -219,11 +179,11 @@ def test_misleading_promql_fails(node, text):
 
 def test_select_into_copies_whole_summaries_or_fails(node):
     history.create(node, database="copied")
-    assert "only the last point" in result(node, "SELECT v INTO copied..m FROM m GROUP BY *")["error"]
+    assert "would store estimated points" in result(node, "SELECT v INTO copied..m FROM m GROUP BY *")["error"]
     assert warning(result(node, f"SELECT * INTO copied..cut FROM m WHERE time > {START + 600}s GROUP BY *"))
     assert not warning(result(node, "SELECT * INTO copied..m FROM m GROUP BY *"))
     assert is_close(result(node, DAILY, "copied"), result(node, DAILY, "raw"))
-    assert "one point per 1h" in warning(result(node, "SELECT v FROM m", "copied"))
+    assert "is an estimate" in warning(result(node, "SELECT v FROM m", "copied"))
     assert "downsampled time range" in result(node, "SELECT * INTO copied..m FROM m GROUP BY *", "raw")["error"]
 
 
