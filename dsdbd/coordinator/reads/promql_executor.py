@@ -27,7 +27,7 @@ from dsdbd.promql.reading.metric_names import candidate_measurements
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
-from dsdbd.promql.reading.summaries import SelectorDemands, selector_demands
+from dsdbd.promql.summary_demands import SelectorDemands, selector_demands
 from dsdbd.promql.syntax.tree import RangeSelector
 
 if TYPE_CHECKING:

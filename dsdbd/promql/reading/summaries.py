@@ -1,115 +1,29 @@
-"""Derives what an expression demands of summaries, and replaces summaries with samples (see ``query.summaries``)."""
+"""Replaces downsampling summaries with estimated samples (see ``query.summaries``)."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import lru_cache
-from itertools import pairwise
-from typing import TypeAlias
 
 from dsdbd.errors import NeedsRawPoints
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
-from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.errors import EvaluationError
-from dsdbd.promql.labels import Matcher
-from dsdbd.promql.reading.selection import NS_PER_MS, Selection
-from dsdbd.promql.syntax import tree
-from dsdbd.query.logical_plan import Demands, Expr, Lit, Op, Shape
+from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.summary_demands import COUNTERS, SAMPLE, function_demands
+from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.checks import check_requirements
-from dsdbd.query.summaries.demands import DemandBuilder, Value
 from dsdbd.query.summaries.field import FieldSummaries
 from dsdbd.query.summaries.points import estimate_points
-
-_SAMPLE = "sample"
-_COUNTERS = ("increase", "irate", "rate")
-_CHANGES = (*_COUNTERS, "delta", "deriv", "idelta", "predict_linear")
-_AGGREGATES = {"avg": "mean", "stdvar": "stddev", "present": "count", "absent": "count"}
-_COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
-SelectorDemands: TypeAlias = dict[tuple[tuple[Matcher, ...], str], Demands]
 
 
 def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
     """Yield the samples of a field in the selected time range. Raises EvaluationError."""
-    if (demands := selection.demands) is None:
-        builder = DemandBuilder()
-        _over_time(builder, selection.function, Value.of_field(_SAMPLE), selection.max_ms - selection.min_ms + 1)
-        demands = builder.demands()
+    demands = selection.demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
     summaries = FieldSummaries(chunk.fields, field)
     try:
-        check_requirements(demands.requirements, chunk, {_SAMPLE: summaries})
+        check_requirements(demands.requirements, chunk, {SAMPLE: summaries})
     except NeedsRawPoints as error:
         raise EvaluationError(error.message.replace("raw points", "raw samples", 1)) from None
-    is_counter = selection.function in _COUNTERS and summaries.last.type is not FieldType.BOOLEAN
-    shape = Shape(increase="reset") if is_counter else demands.shapes.get(_SAMPLE, Shape())
+    is_counter = selection.function in COUNTERS and summaries.last.type is not FieldType.BOOLEAN
+    shape = Shape(increase="reset") if is_counter else demands.shapes.get(SAMPLE, Shape())
     return estimate_points(chunk, {field: (field, shape)}, selection.times_ns())
-
-
-@lru_cache(256)
-def selector_demands(expression: tree.Node) -> SelectorDemands:
-    """Return the demands of the selectors that have any, by their matchers and their ``Selection.function``."""
-    builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
-    paths: list[tuple[tree.Node, ...]] = [(expression,)]
-    while paths:
-        node = (path := paths.pop())[0]
-        paths += [(child, *path) for child in tree.children(node)]
-        if isinstance(node, tree.Selector | tree.RangeSelector):
-            function = "last_over_time" if isinstance(node, tree.Selector) else node.function
-            builder, value = builders.setdefault((node.matchers, function), DemandBuilder()), Value.of_field(_SAMPLE)
-            for operand, parent in pairwise(path):
-                value = _apply(builder, parent, operand, value) if value.fields else value
-    found = {key: builder.demands() for key, builder in builders.items()}
-    return {key: one for key, one in found.items() if one.requirements or one.shapes.get(_SAMPLE, Shape()) != Shape()}
-
-
-def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: Value) -> Value:
-    """Return the value of a node, given the value of one of its operands."""
-    if isinstance(node, tree.Call):
-        return _call(builder, node, operand, value)
-    if isinstance(node, tree.Negation):
-        return builder.operate("-", Value(expr=Lit(0)), value)
-    if isinstance(node, tree.Aggregation):
-        if node.name == "count_values":
-            builder.require("values", value, "count_values()")
-        if node.name in ("count", "count_values", "group"):
-            return Value()
-        return value._replace(origin=value.origin or "series") if node.name == "sum" else value
-    if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
-        return value
-    if (other := _constant(node.right if operand is node.left else node.left)) is None:
-        return value._replace(origin=value.origin or "series")
-    operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
-    result = builder.operate("=" if node.operator == "==" else node.operator, *operands)
-    if node.operator not in _COMPARISONS:
-        return result
-    if value.origin != "series":  # One series' extremes do not bound a combination of series.
-        builder.select(result, None, "this comparison")
-    return Value() if node.returns_bool else value
-
-
-def _constant(node: tree.Node) -> Expr | None:
-    if isinstance(node, tree.Binary) and (left := _constant(node.left)) and (right := _constant(node.right)):
-        return Op(node.operator, left, right)
-    return Lit(node) if isinstance(node, float) else None
-
-
-def _call(builder: DemandBuilder, node: tree.Call, operand: tree.Node, value: Value) -> Value:
-    if isinstance(operand, tree.RangeSelector | tree.Subquery):
-        return _over_time(builder, node.name, value, operand.range_ms)
-    if node.name in ("timestamp", "absent"):
-        return Value()
-    for limit in node.arguments[1:] if node.name.startswith("clamp") and value.origin != "series" else ():
-        if isinstance(limit, float):
-            operator = "<" if limit is node.arguments[1] and node.name != "clamp_max" else ">"
-            builder.select(builder.operate(operator, value, Value(expr=Lit(limit))), None, f"{node.name}()")
-    return value if node.name.startswith(("label_", "sort", "clamp", "round")) else builder.operate(node.name, value)
-
-
-def _over_time(builder: DemandBuilder, function: str, value: Value, range_ms: int) -> Value:
-    range_ns, name = min(range_ms * NS_PER_MS, MAX_TIME_NS), function.removesuffix("_over_time") or "last"
-    if function in _CHANGES:
-        return builder.change(value)._replace(bucket_ns=range_ns)
-    if function == "resets":
-        builder.require("direction", value, "resets() of values that both rise and fall")
-        return Value()
-    return builder.aggregate(_AGGREGATES.get(name, name), value, range_ns, f"{function}()")

@@ -1,0 +1,97 @@
+"""Derives what an expression demands of downsampling summaries (see ``query.summaries``)."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from itertools import pairwise
+from typing import TypeAlias
+
+from dsdbd.model.timestamps import MAX_TIME_NS
+from dsdbd.promql.labels import Matcher
+from dsdbd.promql.syntax import tree
+from dsdbd.query.logical_plan import Demands, Expr, Lit, Op, Shape
+from dsdbd.query.summaries.demands import DemandBuilder, Value
+
+SAMPLE = "sample"
+COUNTERS = ("increase", "irate", "rate")
+_CHANGES = (*COUNTERS, "delta", "deriv", "idelta", "predict_linear")
+_AGGREGATES = {"avg": "mean", "stdvar": "stddev", "present": "count", "absent": "count"}
+_COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
+SelectorDemands: TypeAlias = dict[tuple[tuple[Matcher, ...], str], Demands]
+
+
+def function_demands(function: str, range_ms: int) -> Demands:
+    """Return the demands of a single function, for a coordinator that has not sent those of the whole expression."""
+    builder = DemandBuilder()
+    _over_time(builder, function, Value.of_field(SAMPLE), range_ms)
+    return builder.demands()
+
+
+@lru_cache(256)
+def selector_demands(expression: tree.Node) -> SelectorDemands:
+    """Return the demands of the selectors that have any, by their matchers and their ``Selection.function``."""
+    builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
+    paths: list[tuple[tree.Node, ...]] = [(expression,)]
+    while paths:
+        node = (path := paths.pop())[0]
+        paths += [(child, *path) for child in tree.children(node)]
+        if isinstance(node, tree.Selector | tree.RangeSelector):
+            function = "last_over_time" if isinstance(node, tree.Selector) else node.function
+            builder, value = builders.setdefault((node.matchers, function), DemandBuilder()), Value.of_field(SAMPLE)
+            for operand, parent in pairwise(path):
+                value = _apply(builder, parent, operand, value) if value.fields else value
+    found = {key: builder.demands() for key, builder in builders.items()}
+    return {key: one for key, one in found.items() if one.requirements or one.shapes.get(SAMPLE, Shape()) != Shape()}
+
+
+def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: Value) -> Value:
+    """Return the value of a node, given the value of one of its operands."""
+    if isinstance(node, tree.Call):
+        return _call(builder, node, operand, value)
+    if isinstance(node, tree.Negation):
+        return builder.operate("-", Value(expr=Lit(0)), value)
+    if isinstance(node, tree.Aggregation):
+        if node.name == "count_values":
+            builder.require("values", value, "count_values()")
+        if node.name in ("count", "count_values", "group"):
+            return Value()
+        return value._replace(origin=value.origin or "series") if node.name == "sum" else value
+    if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
+        return value
+    if (other := _constant(node.right if operand is node.left else node.left)) is None:
+        return value._replace(origin=value.origin or "series")
+    operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
+    result = builder.operate("=" if node.operator == "==" else node.operator, *operands)
+    if node.operator not in _COMPARISONS:
+        return result
+    if value.origin != "series":  # One series' extremes do not bound a combination of series.
+        builder.select(result, None, "this comparison")
+    return Value() if node.returns_bool else value
+
+
+def _constant(node: tree.Node) -> Expr | None:
+    if isinstance(node, tree.Binary) and (left := _constant(node.left)) and (right := _constant(node.right)):
+        return Op(node.operator, left, right)
+    return Lit(node) if isinstance(node, float) else None
+
+
+def _call(builder: DemandBuilder, node: tree.Call, operand: tree.Node, value: Value) -> Value:
+    if isinstance(operand, tree.RangeSelector | tree.Subquery):
+        return _over_time(builder, node.name, value, operand.range_ms)
+    if node.name in ("timestamp", "absent"):
+        return Value()
+    for limit in node.arguments[1:] if node.name.startswith("clamp") and value.origin != "series" else ():
+        if isinstance(limit, float):
+            operator = "<" if limit is node.arguments[1] and node.name != "clamp_max" else ">"
+            builder.select(builder.operate(operator, value, Value(expr=Lit(limit))), None, f"{node.name}()")
+    return value if node.name.startswith(("label_", "sort", "clamp", "round")) else builder.operate(node.name, value)
+
+
+def _over_time(builder: DemandBuilder, function: str, value: Value, range_ms: int) -> Value:
+    range_ns, name = min(range_ms * 10**6, MAX_TIME_NS), function.removesuffix("_over_time") or "last"
+    if function in _CHANGES:
+        return builder.change(value)._replace(bucket_ns=range_ns)
+    if function == "resets":
+        builder.require("direction", value, "resets() of values that both rise and fall")
+        return Value()
+    return builder.aggregate(_AGGREGATES.get(name, name), value, range_ns, f"{function}()")
