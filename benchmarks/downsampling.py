@@ -62,7 +62,7 @@ def _run(node: Daemon, series: int, step: float) -> None:
     _load(node, series, step)
     raw = _measure(node)
     statement = "ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d"
-    estimate = node.rows(f"EXPLAIN {statement}")[-1][2]
+    estimate = node.rows(f"EXPLAIN {statement}", timeout_s=600)[-1][2]
     started_s = time.perf_counter()
     node.rows(statement)
     wait_until(lambda: not node.status()["downsampling"][0]["pending"], "downsampling has finished", 3600, 0.2)

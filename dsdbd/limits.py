@@ -46,10 +46,10 @@ MAX_COLUMNS_PER_WRITE = 200_000
 # --- metadata
 MAX_COMMAND_BYTES = 256 << 10
 """Maximum size of a metadata command. Larger commands would trigger a faulty code path in the Raft library."""
-MAX_DOWNSAMPLED_FIELDS = 270
+MAX_DOWNSAMPLED_FIELDS = 240
 """Maximum fields of a measurement in one shard for downsampling. A wider measurement keeps its raw points.
 
-A field needs up to 18 columns, and an export must be able to read all columns in one SELECT.
+A field needs up to 20 columns, and an export must be able to read all columns in one SELECT.
 """
 MAX_FINISHED_SCHEMA_CHANGES = 1_000
 """Maximum ALTER MEASUREMENT statements per database between two backups that a point-in-time restore can undo."""

@@ -4,6 +4,10 @@
     Every value of a number that rarely changes, as runs. The points are evenly spaced. For a string, ``CONSTANT``.
 ``signs``, ``negative``
     The sign of every value as runs, and the sum of the negative values, if the signs differ.
+``edges``
+    With ``signs``, the mean of each group of ``sign_edges`` as runs, for the positive and then the negative values.
+``spacing``
+    The nanoseconds since the previous point as runs, if some points of a regular sequence are missing.
 ``area``
     The area under the points minus the area that they would have if evenly spaced, divided by their mean spacing.
 ``swing``
@@ -28,6 +32,8 @@ from dsdbd.model.field_type import FieldType
 DETAILS = {
     "steps": FieldType.STRING,
     "signs": FieldType.STRING,
+    "edges": FieldType.STRING,
+    "spacing": FieldType.STRING,
     "negative": FieldType.FLOAT,
     "area": FieldType.FLOAT,
     "swing": FieldType.INTEGER,
@@ -60,6 +66,20 @@ def decode_runs(strings: Any, kind: FieldType, counts: Int64s) -> Any:
     if (offsets % 2).any() or lengths.min() < 1 or (np.add.reduceat(lengths, offsets[:-1] // 2) != counts).any():
         raise invalid_summary()
     return np.repeat(values, lengths)
+
+
+def sign_edges(has_sign: Any, starts: Int64s) -> tuple[Int64s, Any, Any]:
+    """Return the points between which an integral of only one sign draws lines, with their groups and weights.
+
+    Summary i, which starts at ``starts[i]``, has three groups: its first point with the sign (3i), the points next to
+    omitted points (3i + 1), and its last point with the sign (3i + 2).
+    """
+    rows = np.flatnonzero(has_sign)
+    owners = starts.searchsorted(rows, "right") - 1
+    is_first, is_last = np.diff(owners, prepend=-1) != 0, np.diff(owners, append=-1) != 0
+    omitted = np.where(is_first | is_last, 1, np.roll(rows, -1) - np.roll(rows, 1) - 2)
+    groups = 3 * owners + np.select([is_first, is_last], [0, 2], 1)
+    return rows[omitted > 0], groups[omitted > 0], omitted[omitted > 0]
 
 
 def invalid_summary() -> RequestError:

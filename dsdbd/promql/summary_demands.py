@@ -51,14 +51,16 @@ def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: V
     if isinstance(node, tree.Negation):
         return builder.operate("-", Value(expr=Lit(0)), value)
     if isinstance(node, tree.Aggregation):
-        if node.name == "count_values":
-            builder.require("values", value, "count_values()")
+        if node.name in ("count_values", "stddev", "stdvar"):
+            builder.require("values", value, f"{node.name}()")
         if node.name in ("count", "count_values", "group"):
             return Value()
         return value._replace(origin=value.origin or "series") if node.name == "sum" else value
     if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
         return value
     if (other := _constant(node.right if operand is node.left else node.left)) is None:
+        if operand is node.right:
+            builder.operate(node.operator, Value(), value)
         return value._replace(origin=value.origin or "series")
     operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
     result = builder.operate("=" if node.operator == "==" else node.operator, *operands)

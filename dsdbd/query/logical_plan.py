@@ -210,9 +210,10 @@ class Requirement(msgspec.Struct, frozen=True):
     """What a query must know about the points of each summary that is at least ``bucket_ns`` long.
 
     Attributes:
-        kind: ``values`` (every value), ``pairs`` (which values of the fields belong together), ``product`` (the mean
-            of their product), ``direction`` (where they rise and fall), ``order`` (which of them is in the middle) or
-            ``decided`` (the result of ``condition``).
+        kind: ``values`` (every value), ``times`` (every timestamp), ``pairs`` (which values of the fields belong
+            together), ``product`` (the mean of their product), ``steady`` (that they vary little), ``direction`` (where
+            they rise and fall), ``order`` (which is in the middle), ``decided`` (the result of ``condition``) or
+            ``uniform`` (the values that satisfy it).
         subject: The part of the query that an error names.
         selected: The fields whose values the condition selects, or None for all fields.
     """

@@ -17,3 +17,15 @@ def shared_cluster(tmp_path_factory):
     """An empty in-process cluster for the fixtures that the tests of a module share."""
     with InProcessCluster(tmp_path_factory.mktemp("shared")) as made:
         yield made
+
+
+@pytest.fixture(scope="module")
+def eager_summaries():
+    """Let in-process nodes summarize any two points, even if that saves no space."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("stretches.MIN_POINTS", "summarize.MIN_POINTS"):
+            patch.setattr(f"dsdbd.query.downsampling.{name}", 2)
+        for name in ("_MAX_RATIO", "_MAX_TOTAL_RATIO"):
+            patch.setattr(f"dsdbd.query.downsampling.savings.{name}", 10**6)
+        patch.setattr("dsdbd.services.downsampling._DISK_BLOCK_BYTES", 10**12)
+        yield

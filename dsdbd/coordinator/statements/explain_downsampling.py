@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dsdbd.coordinator.downsampling.requests import run_step
@@ -28,12 +29,14 @@ if TYPE_CHECKING:
     from dsdbd.query import SeriesRows
 
 _SAMPLED_SHARDS = 12
+_MAX_DISTANCE = 0.15
+_SMALL_BYTES = 16 << 20
 _FLUSH_LEVEL = 8
 _SIZES = ("bytes", "estimated_bytes_after", "estimated_bytes_saved")
 
 
 async def explain_downsampling(statement: ast.ExplainDownsampling, context: StatementContext) -> list[SeriesRows]:
-    """Return tables of the shard groups, the totals and the affected queries, without changing any points.
+    """Return a table of the shard groups and a table of totals, without changing any points.
 
     Sizes include all reachable replicas. Raises the errors of the explained statement.
     """
@@ -44,6 +47,8 @@ async def explain_downsampling(statement: ast.ExplainDownsampling, context: Stat
     except Refusal as refusal:
         raise MetaRejected(refusal.message) from None
     policy = lookups.policy(changed, change.database, change.name)
+    if policy.downsampling is not None:
+        context.cancelled.options.warn_of_downsampling(FAILING_QUERIES)
     groups = due_groups(policy, context.now_ns)
     shards = [shard for group in groups for shard in group.shards]
     for shard in shards if state.feature_level >= _FLUSH_LEVEL else ():
@@ -62,28 +67,24 @@ async def explain_downsampling(statement: ast.ExplainDownsampling, context: Stat
     return [
         table_rows("shard groups", ("id", "start_time", "end_time", *_SIZES), rows),
         table_rows("total", ("shard_groups", *_SIZES), [total]),
-        table_rows(
-            "queries that will fail", ("kind", "examples", "unless"), FAILING_QUERIES if policy.downsampling else ()
-        ),
     ]
 
 
 async def _sizes_afterwards(
     shards: Sequence[Shard], sizes: Mapping[int, int], rule: DownsamplingRule | None, context: StatementContext
 ) -> dict[int, int]:
-    """Estimate the size of each shard from the sampled shard that is most similar in size and age."""
-    if not shards:
-        return {}
-    by_size = sorted(shards, key=lambda one: (sizes[one.id].bit_length(), one.id))
-    ratios = {}
-    for shard in by_size[:: -math.ceil(len(shards) / _SAMPLED_SHARDS)]:
-        owner = min(shard.owners, key=context.services.detector.is_down)
-        estimate = asyncio.ensure_future(run_step(context.node, owner, "estimate", shard.id, rule=rule))
-        ratios[shard.id] = (await context.cancelled.guard(estimate)).size_ratio or 1.0
+    """Estimate the size of each shard from a sampled shard of similar size and age, starting with the largest."""
+    ages = {one.id: position / len(shards) for position, one in enumerate(shards)}
+    ratios: dict[int, float] = {}
+    found, limit = {}, _MAX_DISTANCE if sum(sizes.values()) > _SMALL_BYTES or len(shards) > _SAMPLED_SHARDS else 0
 
-    def nearest(shard_id: int) -> int:
-        return min(
-            ratios, key=lambda one: (round(4 * abs(math.log(sizes[one] / sizes[shard_id]))), abs(one - shard_id))
-        )
+    def distance(first: int, second: int) -> float:
+        return abs(math.log(sizes[first] / sizes[second])) + abs(ages[first] - ages[second]) / 2
 
-    return {one.id: round(sizes[one.id] * ratios[nearest(one.id)]) for one in shards}
+    for shard in sorted(shards, key=lambda one: -sizes[one.id]):
+        if len(ratios) < _SAMPLED_SHARDS and all(distance(shard.id, one) > limit for one in ratios):
+            owner = min(shard.owners, key=context.services.detector.is_down)
+            estimate = asyncio.ensure_future(run_step(context.node, owner, "estimate", shard.id, rule=rule))
+            ratios[shard.id] = (await context.cancelled.guard(estimate)).size_ratio or 1.0
+        found[shard.id] = round(sizes[shard.id] * ratios[min(ratios, key=partial(distance, shard.id))])
+    return found

@@ -131,6 +131,7 @@ class SampleScan:
             if has_summaries(chunk, field) and (column := chunk.fields[field]).type is not FieldType.STRING:
                 self.found.downsampled_ns = max(self.found.downsampled_ns, interval_ns)
                 valid = np.ones(len(chunk), np.bool_) if column.valid is None else column.valid
+                self._cost -= int(valid.sum())  # The samples replace these rows.
                 for samples in estimate_samples(chunk.where(valid), field, self._selection):
                     self._charge(len(samples))
                     yield samples

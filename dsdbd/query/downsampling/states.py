@@ -10,7 +10,7 @@ import pyarrow as pa
 from dsdbd.model.columns import Bools, Column, Int64s, non_empty_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.summaries import marker_columns
-from dsdbd.model.summary_details import CONSTANT, DETAILS, SWING_POINTS, encode_runs, encode_swing
+from dsdbd.model.summary_details import CONSTANT, DETAILS, SWING_POINTS, encode_runs, encode_swing, sign_edges
 from dsdbd.model.summary_fields import state_field
 from dsdbd.query.downsampling.stretches import NUMBERS, Stretches
 from dsdbd.query.tables.column_ops import take_or_missing
@@ -20,6 +20,18 @@ def summary_columns(
     field: str, column: Column, time_ns: Int64s, stretches: Stretches, is_state: Bools | None
 ) -> dict[str, Column]:
     """Return the marker fields, with a row for each stretch. Strings and booleans must be constant in a stretch."""
+    gaps = np.diff(time_ns, prepend=0)
+    gaps[stretches.starts] = gaps[stretches.starts + 1]
+    is_incomplete = (usual := stretches.low(gaps)) < stretches.high(gaps)
+    if is_incomplete.any():
+        is_incomplete &= (stretches.mean(gaps) < 2 * usual) & stretches.low(gaps % stretches.each(usual) == 0)
+    spacing = {state_field("spacing", field, column.type): _runs(stretches, gaps, is_incomplete)}
+    return non_empty_columns(spacing) | _value_columns(field, column, time_ns, stretches, is_state)
+
+
+def _value_columns(
+    field: str, column: Column, time_ns: Int64s, stretches: Stretches, is_state: Bools | None
+) -> dict[str, Column]:
     last, last_ns = column.take(stretches.lasts), time_ns[stretches.lasts]
     states = {"count": stretches.counts, "firstage": last_ns - time_ns[stretches.starts]}
     if column.type is FieldType.STRING:
@@ -51,8 +63,17 @@ def summary_columns(
     details = {name: Column(DETAILS[name], one, one != 0) for name, one in numbers.items()}
     details["steps"] = _runs(stretches, values, varies & has_steps)
     details["signs"] = _runs(stretches, np.sign(values).astype(np.int8), has_signs)
+    if has_signs.any():
+        edges = np.hstack([_edges(stretches, values, mask) for mask in (values > 0, values < 0)]).ravel()
+        details["edges"] = _runs(Stretches(np.arange(len(edges)) % 6 == 0), edges, has_signs)
     named = {state_field(name, field, column.type): one for name, one in non_empty_columns(details).items()}
     return marker_columns(field, last, states) | named
+
+
+def _edges(stretches: Stretches, values: Any, has_sign: Bools) -> Any:
+    rows, groups, weights = sign_edges(has_sign, stretches.starts)
+    sums, totals = (np.bincount(groups, one, 3 * len(stretches.starts)) for one in (values[rows] * weights, weights))
+    return np.array([float(f"{one:.3g}") for one in (sums / np.maximum(totals, 1)).tolist()]).reshape(-1, 3)
 
 
 def _squares(stretches: Stretches, values: Any) -> Any:

@@ -16,23 +16,16 @@ from dsdbd.query.summaries.field import FieldSummaries
 from dsdbd.query.summaries.stored_rows import row_ages
 
 FAILING_QUERIES = (
-    (
-        "distribution",
-        "percentile, median, mode, distinct, top, bottom, sample, quantile_over_time",
-        "the field is a state",
-    ),
-    ("condition on values", "WHERE watts > 500", "the limit is 0 or outside each summary's range"),
-    ("related fields", "max(a + b), mean(a * b), max(a) with b", "only one of the fields varies widely"),
-    ("peak of short buckets", "max() of 1m means or of a derivative", "the buckets are multiples of the interval"),
-    (
-        "counter function of a gauge",
-        "non_negative_derivative(mean(temperature))",
-        "the buckets are multiples of the interval",
-    ),
+    "these kinds of query will fail on summarized fields that are not states: (1) percentile, median, mode, distinct, "
+    "top, bottom, sample and other functions of the distribution; (2) conditions on values, such as watts > 500, "
+    "unless the limit is 0 or outside the range of each summary; (3) relations between varying fields, such as "
+    "max(a + b); (4) the extremes of means or rates over buckets shorter than the interval; (5) counter functions of "
+    "such buckets if the values both rise and fall; use EXCEPT to keep the raw points of a measurement"
 )
-"""For EXPLAIN, the kinds of query that ``check_requirements`` rejects, with examples and exceptions."""
+"""The warning of EXPLAIN, which lists what ``check_requirements`` rejects."""
 _MAX_PRODUCT_ERROR = 0.05
 _ADVICE = {
+    "times": "round the timestamps to buckets that are longer than the distance between the points",
     "decided": "compare with 0 or with a limit outside the range of the values",
     "direction": "use time buckets that are multiples of the downsampling interval",
 }
@@ -71,18 +64,24 @@ def _failures(one: Requirement, fields: Mapping[str, FieldSummaries], holds: Cal
         # A summary does not tell which values of one field belong to the points that another field selects.
         selected = fields.keys() if one.selected is None else fields.keys() & set(one.selected)
         others = np.any([fields[name].is_lossy for name in selected if name not in one.fields], axis=0)
-        return is_unknown | (varies & (others | (sum(field.is_lossy for field in used) > 1)))
+        return is_unknown | (varies & (others | (sum(field.is_lossy for field in used) > int(one.kind == "decided"))))
     if one.kind in ("direction", "order"):
         return np.any([field.is_lossy & ~field.has_one_direction & ~field.has_one_reset for field in numbers], axis=0)
+    if one.kind == "times":
+        return np.any([(field["area"] != 0) & ~field.runs("spacing")[0] for field in fields.values()], axis=0)
+    if one.kind == "steady":
+        return np.any([_may_correlate(field, field, one.bucket_ns) for field in numbers], axis=0)
     if one.kind == "product":
-        return np.any([_may_correlate(*pair) for pair in combinations(numbers, 2)], axis=0)
+        return np.any([_may_correlate(*pair, one.bucket_ns) for pair in combinations(numbers, 2)], axis=0)
     is_lossy = np.any([field.is_lossy for field in used], axis=0)
     return is_lossy & (sum(field.varies for field in used) > 1) if one.kind == "pairs" else is_lossy
 
 
-def _may_correlate(first: FieldSummaries, second: FieldSummaries) -> Any:
+def _may_correlate(first: FieldSummaries, second: FieldSummaries, bucket_ns: int) -> Any:
     """Return the summaries in which the sum of two fields' products is uncertain, if that matters for the total."""
     both = first.valid & second.valid
-    errors = np.where(both & (first.is_lossy | second.is_lossy), np.sqrt(first["m2"] * second["m2"]), 0)
+    errors = np.where(
+        both & (first.is_lossy | second.is_lossy), np.sqrt(first.variation(bucket_ns) * second.variation(bucket_ns)), 0
+    )
     allowed = np.where(both, _MAX_PRODUCT_ERROR * np.abs(first.floats("sum") * second.floats("sum")) / first.counts, 0)
     return (errors > allowed) & (errors.sum() > allowed.sum())

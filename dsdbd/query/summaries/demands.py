@@ -13,6 +13,7 @@ from dsdbd.query.summaries.conditions import COMPARISONS
 _LEVELS = frozenset({"mean", "first", "last", "min", "max", "median"})
 """The aggregates whose result is between the minimum and the maximum of their input."""
 _LINEAR = frozenset({"count", "sum", "mean", "first", "last", "integral"})
+_CURVED = frozenset({"pow", "^", "sqrt", "exp", "ln", "log", "log2", "log10"})
 _UNKNOWN = MathCall("", [])
 _MAX_OPERATIONS = 64
 
@@ -57,6 +58,17 @@ def shape_for(function: str, bucket_ns: int) -> Shape:
     return Shape(area=function == "integral")
 
 
+def _keeps_extreme(condition: Expr, function: str) -> bool:
+    """Return False if a condition on the sign may exclude the known extreme that a function needs."""
+    match condition:
+        case Op("AND", lhs, rhs):
+            return _keeps_extreme(lhs, function) and _keeps_extreme(rhs, function)
+        case Op(operator, FieldLeaf(), Lit(limit)):
+            harmless = {"max": (">", ">=", "!=", "<>"), "min": ("<", "<=")}.get(function, ())
+            return limit not in (-1, 0, 1) or operator in harmless
+    return False
+
+
 class DemandBuilder:
     """Collects the demands of one query. ``subject`` names a part of the query in an error."""
 
@@ -64,15 +76,27 @@ class DemandBuilder:
         self._requirements: list[Requirement] = []
         self._shapes: dict[str, Shape] = {}
         self._combines_rows = False
+        self._extremes: dict[str, set[str]] = {}
 
     def demands(self) -> Demands:
         """Return the demands of all operations so far."""
-        return Demands(list(self._requirements), dict(self._shapes), self._combines_rows)
+        stricter = [
+            replace(one, kind="uniform", subject=f"{function}() with this condition")
+            for one in self._requirements
+            for function, fields in self._extremes.items()
+            if one.condition is not None and not fields.isdisjoint(one.fields if one.selected is None else ())
+            if not _keeps_extreme(one.condition, function)
+        ]
+        return Demands([*self._requirements, *stricter], dict(self._shapes), self._combines_rows)
 
     def require(self, kind: str, value: Value, subject: str) -> None:
         """Add a ``Requirement`` for the fields of a value."""
         if value.fields:
             self._add(Requirement(kind, sorted(value.fields), subject, value.bucket_ns))
+
+    def match_times(self) -> None:
+        """Combine the points of several series that have equal timestamps."""
+        self._add(Requirement("times", [], "matching irregular timestamps between series"))
 
     def _add(self, requirement: Requirement) -> None:
         if requirement not in self._requirements[-_MAX_OPERATIONS:]:
@@ -92,11 +116,13 @@ class DemandBuilder:
     def operate(self, name: str, *operands: Value) -> Value:
         """Apply an InfluxQL operator or a scalar function. Pass the result of a comparison to ``select``."""
         found, exprs = Value.of_all(operands), [one.expr for one in operands]
-        if name in ("*", "/") and all(one.fields for one in operands) and not found.origin:
+        if name in ("*", "/") and all(one.fields for one in operands) and found.origin != "change":
             self.require("product", found, "a product or ratio of fields that both vary widely")
-        is_square = name == "pow" or (name == "*" and exprs[0] == exprs[-1])
-        if is_square and not found.origin:
-            self._shape(found, Shape(variance=True))
+        if name == "/" and len(operands[-1].fields) == 1 and found.origin not in ("change", "series"):
+            self.require("steady", operands[-1], "division by a field that varies widely")
+        is_curved = name in _CURVED or (name == "*" and exprs[0] == exprs[-1])
+        if is_curved and found.origin not in ("change", "series"):
+            self.require("steady", found, "a nonlinear function of a field that varies widely")
         if name == "abs":
             self.select(self.operate("<", operands[0], Value(expr=Lit(0))), found, "abs()")
         if (size := sum(one.size for one in operands) + 1) > _MAX_OPERATIONS:
@@ -126,6 +152,8 @@ class DemandBuilder:
         shape = shape_for(function, bucket_ns)
         if not value.origin:
             self._shape(value, shape)
+        if shape.peaks:
+            self._extremes.setdefault(function, set()).update(value.fields)
         if shape.peaks and (not value.origin or value.origin == function in _LEVELS):
             if len(value.fields) > 1:
                 self.require("pairs", value, f"{subject} of an expression with several fields")

@@ -15,6 +15,8 @@ from dsdbd.model.summary_details import DETAILS
 from dsdbd.model.summary_fields import state_field
 
 ALL_STATES = (*STATES[FieldType.INTEGER], *DETAILS)
+NOISE_STEP = 1.128
+"""The mean difference between independent, normally distributed values, in standard deviations."""
 _MAX_COUNTERMOVEMENT = 0.03
 
 
@@ -43,7 +45,7 @@ class FieldSummaries:
         return state_field(state, self._name, self.last.type)
 
     def runs(self, state: str) -> tuple[Any, Any]:
-        """Return a mask of the rows that have the state ``steps`` or ``signs``, and the strings in these rows."""
+        """Return a mask of the rows that have a state that consists of runs, and the strings in these rows."""
         column = self._columns.get(self._key(state))
         if column is None or column.type is not FieldType.STRING:
             return np.zeros(len(self.valid), np.bool_), None
@@ -84,3 +86,9 @@ class FieldSummaries:
         reset, fall = self["reset"], self.floats("fall")
         is_single = np.abs(reset - fall - self.floats("min")) <= 1e-9 * np.abs(reset)
         return is_single & (fall > 0) & (reset <= self["max"]) & (self["minage"] < self.ages)
+
+    def variation(self, bucket_ns: int) -> Any:
+        """Return the part of the state ``m2`` that remains between the means of buckets, in which noise cancels."""
+        steps = (2 * self.floats("fall") + self.floats("last") - self.floats("first")) / np.maximum(self.counts - 1, 1)
+        noise = np.minimum((steps / NOISE_STEP) ** 2 * self.counts, self["m2"])
+        return self["m2"] - noise * (1 - 1 / np.maximum(bucket_ns / np.maximum(self.ages, 1) * self.counts, 1))

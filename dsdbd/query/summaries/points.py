@@ -12,6 +12,7 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
 from dsdbd.model.summary_details import decode_runs, invalid_summary
+from dsdbd.model.summary_fields import PREFIX
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.field import FieldSummaries
 from dsdbd.query.summaries.stored_rows import row_ages, row_counts
@@ -47,6 +48,9 @@ def estimate_points(
         np.repeat(chunk.run_series, chunk.run_lengths()),
         min(_POINTS_AT_ONCE, _VALUES_AT_ONCE // (len(outputs) + 1)),
     )
+    spacings = [one for key, one in chunk.fields.items() if key.startswith(f"{PREFIX}spacing_")]
+    if any(shape.area for _, shape in outputs.values()):
+        spacings = []  # The state ``area`` refers to evenly spaced points.
     for counts, ages, members in _aligned_fields(chunk, fields, every_row=every_row):
         if ((counts > MAX_QUERY_ROWS) | (counts - 1 > ages)).any():
             raise invalid_summary()
@@ -55,6 +59,8 @@ def estimate_points(
             sizes = counts[rows]
             query_memory.reserve(int(sizes.max()) * _BYTES_PER_POINT)
             time_ns = _timestamps(chunk.time_ns[rows], ages[rows], sizes)
+            for spacing in spacings:
+                _restore_spacing(time_ns, sizes, spacing.take(rows))
             columns = {
                 key: _column(fields[name].take(rows), members[name][rows], sizes, time_ns, shape)
                 for key, (name, shape) in outputs.items()
@@ -95,6 +101,15 @@ def _timestamps(last_ns: Int64s, ages: Int64s, counts: Int64s) -> Any:
     if rest.any():
         time_ns -= to_last * np.repeat(rest, counts) // np.repeat(steps, counts) * np.repeat(unit, counts)
     return time_ns
+
+
+def _restore_spacing(time_ns: Int64s, counts: Int64s, spacing: Column) -> None:
+    """Replace the timestamps of the summaries that have the state ``spacing`` with the true timestamps."""
+    is_chosen = (counts > 1) & (True if spacing.valid is None else spacing.valid) & (spacing.type is FieldType.STRING)
+    if is_chosen.any():
+        points, sizes = np.repeat(is_chosen, counts), counts[is_chosen]
+        elapsed = np.cumsum(decode_runs(spacing.take(np.flatnonzero(is_chosen)).values, FieldType.INTEGER, sizes))
+        time_ns[points] = elapsed + np.repeat((time_ns[points] - elapsed)[np.cumsum(sizes) - 1], sizes)
 
 
 def _column(summaries: FieldSummaries, is_member: Any, counts: Int64s, time_ns: Int64s, shape: Shape) -> Column:

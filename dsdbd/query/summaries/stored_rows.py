@@ -23,7 +23,7 @@ def scan_overlapping(reader: ShardReader, request: ScanRequest, stored: Mapping[
         yield from reader.scan(request)
         return
     names = [name for name in request.fields or stored if not is_summary_field(name)]
-    request = replace(request, fields=sorted({*names, *request.fields, *state_fields(stored, names, ())}))
+    request = replace(request, fields=sorted({*names, *request.fields, *state_fields(stored, names, ("spacing",))}))
     if request.edge is not None and not request.edge.newest and len(names) > 1:
         # A summary of another field can start before the oldest rows, but not in an earlier interval.
         newest_ns = max((int(chunk.time_ns.max()) for chunk in reader.scan(request)), default=request.max_ns)

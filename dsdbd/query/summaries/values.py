@@ -12,15 +12,13 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.summary_details import SWING_POINTS, decode_runs, decode_swing
+from dsdbd.model.summary_details import SWING_POINTS, decode_runs, decode_swing, sign_edges
 from dsdbd.query.logical_plan import Shape
-from dsdbd.query.summaries.field import FieldSummaries
+from dsdbd.query.summaries.field import NOISE_STEP, FieldSummaries
 
 _MAX_EXACT_SUM = 2.0**52
 _MAX_INTEGER = 2.0**63 - 1024
 _CORRECTIONS = 4
-_NOISE_STEP = 1.128
-"""The mean difference between independent, normally distributed values, in standard deviations."""
 _ROUNDING_PHASE = 0.4142135
 """An offset that no simple fraction ties with, so that floating-point errors do not change how integers round."""
 
@@ -77,6 +75,8 @@ class _Estimate:
         for name, at in self._at.items():
             self._low[self._starts + at] = self._high[self._starts + at] = self._known[name]
         values = self._with_sums(values, shape)
+        if shape.area and self._is_negative is not None:
+            values = self._with_edges(values, shape)
         is_steady = summaries.has_one_direction & ~is_flat & summaries.is_number
         if shape.variance or (shape.peaks and (is_divided & ~is_steady).any()):
             varied = self._with_variation(values, time_ns, is_divided, shape)
@@ -97,7 +97,7 @@ class _Estimate:
     def _trend(self, is_flat: Any) -> Any:
         """Return a line through the mean, which is flat for noise. A counter connects its true ends."""
         known, summaries, steps = self._known, self._summaries, self._counts - 1
-        smoothness = np.clip(1 - _ratio(self._mean_step, _NOISE_STEP * self._deviation), 0, 1)
+        smoothness = np.clip(1 - _ratio(self._mean_step, NOISE_STEP * self._deviation), 0, 1)
         room = 2 * np.minimum(np.minimum(known["max"] - self._mean, self._mean - known["min"]), 1.7 * self._deviation)
         change = np.clip((known["last"] - known["first"]) * smoothness, -room, room) * ~is_flat
         values = self._each(self._mean - change / 2) + self._each(change / steps) * self._position
@@ -157,6 +157,21 @@ class _Estimate:
         negative = np.where(self._summaries["max"] == 0, negative + total - self._sum, negative)
         below = _with_total(values, self._low * mask, self._high * mask, self._starts, negative)
         return below + _with_total(values, self._low * ~mask, self._high * ~mask, self._starts, total - negative)
+
+    def _with_edges(self, values: Any, shape: Shape) -> Any:
+        """Restore the values that an integral extends across the points which a condition on the sign omits."""
+        has_edges, strings = self._summaries.runs("edges")
+        if not has_edges.any():
+            return values
+        edges, low, high = np.zeros((len(has_edges), 2, 3)), self._low.copy(), self._high.copy()
+        edges[has_edges] = decode_runs(strings, FieldType.FLOAT, np.full(len(strings), 6)).reshape(-1, 2, 3)
+        for side, mask in enumerate((low + self._each(self._origin) > 0, self._is_negative)):
+            rows, groups, _ = sign_edges(mask & self._each(has_edges), self._starts)
+            stored = (edges[:, side] - self._origin[:, None]).ravel()[groups]
+            self._low[rows] = self._high[rows] = np.clip(stored, low[rows], high[rows])
+        values = self._with_sums(values, shape)
+        self._low, self._high = low, high  # The sums take precedence if too few other values remain.
+        return self._with_sums(values, shape)
 
     def _sides(self) -> list[Any]:
         return [True] if self._is_negative is None else [self._is_negative, ~self._is_negative]
@@ -219,7 +234,9 @@ class _Estimate:
             return values
         deviation = np.where(is_divided, self._swing("deviation", points, self._deviation), self._deviation)
         low, high = np.minimum(low, values), np.maximum(high, values)
-        moves = sum(_apart(values * mask, low * mask, high * mask, starts) for mask in self._sides())
+        # Without a phase, the first value of every bucket would move in the same direction.
+        phases = np.repeat(time_ns[starts] // max(shape.bucket_ns, 1) % 1000 * _ROUNDING_PHASE % 1, sizes)
+        moves = sum(_apart(values * mask, low * mask, high * mask, starts, phases) for mask in self._sides())
         offsets = values - np.repeat(np.add.reduceat(values, starts) / sizes, sizes)
         square, linear, current = (np.add.reduceat(one, starts) for one in (moves**2, moves * offsets, offsets**2))
         missing = np.maximum(deviation[owner] ** 2 * (sizes - 1) - current, 0)
@@ -257,19 +274,19 @@ def _with_total(values: Any, low: Any, high: Any, starts: Int64s, totals: Any) -
     return np.clip(values + room, low, high)
 
 
-def _carries(fractions: Any, starts: Int64s) -> Any:
+def _carries(fractions: Any, starts: Int64s, phases: Any = _ROUNDING_PHASE) -> Any:
     """Return 1 wherever the running sum of a group's fractions passes a whole number, and 0 elsewhere."""
     sums = np.cumsum(fractions)
     sums -= np.repeat((sums - fractions)[starts], np.diff(starts, append=len(sums)))
-    whole = np.floor(sums + _ROUNDING_PHASE)
+    whole = np.floor(sums + phases)
     carries = np.diff(whole, prepend=0)
     carries[starts] = whole[starts]
     return carries
 
 
-def _apart(values: Any, low: Any, high: Any, starts: Int64s) -> Any:
+def _apart(values: Any, low: Any, high: Any, starts: Int64s, phases: Any) -> Any:
     """Return the changes that move each value to one of its bounds, reduced so that they cancel in each group."""
-    moves = np.where(_carries(_ratio(values - low, high - low), starts) > 0, high, low) - values
+    moves = np.where(_carries(_ratio(values - low, high - low), starts, phases) > 0, high, low) - values
     ups, downs = (np.add.reduceat(np.maximum(one, 0), starts) for one in (moves, -moves))
     sizes, common = np.diff(starts, append=len(values)), np.minimum(ups, downs)
     return moves * np.where(moves > 0, np.repeat(_ratio(common, ups), sizes), np.repeat(_ratio(common, downs), sizes))

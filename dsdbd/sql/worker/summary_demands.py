@@ -48,6 +48,7 @@ _OPERATORS = {
     "COMPARE_GREATERTHANOREQUALTO": ">=",
 }
 _CHOICES = {"greatest": "<", "least": ">", "nullif": "="}
+_TIME = Value(bucket_ns=1)
 _NEAR_POINT = "another point"
 
 
@@ -95,7 +96,7 @@ class _Analysis:
             for table in bound.tables
         }
         for columns in self.tables.values():
-            columns[:] = [(name, Value(bucket_ns=1) if name in ("time", "time_ns") else one) for name, one in columns]
+            columns[:] = [(name, _TIME if name in ("time", "time_ns") else one) for name, one in columns]
         self._named: dict[str, _Columns] = {}
 
     def query(self, node: Node, outer: _Columns) -> _Columns:
@@ -123,6 +124,8 @@ class _Analysis:
             _Select(self, found, outer).condition(node.get("condition"), None)
             keys = [value for name, value in found if name in map(folded, node["using_columns"])]
             self.builder.require("values", Value.of_all(keys), "a join on a field")
+            if keys.count(_TIME) > 1 and node["ref_type"] != "ASOF":
+                self.builder.match_times()
         else:
             tables = [one for one in nodes(node) if one.get("type") == "BASE_TABLE"]
             found = [column for one in tables for column in self._table(one, outer)]
@@ -193,7 +196,9 @@ class _Select:
             return
         value = self.value(left)
         for operator, right in tests:
-            self._builder.select(self._operate(operator, value, self.value(right)), selected)
+            if value == (other := self.value(right)) == _TIME and operator == "=":
+                self._builder.match_times()
+            self._builder.select(self._operate(operator, value, other), selected)
 
     def value(self, node: Node) -> Value:
         kind = node["class"]
@@ -250,6 +255,8 @@ class _Select:
         if self._is_aggregate(node):
             function = "" if node["distinct"] else _AGGREGATES.get(name, "")
             builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{name}() by another field")
+            if function in ("sum", "count") and self._bucket_ns == _TIME.bucket_ns:
+                builder.match_times()
             is_window = node["class"] == "WINDOW"
             value = values[0] if function else Value.of_all(values)
             return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
@@ -265,4 +272,6 @@ class _Select:
         if any(one.origin == _NEAR_POINT for one in values):
             return self._builder.change(Value.of_all(values))
         found = self._builder.operate(name, *values)
-        return found if found.fields else found._replace(bucket_ns=max(one.bucket_ns for one in values))
+        # An unknown function of time may or may not form buckets.
+        bucket_ns = max(one.bucket_ns + (one == _TIME) for one in values)
+        return found if found.fields else found._replace(bucket_ns=bucket_ns)

@@ -46,10 +46,22 @@ def aggregates(node):
 def results(node):
     api, found = database_api(node.url(""), "d"), aggregates(node)
     for text in PROMQL:
-        samples = [one for time_ms in TIMES_MS[1::3] for one in sorted(api.instant(text, time_ms).series)]
+        samples = [one for time_ms in TIMES_MS[5::5] for one in sorted(api.instant(text, time_ms).series)]
         assert samples, text
         found.append([[labels, value] for labels, ((_, value),) in samples])
-    return [*found, node.rows(f"SELECT v FROM m WHERE host = 'a' AND time < {START + DAY}s", db="d")]
+    stored = f"SELECT v, __summary_count_float__v FROM m WHERE host = 'a' AND time < {START + DAY}s"
+    return [*found, node.rows(stored, db="d")]
+
+
+def levels(node):
+    """Return results that need estimated points."""
+    times = f"time >= {START + 600}s AND time < {START + DAY}s"
+    inner = "SELECT mean(v) AS a, max(v) AS b, count(v) AS c FROM m WHERE v < 99 GROUP BY time(2m), host fill(0)"
+    rises = "SELECT non_negative_difference(total) AS x FROM m GROUP BY host"
+    texts = f"mean(a), mean(b), sum(c) FROM ({inner})", f"sum(x) FROM ({rises})", "integral(v) FROM m"
+    rows = [row[1:] for text in texts for row in node.rows(f"SELECT {text} WHERE {times} GROUP BY host", db="d")]
+    rows += node.get("/sql", db="d", q='SELECT stddev(v), sum(v * 2), count(*), sum("on"::int) FROM m').json["rows"]
+    return [value for row in rows for value in row]
 
 
 @pytest.mark.parametrize("version", list(RELEASES)[2:])
@@ -59,6 +71,8 @@ def test_results_are_unchanged(cluster, tmp_path, version):
     history.create(nodes[0], replication=2)
     history.write_regular(nodes[0])
     write_metrics(nodes[0])
+    history.write(nodes[0], [f'sparse a={n}{",b=1" * (n % 2)},s="{n}" {START + n}' for n in range(9)])
+    raw_levels = levels(nodes[0])
     history.downsample(*nodes)
     expected = results(nodes[0])
     assert len(expected[-1]) == 24, "one row per hour"
@@ -72,10 +86,16 @@ def test_results_are_unchanged(cluster, tmp_path, version):
         node.start()
         wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
         for reader in nodes:
-            assert history.is_close(results(reader), expected)
+            for found, before in zip(results(reader), expected, strict=True):
+                assert history.is_close(found, before), (found, before)
         if node is not nodes[-1]:
             assert "upgrade" in str(node.query(new_clause))
     wait_until(lambda: "error" not in str(nodes[0].query(new_clause)), "the feature level is raised")
+    assert levels(nodes[0]) == pytest.approx(raw_levels, rel=0.03)
+    text = f"SELECT count(a), count(b), first(s) FROM sparse WHERE time < {START + 5}s"
+    assert nodes[0].rows(text, db="d")[0][1:] == [5, 2, "0"]
+    for condition in ("b = 1", "s = '3'"):
+        assert "needs raw points" in str(nodes[0].query(f"SELECT sum(a) FROM sparse WHERE {condition}", db="d"))
 
     nodes[0].rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
     history.wait_finished(*nodes)

@@ -125,10 +125,18 @@ def test_states_keep_every_transition_with_its_time(store, times, name):
 
 
 def test_outages_stay_empty(store):
-    kept = np.delete(np.arange(SIZE), [50, *range(400, 440), *range(1000, 1900)])
+    kept = np.delete(np.arange(SIZE), [50, *range(400, 440), *range(1000, 1900), *range(3000, 9000, 23)])
     reader = downsampled(store, EVEN[kept], v=VALUES["noise"][kept])
     assert row_count(reader) < 60
     assert (estimated(reader)[0] == EVEN[kept]).all()
+
+
+@pytest.mark.parametrize("name", ["grid", "signed"])
+@pytest.mark.parametrize("sign", [1, -1])
+def test_integral_of_one_sign_is_kept(store, name, sign):
+    found = estimated(downsampled(store, EVEN, v=VALUES[name]), Shape(area=True))[1]
+    areas = [np.trapezoid(one[one * sign > 0] * 1.0, EVEN[one * sign > 0]) for one in (found, VALUES[name])]
+    assert areas[0] == pytest.approx(areas[1], rel=0.02)
 
 
 def test_fields_that_are_written_separately_are_summarized_separately(store):

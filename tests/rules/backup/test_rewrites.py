@@ -23,7 +23,7 @@ from tests.live.daemons import wait_until
 from tests.rules.backup.test_point_in_time import now
 from tests.rules.downsampling import history
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("eager_summaries")]
 WEEK_S = 7 * 86_400
 RENAMES = [
     "ALTER MEASUREMENT m RENAME TO n",
@@ -379,9 +379,11 @@ def test_backup_copies_rewritten_shards_again(source, statement):
 @pytest.mark.parametrize("statement", [DOWNSAMPLE, DROP_POLICY, DROP_SHARD])
 def test_backup_completes_from_shards_that_are_kept_for_undrop(source, statement):
     source.write(1)
-    before = source.points()
+    before, fields = source.points(), "*, __summary_rows_3600s__"
+    stored = source.points(fields=fields)
     source.back_up_during([statement])
-    assert source.restored() == before != source.points()
+    assert source.restored() == before
+    assert source.points(fields=fields) != stored
 
 
 def test_backup_copies_the_summaries_if_the_raw_points_are_gone(cluster, tmp_path):

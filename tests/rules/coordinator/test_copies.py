@@ -33,6 +33,7 @@ from tests.rules.coordinator.breakpoints import Breakpoint, paused
 from tests.rules.guarantees.statements import guarantee
 from tests.rules.replication.test_stale_reads import start_stale_replica
 
+pytestmark = pytest.mark.usefixtures("eager_summaries")
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path

@@ -19,6 +19,8 @@ from tests.live.daemons import request, wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, START, result, write
 
+pytestmark = pytest.mark.usefixtures("eager_summaries")
+
 
 @pytest.fixture(scope="module")
 def nodes(shared_cluster: InProcessCluster) -> list[Node]:

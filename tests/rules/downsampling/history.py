@@ -44,12 +44,12 @@ def write_regular(node, database="d"):
 def write_irregular(node, seed):
     """Write sparse fields of every type out of order, with overwrites, a delete and a changed field type."""
     rng, lines = random.Random(seed), []
-    series = [("m,host=a,room=x", 12), ("m,host=b,room=x", 60), ("m,host=c", 5000), ("n,host=a", 700)]
+    series = [("m,host=a,room=x", 150), ("m,host=b,room=x", 400), ("m,host=c", 5000), ("n,host=a", 700)]
     for key, gap in [*series, *((f"small{number},host=a", 2500) for number in range(18))]:
         second, counter, states, absent = START, 0, {}, []
         while second < END:
-            counter = rng.randrange(3) if rng.random() < 0.001 else counter + rng.randrange(10**9)
-            if not states or rng.random() < 0.002:
+            counter = rng.randrange(3) if rng.random() < 0.01 else counter + rng.randrange(10**9)
+            if not states or rng.random() < 0.02:
                 states = {"s": f'"{rng.choice(["", "on", "off", "é"])}"', "b": rng.random() < 0.5, "constant": 0.5}
                 absent = rng.sample([*FUNCTIONS, *["sparse"] * 4], 3)
             fields = states | {
@@ -62,7 +62,7 @@ def write_irregular(node, seed):
             }
             chosen = ",".join(f"{name}={value}" for name, value in fields.items() if name not in absent)
             lines.append((second, f"{key} {chosen} {second}"))
-            second += 0 if rng.random() < 0.002 else gap + rng.randrange(-3, 4) * (gap > 12)
+            second += 0 if rng.random() < 0.002 else gap + rng.randrange(-3, 4) * (gap > 150)
     rng.shuffle(lines)
     for part in (lines[::2], lines[1::2]):
         for day in range(DAYS):

@@ -27,6 +27,7 @@ def lines():
         yield from (line % row for row in zip(*(values[name].tolist() for name in names), seconds, strict=True))
     for name in ("exempt", "single"):
         yield from (f"{name},host=c value={rng.random()} {second}" for second in seconds[:8000])
+    yield from (f"jittered v={9 + rng.random()} {second + rng.integers(3)}" for second in seconds[:3000])
     yield from (f"m,host=sparse v={second % 7} {second}" for second in seconds[::500])
 
 
@@ -122,7 +123,7 @@ def test_exact_result_has_no_warning(node, text):
     [
         f"SELECT text, flag, code FROM m WHERE {RANGE} GROUP BY host",
         f"SELECT count(code), mode(text) FROM m WHERE code = 2 AND {RANGE} GROUP BY time(10m)",
-        f"SELECT count(grid), sum(grid) FROM m WHERE grid <= 0 AND {HOURS} GROUP BY time(1h)",
+        f"SELECT count(grid), sum(grid), min(grid) FROM m WHERE grid <= 0 AND {HOURS} GROUP BY time(1h)",
         f"SELECT max(kw) FROM (SELECT solar / 1000 AS kw FROM m) WHERE kw < 30 AND {HOURS}",
         f"SELECT sum(x) FROM (SELECT difference(bytes) AS x FROM m GROUP BY *) WHERE x > 0 AND {HOURS}",
     ],
@@ -140,6 +141,9 @@ def test_states_signs_and_totals_are_unchanged(node, text):
         "SELECT v FROM m WHERE v > 60 AND %s",
         "SELECT count(x) FROM (SELECT v * 2 AS x FROM m) WHERE x > 120 AND %s",
         "SELECT mean(x) FROM (SELECT grid * n AS x FROM m) WHERE %s",
+        "SELECT mean(v) / mean(n) FROM m WHERE %s GROUP BY time(20s)",
+        "SELECT min(grid) FROM m WHERE grid > 0 AND %s",
+        "SELECT mean(x) FROM (SELECT pow(grid, 2) AS x FROM m) WHERE %s",
         "SELECT max(x) FROM (SELECT v + n AS x FROM m) WHERE %s",
         "SELECT non_negative_derivative(mean(v)) FROM m WHERE %s GROUP BY time(1m)",
     ],
@@ -206,6 +210,8 @@ def test_sql_result_is_unchanged(node, text, is_silent, dialect):
         "SELECT code, avg(v) FROM m GROUP BY 1",
         "SELECT sum((grid > 0)::int * v) FROM m",
         "SELECT time, v FROM m ORDER BY v DESC LIMIT 10",
+        "SELECT count(a.v) FROM jittered a JOIN m USING (time)",
+        "SELECT time, sum(v) FROM jittered GROUP BY 1",
         "SELECT corr(v, n) FROM m",
         "SELECT max(x) FROM (SELECT avg(v) AS x FROM m GROUP BY date_trunc('minute', time)) t",
     ],
@@ -236,7 +242,9 @@ def test_promql_chart_keeps_its_level_and_its_gaps(node, text):
         assert_same_chart(one["values"], other["values"])
 
 
-@pytest.mark.parametrize("text", ["m_v > 60", "m_v * 2 > 2 * 60", "max_over_time(rate(m_bytes[1m])[1d:1m])"])
+@pytest.mark.parametrize(
+    "text", ["m_v > 60", "stddev(m_v)", "m_v / m_n", "m_v * 2 > 2 * 60", "max_over_time(rate(m_bytes[1m])[1d:1m])"]
+)
 def test_unknown_promql_result_is_an_error(node, text):
     assert "needs raw samples" in promql(node, text)["error"]
 

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from dsdbd.replication.transfer.file_server import tree_bytes
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
 from tests.rules.downsampling import history
@@ -68,8 +69,11 @@ def test_explain_status_late_writes_and_undrop(cluster):
     assert len(groups) == count == OLD_DAYS
     assert 0 < after == before - saved < before / 2
     assert node.status()["downsampling"] == []
+    assert "percentile" in str(node.query("EXPLAIN ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 9999d"))
 
     history.downsample(node)
+    newest = sorted(row[0] for row in node.rows("SHOW SHARDS") if row[1] == "d")[-OLD_DAYS:]
+    assert after == pytest.approx(sum(tree_bytes(node.root / f"data/d/autogen/{one}") for one in newest), rel=0.2)
     assert (
         "downsample d.autogen: 4 of 4 old shard groups, up to date" in run_cli("-host", node.address, "status").stdout
     )
@@ -196,17 +200,17 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
 @pytest.mark.slow
 def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
     (node,) = loaded(cluster, databases=["d"])
-    history.write(node, [f"sparse {'ab'[n % 2]}=1 {START + n}" for n in range(10)])
+    history.write(node, [f"sparse {'ab'[n % 2]}={2 + math.sin(n)} {START + n}" for n in range(1000)])
     history.downsample(node)
 
     def count(argument, table):
         return request("POST", node.url("/sql", db="d"), f"SELECT count({argument}) FROM {table}".encode()).json
 
-    assert count("*", "sparse")["rows"] == [[10]]
+    assert count("*", "sparse")["rows"] == [[1000]]
     node.rows("ALTER MEASUREMENT m DROP FIELD v", db="d")
     node.rows("ALTER MEASUREMENT sparse DROP FIELD b", db="d")
     assert count("*", "m")["rows"] == count("total", "m")["rows"] == [[2 * history.DAYS * 1440]]
-    assert count("a", "sparse")["rows"] == [[5]]
+    assert count("a", "sparse")["rows"] == [[500]]
     assert "after DROP FIELD" in count("*", "sparse")["error"]
 
 
@@ -237,3 +241,16 @@ def test_backfill_passes_downsampled_windows_without_matching_points(cluster, se
     node.rows(f"CREATE CONTINUOUS QUERY c ON d BEGIN SELECT {select} WHERE host = 'new' GROUP BY time(1d) END")
     node.rows("BACKFILL CONTINUOUS QUERY c ON d FROM '2024-03-29' TO '2024-04-04'")
     assert node.rows("SELECT * FROM results.o", db="d", epoch="s") == [[RAW_FROM, 3]]
+
+
+def test_group_keeps_its_files_if_the_new_files_are_larger(cluster, monkeypatch):
+    for name in ("_MAX_RATIO", "_MAX_TOTAL_RATIO"):
+        monkeypatch.setattr(f"dsdbd.query.downsampling.savings.{name}", 10**6)
+    (node,) = cluster.grow(1, settings=history.SETTINGS)
+    history.create(node)
+    history.write(node, [f"m v={math.sin(n % 1001)} {START + n}" for n in range(20_000)])
+    before = history.result(node, "SELECT v FROM m")
+    history.downsample(node, interval="15s")
+    assert history.result(node, "SELECT v FROM m") == before
+    assert node.rows("SHOW DROPPED") == []
+    history.write(node, [f"m v=1 {START}"])

@@ -110,6 +110,7 @@ def test_verification_fails_if_raw_points_arrive_meanwhile(tmp_path):
 def test_summaries_wait_for_a_flush_while_memory_is_full(tmp_path):
     async def check():
         async with Owner(tmp_path, head_shard_hard_bytes=1) as owner:
+            put(owner.store, 1, [("a", 0, {"f": 1.0})], ShardKey("d", "p", 9))
             await asyncio.sleep(2)
             summarizing = owner.step("summarize")
             await asyncio.sleep(1)
@@ -120,10 +121,10 @@ def test_summaries_wait_for_a_flush_while_memory_is_full(tmp_path):
     run_simulated(check())
 
 
-@pytest.mark.parametrize(("limit", "writes"), [(18, 3), (19, 2)])
+@pytest.mark.parametrize(("limit", "writes"), [(4, 3), (5, 2)])
 def test_small_measurements_share_a_write(tmp_path, monkeypatch, limit, writes):
-    """The summaries of each measurement have 18 values."""
-    monkeypatch.setattr("dsdbd.coordinator.downsampling.owner._BATCH_VALUES", limit)
+    """Each measurement has four values."""
+    monkeypatch.setattr("dsdbd.query.downsampling.summarize._MAX_BATCH_VALUES", 2 * limit)
 
     async def check():
         async with Owner(tmp_path) as owner:

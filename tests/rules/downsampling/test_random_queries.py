@@ -7,6 +7,8 @@ import pytest
 from tests.helpers.examples import by_profile
 from tests.rules.downsampling import history
 
+pytestmark = pytest.mark.usefixtures("eager_summaries")
+
 
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.slow
@@ -29,7 +31,7 @@ def test_aggregates_are_unchanged(cluster, size):
 
     history.downsample(*nodes)
     replaced = nodes[0].rows("SELECT sum(__summary_rows_3600s__) FROM m", db="d")[0][1]
-    assert replaced > 10_000
+    assert replaced > 2000
     # A subquery reads estimated points instead of whole summaries.
     times = f"time >= {history.START + 777}s AND time < {history.END}s"
     text = f"SELECT count(s), sum(f), sum(counter), first(f), last(i) FROM %s WHERE {times} GROUP BY time(100m), host"

@@ -20,6 +20,7 @@ from dsdbd.model.metric_storage import HISTOGRAM
 from dsdbd.replication.repair.messages import EXPORT_PATH
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.usefixtures("eager_summaries")
 DAY_S, RAW_SHARD = 86_400, 1
 VALUES = [1, 2, 3, 4]
 
@@ -37,7 +38,8 @@ def set_rule(node, due_in_s=-DAY_S):
 
 
 def values(node):
-    return [value for _, value in node.rows("SELECT v FROM m", db="d")]
+    """Return the stored values. Selecting a summary field turns the estimation of points off."""
+    return [row[1] for row in node.rows("SELECT v, __summary_rows_3600s__ FROM m", db="d")]
 
 
 def state(node):
@@ -269,9 +271,10 @@ def test_histograms_are_kept_even_if_their_marker_is_in_another_shard(cluster):
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-def test_large_summaries_are_written_in_parts_until_the_attempt_is_cancelled(cluster, is_cancelled):
+def test_large_summaries_are_written_in_parts_until_the_attempt_is_cancelled(cluster, is_cancelled, monkeypatch):
+    monkeypatch.setattr("dsdbd.query.downsampling.summarize._MAX_BATCH_VALUES", 1 << 15)
     (node,) = start(cluster, check_interval_s=1800)
-    lines = (f"large,k={k} v={-half} {half * 1800}" for k in range(400) for half in range(48))
+    lines = (f"large,k={k} v={-half * 1.5} {half * 1800}" for k in range(400) for half in range(48))
     assert node.write("\n".join(lines), db="d", precision="s").status == 204
     attempt = begin_attempt(node)
     node.on_sync = lambda fd: time.sleep(0.3 * Path(f"/proc/self/fd/{fd}").readlink().is_relative_to(node.root / "wal"))

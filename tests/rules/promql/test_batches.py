@@ -92,9 +92,9 @@ def test_downsampled_series(cluster, start):
     apis = start(3000, max_samples=12_000, settings=history.SETTINGS)
     history.write_regular(cluster.daemons[0])
     history.downsample(*cluster.daemons)
-    for query in ("sum(increase(m_total[6d]))", "avg(avg_over_time(m_v[5d]))", "max_over_time(m_v[6d:1h])"):
+    for query in ("sum(increase(m_total[6d]))", "avg(avg_over_time(m_v[5d]))", "avg_over_time(m_v[6d:1h])"):
         assert_same(apis, query, history.END * 1000)
-    for query in ("changes(m_v[6d])", "max_over_time(m_v[6d:10m])"):
+    for query in ("changes(m_v[6d])", "max_over_time(deriv(m_v[5m])[6d:10m])"):
         assert_same(apis, query, history.END * 1000, status=422)
 
 

@@ -15,6 +15,7 @@ from tests.rules.pruning import clients, data
 from tests.rules.pruning.clients import Case
 from tests.rules.pruning.statements import Statements
 
+pytestmark = pytest.mark.usefixtures("eager_summaries")
 SEED = int(os.environ.get("PRUNING_SEED", "1"))
 COUNT = int(os.environ.get("PRUNING_STATEMENTS", by_profile(quick=125, full=2000)))
 PERCENTAGES = {"select": 30, "subquery": 20, "show": 15, "promql": 15, "sql": 12, "postgresql": 8}

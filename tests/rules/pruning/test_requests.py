@@ -147,9 +147,10 @@ def test_remote_read_of_hosts_with_different_tag_keys(nodes):
 
 def test_sql_notices_summaries_that_were_copied_to_another_shard(nodes):
     fill(nodes, "copied", 1)
-    write(nodes[0], [f"cpu,host=a,core=2 value=1,{row_count_field(60 * 10**9)}=6 {START}"], "copied")
+    states = "__summary_count_float__value=6i,__summary_firstage_float__value=5i,__summary_min_float__value=0"
+    write(nodes[0], [f"cpu,host=a,core=2 value=1,{states},{row_count_field(60 * 10**9)}=6i {START + 9}"], "copied")
     nodes[0].cluster.barrier()
-    is_ok, result, _ = Case(clients.sql, "SELECT median(value) FROM cpu WHERE host = 'a'").send(nodes[0], "copied")
+    is_ok, result, _ = Case(clients.sql, "SELECT mode(value) FROM cpu WHERE host = 'a'").send(nodes[0], "copied")
     assert not is_ok
     assert "needs raw points" in str(result)
 
