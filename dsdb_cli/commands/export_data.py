@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.exporting.catalog import read_catalog
+from dsdb_cli.exporting.catalog import Policy, read_catalog
 from dsdb_cli.exporting.csv_files import CsvFiles
 from dsdb_cli.exporting.exporter import Exporter
 from dsdb_cli.exporting.line_file import LineFile
@@ -26,6 +26,7 @@ from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdb_cli.server.rewrites import RewriteWatch, SourceRewritten
+from dsdbd.model.summary_fields import intervals_in
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.text.flags import Kind
 
@@ -166,6 +167,11 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
     report.say(f"{options.target}: {written} written.")
     if not watch.marker:
         report.say("The export was not checked for concurrent rewrites and drops, which needs DSDB 0.4.0 on all nodes.")
+    if any(bound % one for one in _intervals(catalog) for bound in options.whole if MIN_TIME_NS < bound <= MAX_TIME_NS):
+        report.say(
+            "Warning: -from or -to is inside a downsampling interval. A summary cannot be divided, so it was exported "
+            "only if its last point is in the time range."
+        )
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
     for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):
@@ -176,6 +182,12 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
             "save all points."
         )
     return 1 if skipped else 0
+
+
+def _intervals(catalog: Mapping[str, Sequence[Policy]]) -> list[int]:
+    """Return the downsampling intervals of the exported measurements."""
+    measurements = (one for policies in catalog.values() for policy in policies for one in policy.measurements)
+    return intervals_in({key for one in measurements for key, _ in one.fields})
 
 
 @contextlib.contextmanager

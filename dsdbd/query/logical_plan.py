@@ -212,8 +212,9 @@ class Requirement(msgspec.Struct, frozen=True):
     Attributes:
         kind: ``values`` (every value), ``times`` (every timestamp), ``pairs`` (which values of the fields belong
             together), ``product`` (the mean of their product), ``steady`` (that they vary little), ``direction`` (where
-            they rise and fall), ``order`` (which is in the middle), ``decided`` (the result of ``condition``) or
-            ``uniform`` (the values that satisfy it).
+            they rise and fall), ``order`` (which is in the middle), ``decided`` (the result of ``condition``),
+            ``uniform`` (the values that satisfy it), ``reading`` (any single value, approximately) or ``rows`` (that
+            the fields have the same points).
         subject: The part of the query that an error names.
         selected: The fields whose values the condition selects, or None for all fields.
     """

@@ -105,6 +105,9 @@ class LatePoints(msgspec.Struct):
             collisions = await asyncio.to_thread(collisions_within, tables)
         collisions += await self._collisions(database, policy, tables, intervals, is_restore=is_restore)
         tables, dropped = await asyncio.to_thread(_without_rows, tables, collisions) if collisions else (tables, [])
+        if copies:
+            tables, crossing = await asyncio.to_thread(_within_groups, tables, policy)
+            dropped += crossing
         for shard_id, values in (await run_or_offload(count_rows(tables), _raw_values, tables, policy)).items():
             self.backfills[shard_id] = self.backfills.get(shard_id, (0, 0))[0] + values, time.monotonic()
         retained = retained_groups(self.node.metadata.state, groups)
@@ -232,6 +235,23 @@ def _without_rows(tables: list[Points], collisions: Sequence[Collision]) -> tupl
         "retention policy"
     )
     return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED)]
+
+
+def _within_groups(tables: list[Points], policy: RetentionPolicy) -> tuple[list[Points], list[DroppedPoints]]:
+    """Remove the summaries that start before their shard group, because queries of that time would not find them."""
+    starts = np.array([group.start_ns for group in policy.shard_groups])
+    masks = [first_times(one) >= starts[group_positions(one.time_ns, policy.shard_groups)] for one in tables]
+    for table, mask in zip(tables, masks, strict=True):
+        if not mask.all():
+            row, (remaining, count) = int(mask.argmin()), filter_rows(tables, masks)
+            first, last = (format_rfc3339nano(int(times[row])) for times in (first_times(table), table.time_ns))
+            reason = (
+                f"the summary of series {table.series[table.series_index[row]].decode()} from {first} to {last} "
+                "crosses the boundary between two shard groups; use a new retention policy whose shard duration is a "
+                "multiple of the downsampling interval"
+            )
+            return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED)]
+    return tables, []
 
 
 def _rows_in(tables: Sequence[Points], groups: Sequence[ShardGroup]) -> list[Points]:

@@ -21,11 +21,11 @@ _POINTS_PER_CUT = 60
 """Optional cuts are made if there are at most two, or if they leave this many points per stretch on average."""
 _POINTS_PER_TRANSITION = 8
 """A number is a state if it keeps its value for this many points on average."""
-_MAX_STATE_RANGE = 8
-"""Whole numbers that differ by at most this much are also a state."""
+_MAX_CODES = 9
+"""A whole number with at most this many distinct values is also a state."""
 _SHORT_GAP, _LONG_GAP = 1.5, 8
 """The multiples of the mean spacing from which a gap is an optional cut and a required cut."""
-_JUMP = 15
+_JUMP = 12
 """The multiple of the mean change from which a change is a spike or a new level."""
 _MAX_DISPLACEMENT, _MAX_AREA_ERROR = 0.15, 0.03
 """How far even spacing may move a point, relative to the stretch, and how much it may change the area."""
@@ -113,7 +113,9 @@ def divide(cells: Stretches, time_ns: Int64s, fields: dict[str, Column]) -> tupl
             values = column.values.astype(np.float64, copy=False)
             required |= _resets(cells, values) & ~is_state
             signs |= cells.if_few(cells.changes(np.sign(values)) & ~is_state)
-            jumps |= cells.if_few(_jumps(cells, values) & ~is_state)
+            if (own := _jumps(cells, values) & ~is_state).any():
+                required |= own & cells.each(_have_two_levels(cells, values))
+                jumps |= cells.if_few(own)
     found = cells.cut(required | cells.if_few(transitions) | cells.if_few(signs) | cells.if_few(jumps))
     # The state ``steps`` preserves the time of a transition only if the points are evenly spaced.
     return found.cut(transitions & found.each(found.high(found.gaps(time_ns) != 1))), states
@@ -122,7 +124,10 @@ def divide(cells: Stretches, time_ns: Int64s, fields: dict[str, Column]) -> tupl
 def _are_states(cells: Stretches, values: Any, changes: Bools) -> Any:
     low, high = cells.low(values), cells.high(values)
     has_two_values = cells.low((values == cells.each(low)) | (values == cells.each(high)))
-    is_code = (high - low.astype(np.float64) <= _MAX_STATE_RANGE) & cells.low(values == np.rint(values))
+    is_code = cells.low(values == np.rint(values))
+    for _ in range(_MAX_CODES - 1) if is_code.any() else ():
+        low = cells.low(np.where(values > cells.each(low), values, cells.each(high)))
+    is_code &= low == high
     return has_two_values | is_code | (cells.total(changes) * _POINTS_PER_TRANSITION <= cells.counts)
 
 
@@ -137,6 +142,12 @@ def _resets(cells: Stretches, values: Any) -> Any:
 def _jumps(cells: Stretches, values: Any) -> Any:
     changes = np.where(cells.is_start, 0, np.abs(np.diff(values, prepend=0)))
     return changes > cells.each(np.maximum(_JUMP * cells.mean(changes), (cells.high(values) - cells.low(values)) / 4))
+
+
+def _have_two_levels(cells: Stretches, values: Any) -> Any:
+    """Return a mask of the stretches in which both halves of the range hold at least a tenth of the values."""
+    share = cells.mean(values > cells.each(cells.low(values) + cells.high(values)) / 2)
+    return np.abs(share - 0.5) <= 0.4
 
 
 def are_describable(stretches: Stretches, time_ns: Int64s, numbers: dict[str, Column]) -> Any:

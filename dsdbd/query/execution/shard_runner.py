@@ -126,7 +126,7 @@ def review_summaries(
     for name, interval_ns, scan, reader in _summary_scans(plan, _measurements(plan, source), readers, kind):
         if cancelled():
             raise QueryCancelled("query interrupted")
-        if (scan.may_fail or not warning) and scan.review(reader) and not warning:
+        if scan.review(reader, is_estimate=bool(warning)) and not warning:
             interval = format_duration(interval_ns)
             effect = f"where the result is an estimate; for exact results, aggregate by multiples of {interval} in UTC"
             if is_copy(plan):

@@ -13,11 +13,12 @@ from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.summaries import has_summaries
 from dsdbd.model.summary_fields import interval_of, intervals_in
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.scan import ScannedRows, row_limit
 from dsdbd.query.execution.whole_summaries import EXACT_FUNCTIONS, Reduced, reduce_whole
 from dsdbd.query.functions.aggregates import returns_point
-from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, SelectPlan, Shape, predicate_from_wire
+from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, Requirement, SelectPlan, Shape, predicate_from_wire
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.plan.subquery_scope import read_range
 from dsdbd.query.shard_reader import ShardReader
@@ -69,11 +70,15 @@ class SummaryScan:
         needs_only_last = functions == {"last"} if self._is_aggregate else self._uses_whole and not is_copy(plan)
         self._bounds = {high + 1 for _, high in ranges} | {low for low, _ in ranges if not needs_only_last}
         """The timestamps before which a summary must be divided."""
-        is_combined = self._demands.combines_rows and not self._is_aggregate and not self._uses_whole
+        is_reading = functions <= {"first", "last"} and bool(functions or needs_only_last) and not plan.interval_ns
+        ends = {"first": self._times[0], "last": self._times[1] + 1}
+        self._readings = [ends[one] for one in functions or ["last"]] if is_reading and self._fields else []
+        """The time bounds at which the plan selects a single point."""
+        is_related = self._demands.combines_rows or any(len(one.fields) > 1 for one in self._demands.requirements)
+        is_combined = is_related and not self._is_aggregate and not self._uses_whole
         is_joined = (every_row or len(self._fields) > 1) and (bool(measurement.filter_fields) or is_combined)
         self._joins_fields = is_joined and not is_copy(plan)
-        self.may_fail = bool(self._demands.requirements or measurement.filter_fields) or is_joined
-        """Whether ``review`` can raise NeedsRawPoints."""
+        self._checks_all = bool(self._demands.requirements or measurement.filter_fields) or is_joined
         self._grouped: tuple[SeriesSet, Any, Any] | None = None
 
     def _with_output(self, call: CallPlan, called: set[str]) -> CallPlan:
@@ -93,7 +98,7 @@ class SummaryScan:
 
     def reduce(self, reader: ShardReader) -> Iterator[Reduced]:
         """Yield the partial results of a plan with aggregates."""
-        if self._plan.demands is None and self.may_fail:
+        if self._plan.demands is None and self._checks_all:
             self.review(reader)  # The coordinator has not requested a review.
         for rows, is_whole in self._read(reader):
             if is_whole:
@@ -103,12 +108,16 @@ class SummaryScan:
             else:
                 yield aggregate_rows(self._estimating, rows, self._times)
 
-    def review(self, reader: ShardReader) -> bool:
-        """Return True if the result is an estimate. Raises NeedsRawPoints if the estimate would be misleading."""
-        is_estimate = False
-        if not self.may_fail and self._is_exact and self._is_aligned(reader):
-            return False
-        for stored in self._scan(reader, ALL_STATES if self.may_fail else (), None):
+    def review(self, reader: ShardReader, *, is_estimate: bool = False) -> bool:
+        """Return True if the result is an estimate, which ``is_estimate`` states for the readers so far.
+
+        Raises NeedsRawPoints if the estimate would be misleading.
+        """
+        for bound_ns in self._readings:
+            self._check_reading(reader, bound_ns)
+        if not self._checks_all and (is_estimate or (self._is_exact and self._is_aligned(reader))):
+            return is_estimate
+        for stored in self._scan(reader, ALL_STATES if self._checks_all else (), None):
             if self._joins_fields:
                 self._require_same_points(stored)
             is_summary = row_ages(stored) > 0
@@ -117,9 +126,18 @@ class SummaryScan:
             chunk, is_whole = found
             check_requirements(self._demands.requirements, chunk, self._summaries(chunk), self._rows(chunk).matches)
             is_estimate = is_estimate or not (self._is_exact and is_whole.all())
-            if is_estimate and not self.may_fail:
+            if is_estimate and not self._checks_all:
                 break
         return is_estimate
+
+    def _check_reading(self, reader: ShardReader, bound_ns: int) -> None:
+        if reader.between(bound_ns - 1, bound_ns) is None or bound_ns > MAX_TIME_NS:
+            return
+        for chunk in self._scan(reader, ALL_STATES, None, (bound_ns, bound_ns)):
+            if (is_divided := chunk.time_ns - row_ages(chunk) < bound_ns).any():
+                divided = chunk.where(is_divided)
+                reading = Requirement("reading", sorted(self._fields), "a single reading of a field that fluctuates")
+                check_requirements([reading], divided, self._summaries(divided))
 
     def _read(self, reader: ShardReader) -> Iterator[tuple[ScannedRows, bool]]:
         """Yield the rows that pass the filter, and whether they are whole summaries instead of points."""
@@ -145,14 +163,16 @@ class SummaryScan:
             if plan.counts_rows:
                 self._require_same_points(chunk.where(~is_whole))
 
-    def _scan(self, reader: ShardReader, states: Sequence[str], edge: Edge | None) -> Iterator[ScanChunk]:
+    def _scan(
+        self, reader: ShardReader, states: Sequence[str], edge: Edge | None, times: tuple[int, int] | None = None
+    ) -> Iterator[ScanChunk]:
         # A row that has only a row count would use up the limit.
         counters = [] if edge is not None and not self._every_row else filter(interval_of, self._stored)
         request = ScanRequest(
             measurement=self._measurement.name,
             predicate=predicate_from_wire(self._measurement.predicate),
-            min_ns=self._times[0],
-            max_ns=self._times[1],
+            min_ns=(times or self._times)[0],
+            max_ns=(times or self._times)[1],
             fields=sorted({*self._row_fields, *counters, *state_fields(self._stored, self._fields, states)}),
             edge=edge,
         )

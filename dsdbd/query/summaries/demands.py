@@ -116,6 +116,8 @@ class DemandBuilder:
     def operate(self, name: str, *operands: Value) -> Value:
         """Apply an InfluxQL operator or a scalar function. Pass the result of a comparison to ``select``."""
         found, exprs = Value.of_all(operands), [one.expr for one in operands]
+        if len(found.fields) > 1 and not found.origin:
+            self.require("rows", found, "an expression with several fields")
         if name in ("*", "/") and all(one.fields for one in operands) and found.origin != "change":
             self.require("product", found, "a product or ratio of fields that both vary widely")
         if name == "/" and len(operands[-1].fields) == 1 and found.origin not in ("change", "series"):

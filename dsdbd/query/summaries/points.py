@@ -49,8 +49,9 @@ def estimate_points(
         min(_POINTS_AT_ONCE, _VALUES_AT_ONCE // (len(outputs) + 1)),
     )
     spacings = [one for key, one in chunk.fields.items() if key.startswith(f"{PREFIX}spacing_")]
+    units_ns: tuple[int, ...] = _TIME_UNITS_NS
     if any(shape.area for _, shape in outputs.values()):
-        spacings = []  # The state ``area`` refers to evenly spaced points.
+        spacings, units_ns = [], (1,)  # The state ``area`` refers to evenly spaced points.
     for counts, ages, members in _aligned_fields(chunk, fields, every_row=every_row):
         if ((counts > MAX_QUERY_ROWS) | (counts - 1 > ages)).any():
             raise invalid_summary()
@@ -58,7 +59,7 @@ def estimate_points(
         for rows in np.split(chosen, run_starts(np.cumsum(counts[chosen]) // step)[1:]) if len(chosen) else ():
             sizes = counts[rows]
             query_memory.reserve(int(sizes.max()) * _BYTES_PER_POINT)
-            time_ns = _timestamps(chunk.time_ns[rows], ages[rows], sizes)
+            time_ns = _timestamps(chunk.time_ns[rows], ages[rows], sizes, units_ns)
             for spacing in spacings:
                 _restore_spacing(time_ns, sizes, spacing.take(rows))
             columns = {
@@ -90,11 +91,11 @@ def _aligned_fields(
         counts, left = np.zeros_like(counts), {name: mask & ~members[name] for name, mask in left.items()}
 
 
-def _timestamps(last_ns: Int64s, ages: Int64s, counts: Int64s) -> Any:
+def _timestamps(last_ns: Int64s, ages: Int64s, counts: Int64s, units_ns: tuple[int, ...]) -> Any:
     """Return evenly spaced timestamps, with the precision of the first and the last timestamp."""
     steps = np.maximum(counts - 1, 1)
-    fits = [(ages % one == 0) & ((ages % steps != 0) & (ages // one >= steps)) for one in _TIME_UNITS_NS]
-    unit = np.select(fits, _TIME_UNITS_NS, 1)
+    fits = [(ages % one == 0) & ((ages % steps != 0) & (ages // one >= steps)) for one in units_ns]
+    unit = np.select(fits, units_ns, 1)
     spacing, rest = np.divmod(ages // unit, steps)
     to_last = np.repeat(np.cumsum(counts) - 1, counts) - np.arange(counts.sum())
     time_ns = np.repeat(last_ns, counts) - to_last * np.repeat(spacing * unit, counts)

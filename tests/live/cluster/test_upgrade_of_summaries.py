@@ -96,6 +96,8 @@ def test_results_are_unchanged(cluster, tmp_path, version):
     assert nodes[0].rows(text, db="d")[0][1:] == [5, 2, "0"]
     for condition in ("b = 1", "s = '3'"):
         assert "needs raw points" in str(nodes[0].query(f"SELECT sum(a) FROM sparse WHERE {condition}", db="d"))
+    nodes[0].rows("ALTER MEASUREMENT sparse DROP FIELD a; ALTER MEASUREMENT sparse DROP FIELD s", db="d")
+    assert "needs raw points" in str(nodes[0].get("/sql", db="d", q="SELECT count(*) FROM sparse").json)
 
     nodes[0].rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
     history.wait_finished(*nodes)

@@ -26,7 +26,7 @@ def measurements(rng, size):
         "solar": np.maximum(day, 0) * (4000 + 200 * noise),
         "grid": 300 * day + 200 * noise + 100,
         "signed": rng.integers(-500, 1000, size) * (rng.random(size) < 0.8),
-        "fridge": 5 + 90 * (np.arange(size) % 170 < 60) + rng.random(size),
+        "fridge": 5 + 90 * (np.arange(size) % 84 < 30) + rng.random(size),
         "glitch": np.where(rng.random(size) < 0.0005, 65535, 20 + noise),
         "counter": counter + 2**62,
         "slow": (rng.random(size) < 0.4).cumsum(),
@@ -43,7 +43,7 @@ def states(rng, size):
         "text": np.array(["", "on", "é"])[phase % 3],
         "flag": phase % 4 == 1,
         "setpoint": rng.random(size)[(rng.random(size) < 0.03).cumsum()],
-        "code": rng.integers(0, 4, size),
+        "code": rng.choice([0, 1, 2, 404], size),
     }
 
 

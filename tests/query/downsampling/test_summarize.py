@@ -73,7 +73,7 @@ def test_states_match_plain_python(store):
 @pytest.mark.parametrize("name", VALUES)
 def test_estimated_points_have_the_aggregates_of_each_interval(store, times, name):
     raw, reader = VALUES[name].reshape(-1, 360), downsampled(store, times, v=VALUES[name])
-    assert row_count(reader) < SIZE / 25
+    assert row_count(reader) < SIZE / 15
     for shape in (PLAIN, Shape(variance=True), Shape(peaks=True, variance=True, bucket_ns=70 * SECOND)):
         found_times, found = estimated(reader, shape)
         found = found.reshape(raw.shape)
@@ -122,6 +122,12 @@ def test_states_keep_every_transition_with_its_time(store, times, name):
     assert found.tolist() == raw.tolist()
     assert (found_times == times)[1:][raw[1:] != raw[:-1]].all()
     assert times is JITTERED or row_count(reader) < SIZE / 50
+
+
+def test_area_of_irregular_points_is_exact(store):
+    times = np.random.default_rng(6).integers(3, 18, SIZE).cumsum() * SECOND
+    found_times, found = estimated(downsampled(store, times, v=VALUES["grid"]), Shape(area=True))
+    assert np.trapezoid(found, found_times) == pytest.approx(np.trapezoid(VALUES["grid"], times), rel=1e-8)
 
 
 def test_outages_stay_empty(store):

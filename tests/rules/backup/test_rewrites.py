@@ -379,11 +379,10 @@ def test_backup_copies_rewritten_shards_again(source, statement):
 @pytest.mark.parametrize("statement", [DOWNSAMPLE, DROP_POLICY, DROP_SHARD])
 def test_backup_completes_from_shards_that_are_kept_for_undrop(source, statement):
     source.write(1)
-    before, fields = source.points(), "*, __summary_rows_3600s__"
-    stored = source.points(fields=fields)
+    before, groups = source.points(), source.node.rows("SHOW SHARDS")
     source.back_up_during([statement])
     assert source.restored() == before
-    assert source.points(fields=fields) != stored
+    assert not {row[0] for row in groups} <= {row[0] for row in source.node.rows("SHOW SHARDS")}
 
 
 def test_backup_copies_the_summaries_if_the_raw_points_are_gone(cluster, tmp_path):

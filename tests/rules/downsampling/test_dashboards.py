@@ -75,6 +75,7 @@ def both(node, text):
             )
         ),
         f"SELECT stddev(v), last(v), median(code) FROM m WHERE {RANGE} GROUP BY time(5m), host fill(0)",
+        f"SELECT last(bytes), last(code) FROM m WHERE {RANGE} GROUP BY host",
         f"SELECT mean(v), sum(v), count(v) FROM m WHERE {MINUTES}",
         f"SELECT v, n, code FROM m WHERE {RANGE} GROUP BY host",
         f"SELECT v, code FROM m WHERE time >= {FIRST + 600}s GROUP BY host LIMIT 500",
@@ -142,6 +143,9 @@ def test_states_signs_and_totals_are_unchanged(node, text):
         "SELECT count(x) FROM (SELECT v * 2 AS x FROM m) WHERE x > 120 AND %s",
         "SELECT mean(x) FROM (SELECT grid * n AS x FROM m) WHERE %s",
         "SELECT mean(v) / mean(n) FROM m WHERE %s GROUP BY time(20s)",
+        "SELECT last(v) FROM m WHERE %s",
+        "SELECT first(v) FROM m WHERE %s",
+        "SELECT v FROM m WHERE %s ORDER BY time DESC LIMIT 1",
         "SELECT min(grid) FROM m WHERE grid > 0 AND %s",
         "SELECT mean(x) FROM (SELECT pow(grid, 2) AS x FROM m) WHERE %s",
         "SELECT max(x) FROM (SELECT v + n AS x FROM m) WHERE %s",

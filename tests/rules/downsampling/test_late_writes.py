@@ -137,7 +137,7 @@ def test_write_that_downsampling_overtakes_is_retryable_and_leaves_no_hint(clust
 def test_copies_are_repeatable_and_protected_in_raw_groups(cluster):
     first, second = loaded(cluster, 2)
     history.downsample(first, second, interval="2h")
-    first.rows("CREATE DATABASE copy WITH REPLICATION 1 SHARD DURATION 1h")
+    first.rows("CREATE DATABASE copy WITH REPLICATION 1 SHARD DURATION 4h")
     history.write(first, [f"m,host=a v=99 {START + 5}"], "copy")
     copy = "SELECT * INTO copy..m FROM m GROUP BY *"
     error = result(first, copy)["error"]

@@ -198,7 +198,7 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
 
 
 @pytest.mark.slow
-def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
+def test_row_count_after_dropping_a_field_is_exact(cluster):
     (node,) = loaded(cluster, databases=["d"])
     history.write(node, [f"sparse {'ab'[n % 2]}={2 + math.sin(n)} {START + n}" for n in range(1000)])
     history.downsample(node)
@@ -211,7 +211,7 @@ def test_row_count_after_dropping_a_field_is_exact_or_an_error(cluster):
     node.rows("ALTER MEASUREMENT sparse DROP FIELD b", db="d")
     assert count("*", "m")["rows"] == count("total", "m")["rows"] == [[2 * history.DAYS * 1440]]
     assert count("a", "sparse")["rows"] == [[500]]
-    assert "after DROP FIELD" in count("*", "sparse")["error"]
+    assert count("*", "sparse")["rows"] == [[500]]
 
 
 def test_undrop_never_merges_summaries_with_raw_points(cluster):
@@ -254,3 +254,10 @@ def test_group_keeps_its_files_if_the_new_files_are_larger(cluster, monkeypatch)
     assert history.result(node, "SELECT v FROM m") == before
     assert node.rows("SHOW DROPPED") == []
     history.write(node, [f"m v=1 {START}"])
+
+
+def test_expression_with_a_field_that_was_added_later_is_an_error(cluster):
+    (node,) = loaded(cluster, databases=["d"])
+    history.downsample(node)
+    history.write(node, [f"m,host=a x=1 {second}" for second in range(START, START + 86_400, 60)])
+    assert "missing from some points" in history.result(node, "SELECT x + v FROM m")["error"]

@@ -187,6 +187,20 @@ def test_select_into_copies_whole_summaries_or_fails(node):
     assert "downsampled time range" in result(node, "SELECT * INTO copied..m FROM m GROUP BY *", "raw")["error"]
 
 
+def test_summary_is_not_stored_across_shard_groups(node):
+    node.rows("CREATE DATABASE uneven WITH SHARD DURATION 90m")
+    found = result(node, f"SELECT * INTO uneven..m FROM m WHERE time < {START + 3 * HOUR}s GROUP BY *")
+    assert "crosses the boundary between two shard groups" in found["error"]
+
+
+@pytest.mark.parametrize("minute", ["00", "30"])
+def test_export_warns_if_a_bound_divides_an_interval(node, tmp_path, minute):
+    done = run_cli(
+        "export", "-host", node.address, "-database", "d", "-to", f"2024-03-29T01:{minute}:00Z", tmp_path / "x"
+    )
+    assert (done.returncode, "cannot be divided" in done.stdout + done.stderr) == (0, minute == "30")
+
+
 @pytest.mark.parametrize("form", ["parquet", "csv", "lines"])
 @pytest.mark.slow
 def test_export_and_import_keep_the_aggregates(node, cluster, tmp_path, form):
