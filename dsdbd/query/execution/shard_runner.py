@@ -93,6 +93,8 @@ def _add_summarized(
     """Add the measurements that have downsampling summaries to ``collected``, and return the remaining measurements."""
     plan, summarized = collected.plan, set()
     for name, _, scan, reader in _summary_scans(plan, measurements, readers, "aggregates" if every_row else "select"):
+        if cancelled():
+            raise QueryCancelled("query interrupted")
         summarized.add(name)
         tables = ((None, [raw_point_table(plan, rows, all_rows=False)]) for rows in scan.rows(reader))
         for states, points in scan.reduce(reader) if plan.calls or every_row else tables:
