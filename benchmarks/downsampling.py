@@ -21,6 +21,7 @@ _DAYS = 364
 _RESTARTS = 3
 _END_S = _START_S + _DAYS * _DAY_S
 _CHART = f"SELECT mean(value) FROM sensor WHERE time >= {_START_S}s AND time < {_END_S}s GROUP BY time(1d), id"
+_WEEK = _CHART.replace(str(_END_S), str(_START_S + 7 * _DAY_S)).replace("1d", "10m")
 
 
 def _load(node: Daemon, series: int, step: float) -> None:
@@ -37,24 +38,24 @@ def _load(node: Daemon, series: int, step: float) -> None:
                 raise RuntimeError(response.body)
 
 
-def _measure(node: Daemon) -> tuple[int, float, float, list[float]]:
-    """Return the bytes on disk, the seconds for the first and for a repeated chart, and the chart's values."""
-    first_s, repeated_s = [], []
+def _measure(node: Daemon) -> tuple[int, float, float, list[float], float]:
+    """Return the bytes, the seconds for a first and a repeated chart, its values, and the seconds for ``_WEEK``."""
+    first_s, repeated_s, week_s = [], [], []
     for _ in range(_RESTARTS):
         node.stop()
         for snapshot in node.root.rglob(LIST_FILE):
             snapshot.unlink()
         node.start()
         time.sleep(3)  # The node opens its shards in the background.
-        for times in (first_s, repeated_s):
+        for times, text in ((first_s, _CHART), (week_s, _WEEK), (repeated_s, _CHART)):
             started_s = time.perf_counter()
-            response = node.get("/query", q=_CHART, db="d", epoch="s", timeout_s=120)
+            response = node.get("/query", q=text, db="d", epoch="s", timeout_s=120)
             times.append(time.perf_counter() - started_s)
     live = {str(row[0]) for row in node.rows("SHOW SHARDS") if row[1] == "d"}
     shards = [one for one in (node.root / "data/d/autogen").iterdir() if one.name in live]
     size_bytes = sum(file.stat().st_size for shard in shards for file in shard.rglob("*") if file.is_file())
     values = [row[1] for series in response.json["results"][0]["series"] for row in series["values"]]
-    return size_bytes, statistics.median(first_s), statistics.median(repeated_s), values
+    return size_bytes, statistics.median(first_s), statistics.median(repeated_s), values, statistics.median(week_s)
 
 
 def _run(node: Daemon, series: int, step: float) -> None:
@@ -70,7 +71,11 @@ def _run(node: Daemon, series: int, step: float) -> None:
     found = _measure(node)
     np.testing.assert_allclose(found[3], raw[3], rtol=1e-9)
     print_line(f"bytes: {raw[0]:,} raw, {found[0]:,} downsampled ({found[0] / raw[0]:.1%}), {estimate:,} estimated")
-    for name, before_s, after_s in (("uncached", raw[1], found[1]), ("repeated", raw[2], found[2])):
+    for name, before_s, after_s in (
+        ("uncached", raw[1], found[1]),
+        ("repeated", raw[2], found[2]),
+        ("week", raw[4], found[4]),
+    ):
         print_line(
             f"{name}: {before_s * 1e3:.0f} ms raw, {after_s * 1e3:.0f} ms downsampled ({before_s / after_s:.1f}x)"
         )

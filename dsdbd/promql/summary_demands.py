@@ -59,8 +59,10 @@ def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: V
     if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
         return value
     if (other := _constant(node.right if operand is node.left else node.left)) is None:
-        if operand is node.right:
-            builder.operate(node.operator, Value(), value)
+        # Owners read each selector separately, so one factor of a product must be steady by itself.
+        is_factor = node.operator == "*" and operand is (node.left if node.many == "right" else node.right)
+        if (is_factor or (node.operator == "/" and operand is node.right)) and value.origin not in ("change", "series"):
+            builder.require("steady", value, "multiplying or dividing by a series that varies widely")
         return value._replace(origin=value.origin or "series")
     operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
     result = builder.operate("=" if node.operator == "==" else node.operator, *operands)

@@ -12,7 +12,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.summaries import has_summaries
-from dsdbd.model.summary_fields import interval_of, intervals_in
+from dsdbd.model.summary_fields import interval_of, intervals_in, may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.scan import ScannedRows, row_limit
@@ -113,6 +113,8 @@ class SummaryScan:
 
         Raises NeedsRawPoints if the estimate would be misleading.
         """
+        if not may_have_summaries(reader.summary(self._measurement.name).fields):
+            return is_estimate
         for bound_ns in self._readings:
             self._check_reading(reader, bound_ns)
         if not self._checks_all and (is_estimate or (self._is_exact and self._is_aligned(reader))):
@@ -134,7 +136,11 @@ class SummaryScan:
         if reader.between(bound_ns - 1, bound_ns) is None or bound_ns > MAX_TIME_NS:
             return
         for chunk in self._scan(reader, ALL_STATES, None, (bound_ns, bound_ns)):
-            if (is_divided := chunk.time_ns - row_ages(chunk) < bound_ns).any():
+            ages = row_ages(chunk)
+            before_ns, spacing_ns = bound_ns - (chunk.time_ns - ages), ages // np.maximum(row_counts(chunk) - 1, 1)
+            # If the time range has only the first or the last point of a summary, that point is real.
+            inside_ns = ages - before_ns + 1 if bound_ns == self._times[0] else before_ns
+            if (is_divided := (before_ns > 0) & (inside_ns > spacing_ns)).any():
                 divided = chunk.where(is_divided)
                 reading = Requirement("reading", sorted(self._fields), "a single reading of a field that fluctuates")
                 check_requirements([reading], divided, self._summaries(divided))

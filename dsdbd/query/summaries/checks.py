@@ -26,7 +26,7 @@ FAILING_QUERIES = (
 """The warning of EXPLAIN, which lists what ``check_requirements`` rejects."""
 _MAX_ERROR = 0.05
 _ADVICE = {
-    "reading": "use the mean, or a time bound that is a multiple of the downsampling interval",
+    "reading": "use the mean, or time >= and time <= with multiples of the downsampling interval",
     "times": "round the timestamps to buckets that are longer than the distance between the points",
     "decided": "compare with 0 or with a limit outside the range of the values",
     "direction": "use time buckets that are multiples of the downsampling interval",

@@ -122,6 +122,7 @@ def test_exact_result_has_no_warning(node, text):
 @pytest.mark.parametrize(
     "text",
     [
+        f"SELECT first(v), last(v) FROM m WHERE time >= {FIRST + HOUR - 15}s AND time <= {FIRST + DAY}s GROUP BY host",
         f"SELECT text, flag, code FROM m WHERE {RANGE} GROUP BY host",
         f"SELECT count(code), mode(text) FROM m WHERE code = 2 AND {RANGE} GROUP BY time(10m)",
         f"SELECT count(grid), sum(grid), min(grid) FROM m WHERE grid <= 0 AND {HOURS} GROUP BY time(1h)",
@@ -247,7 +248,15 @@ def test_promql_chart_keeps_its_level_and_its_gaps(node, text):
 
 
 @pytest.mark.parametrize(
-    "text", ["m_v > 60", "stddev(m_v)", "m_v / m_n", "m_v * 2 > 2 * 60", "max_over_time(rate(m_bytes[1m])[1d:1m])"]
+    "text",
+    [
+        "m_v > 60",
+        "stddev(m_v)",
+        "m_v / m_n",
+        "m_grid * m_n",
+        "m_v * 2 > 2 * 60",
+        "max_over_time(rate(m_bytes[1m])[1d:1m])",
+    ],
 )
 def test_unknown_promql_result_is_an_error(node, text):
     assert "needs raw samples" in promql(node, text)["error"]
