@@ -235,6 +235,7 @@ class Demands(msgspec.Struct, frozen=True):
         combines_rows: True if the rows are aggregated.
         reads_last_points: True if the stored row of a summary gives the same result as all of its points.
         zones: The time zones in which SQL combines the plan's buckets into multiples of ``bucket_ns``.
+        used_series: A tag predicate. The query discards the rows of all other series.
     """
 
     requirements: list[Requirement] = []
@@ -243,6 +244,7 @@ class Demands(msgspec.Struct, frozen=True):
     reads_last_points: bool = False
     bucket_ns: int = 0
     zones: list[str] = []
+    used_series: list[Any] = []
 
 
 class SelectPlan(msgspec.Struct, frozen=True):

@@ -124,8 +124,12 @@ def review_summaries(
 
     Raises NeedsRawPoints if they would be misleading, and QueryCancelled.
     """
-    warning = ""
-    for name, interval_ns, scan, reader in _summary_scans(plan, _measurements(plan, source), readers, kind):
+    warning, measurements = "", _measurements(plan, source)
+    if plan.demands is not None and plan.demands.used_series:
+        measurements = [
+            replace(one, predicate=["and", one.predicate, plan.demands.used_series]) for one in measurements
+        ]
+    for name, interval_ns, scan, reader in _summary_scans(plan, measurements, readers, kind):
         if cancelled():
             raise QueryCancelled("query interrupted")
         if scan.review(reader, is_estimate=bool(warning)) and not warning:

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from dsdbd.query.logical_plan import Demands, Lit
+from dsdbd.query.logical_plan import Demands, Lit, predicate_to_wire
 from dsdbd.query.summaries.demands import DemandBuilder, Value
 from dsdbd.query.time_zones import SECOND_NS
 from dsdbd.sql.pushdown.table_select import Node, literal
+from dsdbd.sql.pushdown.tag_patterns import tag_patterns
 from dsdbd.sql.pushdown.time_steps import time_step
 from dsdbd.sql.statements.statement import folded, nodes
 from dsdbd.sql.worker.aggregate_calls import reads_last_points
@@ -65,7 +66,8 @@ def summary_demands(
     tags = {folded(one.name) for table in bound.tables for one in table.columns if one.role.role == "tag"}
     demands = analysis.builder.demands()
     is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
-    return replace(demands, reads_last_points=is_last)
+    used = tag_patterns(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
+    return replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])
 
 
 def _expressions(tree: Any) -> Iterator[Node]:
