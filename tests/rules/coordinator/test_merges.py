@@ -117,8 +117,8 @@ def test_summaries_merge_unless_their_spans_collide(nodes, series, rename):
 
 
 @FORMS
-def test_imported_summary_collides_with_a_point_of_an_earlier_group(nodes, series, rename):
-    create(nodes, "d", "SHARD DURATION 1h")
+def test_imported_summary_collides_with_a_point_in_its_span(nodes, series, rename):
+    create(nodes, "d", "SHARD DURATION 2h")
     states = f"__summary_count_float__v=2i,__summary_firstage_float__v={5000 * 10**9}i,__summary_rows_86400s__=2i"
     history.write(nodes[0], [f"{series('a')} v=1,{states} 5010", f"{series('b')} v=1 10", f"{series('c')} v=1 9"])
     for old, new in ("ab", "ba"):
