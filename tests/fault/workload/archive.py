@@ -26,9 +26,10 @@ _POINTS = 5400
 _STEP_MS = 500
 _VALUES = [number / 2**30 for number in random.Random(0).sample(range(2**30, 2**33), _POINTS)]
 """Values that are dense and noisy enough to be summarized, and whose sum is exact in any order."""
-_BATCHES_PER_GROUP = 8
+_BATCHES_PER_GROUP = 4
 _SETTLE_S = 180.0
-_AIM_S = 12.0
+_AIM_S = 45.0
+_TARGETS = ("downsampling", "downsampling", "downsampling", "schema changes")
 _CHANGES = (
     "RENAME FIELD v TO v{n}",
     "RENAME TAG k VALUE 'x' TO 'x{n}'",
@@ -51,7 +52,8 @@ class Archive:
         self._threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in self._activities()]
 
     def _activities(self):
-        return (self._write, 0.5), (self._write_again, 2.0), (self._read, 0.5), (self._change, 4.0)
+        """Return each action with its pause. Writes and changes cancel attempts, so they must leave time for one."""
+        return (self._write, 1.5), (self._write_again, 6.0), (self._read, 1.0), (self._change, 15.0)
 
     def start(self) -> None:
         self._cluster.execute(f"CREATE DATABASE {self._database} WITH REPLICATION 3 SHARD DURATION 1h")
@@ -64,12 +66,12 @@ class Archive:
     def aimed(self, faults: Iterator[Fault]) -> Iterator[Fault]:
         """Delay each fault until downsampling or a schema change is running. Neither starts while a node is down."""
         for fault in faults:
-            deadline_s, target = time.monotonic() + _AIM_S, self._rng.choice(("downsampling", "schema changes"))
+            deadline_s, target = time.monotonic() + _AIM_S, self._rng.choice(_TARGETS)
             self._altering.clear()
             while not (is_running := self._is_running(target)) and time.monotonic() < deadline_s:
                 time.sleep(0.01)
             self._counts[f"faults aimed at {target}"] += is_running
-            yield dataclasses.replace(fault, pause_s=self._rng.uniform(0, 0.3), with_next=False)
+            yield dataclasses.replace(fault, pause_s=self._rng.uniform(0, self._rng.choice((0.3, 6))), with_next=False)
 
     def _is_running(self, target: str) -> bool:
         if target != "downsampling":
