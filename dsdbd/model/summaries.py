@@ -42,6 +42,8 @@ STATES: Mapping[FieldType, tuple[str, ...]] = {
     FieldType.FLOAT: _OF_FLOATS,
     FieldType.INTEGER: (*_OF_FLOATS, "wraps"),
 }
+MAX_EXACT_SUM = 2.0**52
+"""The limit on the range of a summary's integers times their number, below which floats compute their sum exactly."""
 _WRAP = 2.0**64
 
 

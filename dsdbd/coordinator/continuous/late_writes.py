@@ -21,7 +21,7 @@ import structlog
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.continuous.definition import QueryKey, definitions
 from dsdbd.coordinator.continuous.lateness import LatenessDetector, LatePoints, horizon_start
-from dsdbd.coordinator.continuous.missed_windows import MissedWindows
+from dsdbd.coordinator.continuous.missed_windows import MissedWindows, save_starts
 from dsdbd.coordinator.continuous.time_ranges import Range, cover
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
@@ -29,7 +29,6 @@ from dsdbd.meta.state import lookups
 from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.model.samples import Samples
 from dsdbd.model.timestamps import MAX_TIME_NS
-from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -207,11 +206,4 @@ class LateWrites:
         # A crash leaves the previous file, which covers every confirmed write. After an error, writes continue, and the
         # next checkpoint retries.
         self._saved_bounds = bounds
-        try:
-            durable_files.write_atomic(self._path, msgspec.json.encode(list(bounds.items())))
-        except OSError as error:
-            if self._is_saved:
-                log.warning("record of late writes cannot be saved", path=str(self._path), reason=str(error))
-            self._is_saved = False
-        else:
-            self._is_saved = True
+        self._is_saved = save_starts(self._path, bounds, was_saved=self._is_saved)

@@ -24,6 +24,8 @@ from dsdbd.model.timestamps import MAX_TIME_NS, format_rfc3339nano
 from dsdbd.system.disk import durable_files
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.continuous.time_ranges import Range
     from dsdbd.meta.state import MetaState
@@ -123,12 +125,16 @@ class MissedWindows:
             self._save()
 
     def _save(self) -> None:
-        starts = [(query, start_ns) for query, (start_ns, _) in self._pending.items()]
-        try:
-            durable_files.write_atomic(self._path, msgspec.json.encode(starts))
-        except OSError as error:
-            if self._is_saved:
-                log.warning("record of late writes cannot be saved", path=str(self._path), reason=str(error))
-            self._is_saved = False
-        else:
-            self._is_saved = True
+        starts = {query: start_ns for query, (start_ns, _) in self._pending.items()}
+        self._is_saved = save_starts(self._path, starts, was_saved=self._is_saved)
+
+
+def save_starts(path: Path, starts: dict[QueryKey, int], *, was_saved: bool) -> bool:
+    """Store a time for each query, and return True on success. Only the first of consecutive failures is logged."""
+    try:
+        durable_files.write_atomic(path, msgspec.json.encode(list(starts.items())))
+    except OSError as error:
+        if was_saved:
+            log.warning("record of late writes cannot be saved", path=str(path), reason=str(error))
+        return False
+    return True

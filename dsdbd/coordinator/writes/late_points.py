@@ -34,7 +34,8 @@ from dsdbd.model.field_type import field_of
 from dsdbd.model.point_sets import batch_of, columns_of, count_parts, count_rows, filter_rows, times_of
 from dsdbd.model.summary_fields import field_of_state, interval_of, may_have_summaries
 from dsdbd.model.timestamps import format_rfc3339nano
-from dsdbd.query.downsampling.collisions import Collision, colliding_rows, collisions_within, first_times, interval_end
+from dsdbd.query.downsampling.collisions import Collision, colliding_rows, collisions_within, first_times
+from dsdbd.query.summaries.stored_rows import interval_end
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

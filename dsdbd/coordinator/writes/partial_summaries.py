@@ -18,9 +18,10 @@ from dsdbd.model.series import Series
 from dsdbd.model.summary_fields import interval_of, state_field
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import MAX_NS, MIN_NS, Deletion, MeasurementSchema, ValueDeletion
-from dsdbd.query.downsampling.collisions import interval_end
-from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op
+from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, Op
 from dsdbd.query.plan.conditions import RowCondition
+from dsdbd.query.summaries.conditions import fields_in
+from dsdbd.query.summaries.stored_rows import interval_end
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -98,7 +99,7 @@ class SummaryCheck:
                     return self._may_be(is_between, True)
                 # An extreme is not stored if it equals the last value.
                 return _any(Op(op, FieldLeaf(one), value) for one in (name, *self._states(["min", "max"], [name])))
-        return _any([Op("=", condition, Lit(outcome)), *(self._varies(one.name) for one in _operands(condition))])
+        return _any([Op("=", condition, Lit(outcome)), *map(self._varies, fields_in(condition))])
 
     def _varies(self, field: str) -> Expr:
         """Return a filter for the summaries whose points may not all have the last value."""
@@ -151,12 +152,4 @@ def _any(conditions: Iterable[Expr]) -> Expr:
 
 def _has_operand(expr: Expr) -> Expr:
     """Return a filter for the rows that have a value for any field of an expression."""
-    return _any(Op("=", field, field) for field in set(_operands(expr)))
-
-
-def _operands(expr: Expr) -> Iterator[FieldLeaf]:
-    if isinstance(expr, FieldLeaf):
-        yield expr
-    elif isinstance(expr, Op | MathCall):
-        for part in (expr.lhs, expr.rhs) if isinstance(expr, Op) else expr.args:
-            yield from _operands(part)
+    return _any(Op("=", field, field) for field in map(FieldLeaf, fields_in(expr)))

@@ -19,8 +19,9 @@ from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagPredicate, flatten
 from dsdbd.model.scan import ScanRequest
 from dsdbd.model.series import parse_key
 from dsdbd.model.summary_fields import PREFIX, field_of_state, interval_of, may_have_summaries
-from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.model.timestamps import MIN_TIME_NS
 from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.summaries.stored_rows import interval_end
 
 _FIRST_AGE = f"{PREFIX}firstage_"
 _MAX_SERIES_IN_PREDICATE = 256
@@ -67,11 +68,6 @@ def first_times(table: Points) -> Int64s:
         if key.startswith(_FIRST_AGE):
             first_ns = np.minimum(first_ns, _span_starts(table.time_ns, column))
     return first_ns
-
-
-def interval_end(time_ns: int, intervals: Iterable[int]) -> int:
-    """Return the latest time of a row whose summary can span ``time_ns``. Intervals of 0 are ignored."""
-    return min(max([time_ns, *((time_ns // one + 1) * one - 1 for one in intervals if one)]), MAX_TIME_NS)
 
 
 def collisions_within(tables: Sequence[Points]) -> list[Collision]:

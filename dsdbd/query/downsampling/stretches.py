@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.summaries import MAX_EXACT_SUM
 
 MIN_POINTS = 12
 _MAX_POINTS = 1 << 16
@@ -29,7 +30,6 @@ _JUMP = 12
 """The multiple of the mean change from which a change is a spike or a new level."""
 _MAX_DISPLACEMENT, _MAX_AREA_ERROR = 0.15, 0.03
 """How far even spacing may move a point, relative to the stretch, and how much it may change the area."""
-_MAX_EXACT_SUM = 2.0**52
 NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 
 
@@ -160,7 +160,7 @@ def are_describable(stretches: Stretches, time_ns: Int64s, numbers: dict[str, Co
         low, high = stretches.low(column.values), stretches.high(column.values)
         varies |= low < high
         if column.type is FieldType.INTEGER:
-            found &= (high - low.astype(np.float64)) * counts < _MAX_EXACT_SUM
+            found &= (high - low.astype(np.float64)) * counts < MAX_EXACT_SUM
         else:
             found &= np.isfinite((np.maximum(high, -low) * counts) ** 2)
         if is_uneven:

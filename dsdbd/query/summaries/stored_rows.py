@@ -27,19 +27,20 @@ def scan_overlapping(reader: ShardReader, request: ScanRequest, stored: Mapping[
     if request.edge is not None and not request.edge.newest and len(names) > 1:
         # A summary of another field can start before the oldest rows, but not in an earlier interval.
         newest_ns = max((int(chunk.time_ns.max()) for chunk in reader.scan(request)), default=request.max_ns)
-        if _interval_end(request.max_ns, intervals) == request.max_ns or not any(_later(reader, request, intervals)):
+        if not any(_later(reader, request, intervals)):
             request = replace(request, max_ns=newest_ns)
         request = replace(request, edge=None)
     yield from reader.scan(request)
     yield from _later(reader, request, intervals)
 
 
-def _interval_end(time_ns: int, intervals: Sequence[int]) -> int:
-    return min(max((time_ns // one + 1) * one - 1 for one in intervals), MAX_TIME_NS)
+def interval_end(time_ns: int, intervals: Iterable[int]) -> int:
+    """Return the latest time of a row whose summary can span ``time_ns``. Intervals of 0 are ignored."""
+    return min(max([time_ns, *((time_ns // one + 1) * one - 1 for one in intervals if one)]), MAX_TIME_NS)
 
 
 def _later(reader: ShardReader, request: ScanRequest, intervals: Sequence[int]) -> Iterator[ScanChunk]:
-    end_ns = _interval_end(request.max_ns, intervals)
+    end_ns = interval_end(request.max_ns, intervals)
     later = replace(request, min_ns=request.max_ns + 1, max_ns=end_ns, edge=None)
     for chunk in reader.scan(later) if end_ns > request.max_ns else ():
         if (overlaps := chunk.time_ns - row_ages(chunk) <= request.max_ns).any():

@@ -12,11 +12,11 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.summaries import MAX_EXACT_SUM
 from dsdbd.model.summary_details import SWING_POINTS, decode_runs, decode_swing, sign_edges
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.field import NOISE_STEP, FieldSummaries
 
-_MAX_EXACT_SUM = 2.0**52
 _MAX_INTEGER = 2.0**63 - 1024
 _CORRECTIONS = 4
 _ROUNDING_PHASE = 0.4142135
@@ -43,7 +43,7 @@ class _Estimate:
         self._is_float = summaries.last.type is FieldType.FLOAT
         self._origin, self._sum = np.zeros_like(self._counts), summaries.floats("sum")
         if not self._is_float:
-            is_small = (summaries.floats("max") - summaries.floats("min")) * self._counts < _MAX_EXACT_SUM
+            is_small = (summaries.floats("max") - summaries.floats("min")) * self._counts < MAX_EXACT_SUM
             self._origin = summaries["min"].astype(np.int64) * is_small
             self._sum = np.where(is_small, summaries["sum"] - self._origin * self._counts, self._sum)
         known = {one: (summaries[one] - self._origin).astype(np.float64) for one in ("first", "last", "min", "max")}
