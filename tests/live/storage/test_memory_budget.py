@@ -122,3 +122,9 @@ def test_an_import_with_queries_survives_a_cgroup_limit(tmp_path):
     assert outcome.oom_kills == 0
     assert outcome.stored == outcome.written and outcome.written[0] > size_bytes // 1_000
     assert outcome.queries["after the restart, 200"] == len(queries)
+
+
+@pytest.mark.slow
+def test_promql_subquery_beyond_the_budget_is_rejected(nodes):
+    response = nodes[2].get("/prometheus/d/api/v1/query", query="vector(1)[200d:1s]", time="1")
+    assert "memory budget" in response.json["error"]

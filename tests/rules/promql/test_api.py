@@ -109,7 +109,7 @@ def test_every_route_requires_the_read_privilege(cluster):
 
 def test_configured_limits_apply(cluster):
     limits = ["max-select-series = 5", "max-select-point = 100"]
-    node = cluster.add(settings={"cluster": limits, "data": ['max-memory = "512m"']}).start()
+    node = cluster.add(settings={"cluster": limits}).start()
     node.rows("CREATE DATABASE d")
     lines = [f"wide,n={number} v=1 1" for number in range(6)] + [f"long v=1 {time}" for time in range(200)]
     assert node.write("\n".join(lines), db="d", precision="ms").status == 204
@@ -118,7 +118,6 @@ def test_configured_limits_apply(cluster):
     for query, message in [
         ("wide_v", "max-select-series"),
         ("long_v[1m]", "max-select-point"),
-        ("vector(1)[200d:1s]", "memory budget"),
     ]:
         assert message in api.instant(query, 1000).text
 
