@@ -39,6 +39,7 @@
         ├── StorageFailed             exit 16               an I/O error, which may be temporary
         ├── IdentityError             exit 12               foreign cluster, cloned or wiped identity
         ├── RemovedError              exit 13               this node was removed; do not restart
+        │   └── ProcessRetired        exit 17               seen only by the supervisor of a surplus process
         ├── AddressError              exit 14               port in use, name that does not resolve
         └── SecretError               exit 15               the cluster secret is missing or differs
 
@@ -346,6 +347,18 @@ class RemovedError(StartError):
 
     exit_code = 13
     code = "removed"
+
+
+class ProcessRetired(RemovedError):
+    """A surplus process has no data left, so its supervisor may delete its directories."""
+
+    exit_code = 17
+    MESSAGE = "this process is no longer needed, and the other processes of its host have all its data"
+
+
+def removal_error(message: str) -> RemovedError:
+    """Return the error that stops a node, given the cluster's message about its removal."""
+    return (ProcessRetired if ProcessRetired.MESSAGE in message else RemovedError)(message)
 
 
 class AddressError(StartError):

@@ -76,6 +76,7 @@ from dsdbd.services.dropped_cleanup import DroppedCleanup
 from dsdbd.services.leader_job import transfer_leadership_on_shutdown
 from dsdbd.services.monitor import Monitor
 from dsdbd.services.placement.balancer import Balancer
+from dsdbd.services.placement.process_count import ProcessCount
 from dsdbd.services.placement.removals import Removals
 from dsdbd.services.placement.replication_factor import ReplicationFactor
 from dsdbd.services.placement.unknown_shards import UnknownShards
@@ -296,17 +297,15 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
         services.repair.run(),
         services.transfer.run(),
         services.lost_replicas.run(),
+        ProcessCount(services).run(),
         Scrub(services.node, services.storage).run(),
         time_disk(services.node, lambda: services.storage.opened, services.detector),
     ]
 
 
-async def _run_member(
-    services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
-) -> None:
-    """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
-    node, marks, meta_dir = services.node, services.marks, services.node.config.meta.dir
-    bootstrap = Bootstrap(
+def _bootstrap(node: LocalNode) -> Bootstrap:
+    meta_dir = node.config.meta.dir
+    return Bootstrap(
         meta_dir=meta_dir,
         uuid=node.uuid,
         addresses=node.addresses,
@@ -314,10 +313,18 @@ async def _run_member(
         peers=node.peers,
         progress=node.progress,
         may_found=node.may_found,
+        process=node.config.host_process,
         replaces_lost_node=node.config.cluster.replace_lost_node,
         is_patient=node.config.cluster_file is not None,
         secret_note=secret_encoding_warning(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
+
+
+async def _run_member(
+    services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
+) -> None:
+    """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
+    node, marks, bootstrap = services.node, services.marks, _bootstrap(services.node)
     if node.identity is None:
         # Store nothing until the node has an identity, so that every data directory can be attributed to a node.
         node.identity = await bootstrap.choose()

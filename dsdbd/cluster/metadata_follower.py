@@ -23,8 +23,8 @@ from dsdbd.errors import (
     NodeRemoved,
     NoLeader,
     OutcomeUnknown,
-    RemovedError,
     Unavailable,
+    removal_error,
 )
 from dsdbd.meta.metadata import Metadata, ProposalFailed
 from dsdbd.meta.state import MetaState
@@ -150,7 +150,7 @@ class MetadataFollower:
                     if self._leader:
                         break
                 except NodeRemoved as error:
-                    self._on_fatal(RemovedError(error.message))
+                    self._on_fatal(removal_error(error.message))
                     return
                 except DSDBError as error:
                     self._leader = ""

@@ -16,7 +16,7 @@ from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, cluster
 from dsdbd.config.readable_secrets import is_container_secret, readable_secret_warnings, restrict_access_command
 from dsdbd.config.reload import Reload, apply_reload
 from dsdbd.config.render import changed_settings, render_config, shown_settings
-from dsdbd.config.schema.sections import ClusterFile, Config
+from dsdbd.config.schema.sections import ClusterFile, Config, HostProcess
 from dsdbd.config.values import join_address, split_address
 
 __all__ = [
@@ -25,6 +25,7 @@ __all__ = [
     "ClusterFile",
     "Config",
     "Flags",
+    "HostProcess",
     "Reload",
     "advertised_address",
     "advertised_host",

@@ -92,6 +92,20 @@ class CreateDataNode(_Registration, frozen=True):
     """Register a data node or update its addresses. Returns NodeRegistered."""
 
 
+class CreateProcess(_Registration, frozen=True):
+    """Register a data node as a further process of a host. Returns NodeRegistered. Needs feature level 9."""
+
+    first_uuid: Text
+    process: Annotated[int, msgspec.Meta(ge=2, le=2**31)]
+
+
+class SetProcesses(_Command, frozen=True):
+    """Set the number of processes of a host, and drain the processes beyond it. Needs feature level 9."""
+
+    first_uuid: Text
+    count: Annotated[int, msgspec.Meta(ge=1, le=2**31)]
+
+
 class CreateQueryNode(_Registration, frozen=True):
     """Register a query-only node or update its addresses. Returns NodeRegistered. Needs feature level 2."""
 
@@ -117,7 +131,7 @@ class DropDataNode(_Command, frozen=True):
     Without ``force``, the command is rejected for the last data node and for the last replica of a shard. With
     ``force``, a shard that loses its last replica restarts empty on the node given in ``orphan_owners`` (shard ID to
     node ID), or otherwise on the node with the fewest shards of the group. If no data node remains, the shard groups
-    are deleted.
+    are deleted. The first process of a host is removed together with its siblings.
     """
 
     id: Int64
@@ -127,7 +141,7 @@ class DropDataNode(_Command, frozen=True):
 
 
 class SetDraining(_Command, frozen=True):
-    """Start or stop draining a data node. A draining node hands off its shards and receives no new ones.
+    """Start or stop draining the host of a data node. A draining node hands off its shards and receives no new ones.
 
     The command is rejected for the last node that is not draining. Starting cancels transfers to the node, and stopping
     cancels transfers that replace it. ``leaves`` removes the node once it is drained, and needs feature level 2.
@@ -594,6 +608,8 @@ Command = (
     InitCluster
     | CreateMetaNode
     | CreateDataNode
+    | CreateProcess
+    | SetProcesses
     | UpdateMetaNode
     | UpdateDataNode
     | DropMetaNode

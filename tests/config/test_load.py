@@ -201,6 +201,7 @@ def test_class_attributes_match_settings() -> None:
             "source",
             "cluster_file",
             "cluster_secret",
+            "host_process",
             "origins",
             "warnings",
         }

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dsdbd.config import HostProcess
 from tests.inprocess.network import Network
 from tests.inprocess.node_process import NodeProcess
 from tests.inprocess.scheduler import Process, Scheduler
@@ -31,6 +32,7 @@ class Node(Daemon):
     """A node in the test process, with the interface of a daemon."""
 
     cluster: InProcessCluster
+    host_process: HostProcess = field(default_factory=HostProcess)
     clock_offset_s: float = 0.0
     """The error of this node's wall clock. It can be changed at any time."""
     on_sync: Callable[[int], object] = field(default_factory=lambda: lambda _: None)

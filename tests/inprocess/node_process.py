@@ -9,7 +9,9 @@ import subprocess
 import time
 from typing import TYPE_CHECKING
 
-from dsdbd.config import load_config
+from msgspec.structs import replace
+
+from dsdbd.config import Config, load_config
 from dsdbd.errors import DSDBError
 from dsdbd.node import serve
 from dsdbd.startup import command_line, process
@@ -33,6 +35,7 @@ class NodeProcess(Process):
     def __init__(self, scheduler: Scheduler, node: Node, arguments: Sequence[str], environ: Mapping[str, str]) -> None:
         super().__init__(node, singletons=new_singletons())
         self._scheduler, self._arguments = scheduler, arguments
+        self._host_process = node.host_process
         self._log = node.log_path.open("ab", buffering=0)
         self.on_exit[self._log] = self._log.close
         self.on_unwind.append(lambda: vars(self).update(services=None, loop=None))
@@ -41,7 +44,11 @@ class NodeProcess(Process):
     def _main(self, environ: Mapping[str, str]) -> int:
         try:
             invocation = command_line.parse(self._arguments)
-            read_config = functools.partial(load_config, invocation.config_path, environ, invocation.flags)
+
+            def read_config() -> Config:
+                config = load_config(invocation.config_path, environ, invocation.flags)
+                return replace(config, host_process=self._host_process)
+
             node = functools.partial(serve, read_config, environ, on_created=self._note)
             return process.run(invocation, read_config(), node)
         except DSDBError as error:

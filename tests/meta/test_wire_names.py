@@ -17,7 +17,7 @@ COMMANDS = """
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
-    RevertDownsampling
+    RevertDownsampling CreateProcess SetProcesses
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

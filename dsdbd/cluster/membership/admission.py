@@ -37,11 +37,13 @@ from dsdbd.errors import (
     MetaRejected,
     NodeRemoved,
     NoLeader,
+    ProcessRetired,
     Unavailable,
 )
 from dsdbd.meta.commands import (
     CreateDataNode,
     CreateMetaNode,
+    CreateProcess,
     CreateQueryNode,
     DropDataNode,
     DropMetaNode,
@@ -52,7 +54,7 @@ from dsdbd.meta.placement.votes import wanted_votes
 from dsdbd.meta.raft import NotCommitted
 from dsdbd.meta.refusals import NOT_REPLICATED_CODE
 from dsdbd.meta.results import NodeRegistered
-from dsdbd.meta.state import FEATURE_LEVEL, ROLE_SWITCHED_OFF, DataNode, MetaNode, Role, lookups
+from dsdbd.meta.state import FEATURE_LEVEL, ROLE_SWITCHED_OFF, DataNode, MetaNode, Role, hosts, lookups
 from dsdbd.system.clock import until_next_period_s
 from dsdbd.version import VERSION
 
@@ -93,6 +95,8 @@ def refusal(state: MetaState, request: JoinRequest, replaced: str = "") -> DSDBE
     for tombstone in state.tombstones:
         gave_up = tombstone.reason == ROLE_SWITCHED_OFF
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):
+            if tombstone.reason == hosts.RETIRED:
+                return NodeRemoved(ProcessRetired.MESSAGE)
             return NodeRemoved(
                 f"this node was removed from the cluster as {tombstone.role.value} node {tombstone.id}. To add "
                 f"the host again as a new node, make sure that the daemon is stopped, {MOVE_ASIDE}, and start the "
@@ -104,11 +108,14 @@ def refusal(state: MetaState, request: JoinRequest, replaced: str = "") -> DSDBE
     if request.data_http_addr:
         wanted.append((Role.DATA, request.data_http_addr))
     addresses = {request.tcp_addr, *(http_addr for _, http_addr in wanted)}
+    host_of = hosts.by_uuid(state)
     taken: list[tuple[Role, Node]] = [
         (role, node)
         for role, nodes in state.nodes_by_role.items()
         for node in nodes
         if node.uuid not in (request.uuid, replaced) and addresses & {node.tcp_addr, node.http_addr}
+        # The processes of a host share their client address.
+        if host_of[node.uuid] not in (request.first_uuid or request.uuid, replaced) or node.tcp_addr == request.tcp_addr
     ]
     if not taken:
         return None
@@ -175,6 +182,7 @@ class Admission:
         """Return this node's identity and join progress to a node that is looking for a cluster."""
         node, state = self._node, self._node.metadata.state
         members = tuple(Member(meta.id, meta.uuid, meta.http_addr, meta.tcp_addr) for meta in state.meta_nodes)
+        processes = next((one.processes for one in state.data_nodes if one.uuid == node.uuid), 0)
         return HelloResponse(
             protocol=PROTOCOL,
             uuid=node.uuid,
@@ -194,6 +202,7 @@ class Admission:
             feature_level=FEATURE_LEVEL,
             recovered_ns=state.recovered_ns,
             voters=() if node.metadata.raft is None else node.metadata.raft.status().voters,
+            processes=processes if state.feature_level >= hosts.LEVEL else 0,
         )
 
     async def prepare(self, body: bytes, *, forwarded: bool) -> bytes:
@@ -298,7 +307,12 @@ class Admission:
             assert isinstance(result.value, NodeRegistered)
             meta_id = result.value.id
         if request.data_http_addr:
-            result = await metadata.propose(CreateDataNode(request.uuid, request.data_http_addr, request.tcp_addr))
+            node = request.uuid, request.data_http_addr, request.tcp_addr
+            result = await metadata.propose(
+                CreateProcess(*node, request.first_uuid, request.process)
+                if request.first_uuid
+                else CreateDataNode(*node)
+            )
             assert isinstance(result.value, NodeRegistered)
             data_id = result.value.id
         if meta_id is None and data_id is None:

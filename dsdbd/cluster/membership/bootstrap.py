@@ -37,6 +37,7 @@ from dsdbd.cluster.membership.messages import (
 )
 from dsdbd.cluster.rpc.outcomes import AddressTaken
 from dsdbd.cluster.rpc.secret import copy_secret
+from dsdbd.config import HostProcess
 from dsdbd.decoding import decode_json
 from dsdbd.errors import (
     DSDBError,
@@ -44,10 +45,11 @@ from dsdbd.errors import (
     IdentityError,
     MembershipRejected,
     NodeRemoved,
-    RemovedError,
+    ProcessRetired,
     SecretError,
     SecretRejected,
     Unavailable,
+    removal_error,
 )
 from dsdbd.meta.identity import MOVE_ASIDE, Identity, Phase, save_identity
 from dsdbd.version import VERSION
@@ -58,6 +60,10 @@ if TYPE_CHECKING:
     from dsdbd.cluster.rpc.client import PeerClient
 
 log = structlog.get_logger("formation")
+AWAITS_UPGRADE = (
+    "only the first process serves until all nodes are running version 0.4.0 or later, because earlier versions could "
+    "place two replicas of a shard on one host; finish the upgrade"
+)
 _HELLO_TIMEOUT_S = 2.0
 _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
@@ -100,6 +106,7 @@ class Bootstrap:
         replaces_lost_node: bool = False,
         is_patient: bool = False,
         secret_note: str = "",
+        process: HostProcess | None = None,
     ) -> None:
         """Prepare to bootstrap or join a cluster.
 
@@ -114,6 +121,8 @@ class Bootstrap:
         self._replaces_lost_node = replaces_lost_node
         self._retry_on_bad_secret = is_patient
         self._secret_note = secret_note
+        self._process = process or HostProcess()
+        self._first_uuid = ""
         self._answers: dict[str, Answer] = {}
 
     async def choose(self) -> Identity:
@@ -122,6 +131,8 @@ class Bootstrap:
         Returns the node's identity, whose phase records the decision. Waits until a decision is possible. Raises
         IdentityError, RemovedError or SecretError if retrying cannot help.
         """
+        if self._process.is_surplus:
+            raise ProcessRetired(ProcessRetired.MESSAGE)
         pause_s = _FIRST_PAUSE_S
         ask = self._me.join
         while True:
@@ -132,6 +143,7 @@ class Bootstrap:
                 case CreateCluster():
                     return await self._create_cluster()
                 case Join(addresses, _):
+                    await self._await_first_process()
                     for address in addresses:
                         identity = await self._prepare(address)
                         if identity is not None:
@@ -146,6 +158,7 @@ class Bootstrap:
 
     async def join(self, identity: Identity) -> Identity:
         """Register with the cluster, retrying until IDs are assigned, then store and return the final identity."""
+        await self._await_first_process()
         body = encode(self._request())
         pause_s = _FIRST_PAUSE_S
         addresses = tuple(dict.fromkeys((*identity.voters, *self._me.join)))
@@ -196,6 +209,24 @@ class Bootstrap:
                 )
             await asyncio.sleep(pause_s)
             pause_s = _longer(pause_s, len(addresses))
+
+    async def _await_first_process(self) -> None:
+        """In a further process of a host, wait until the first process has registered the number of processes."""
+        pause_s = _FIRST_PAUSE_S
+        while not (self._process.is_first or self._first_uuid):
+            try:
+                first = await hello(self._peers, self._me.join[0], cluster_id="")
+            except DSDBError as error:
+                self._fail_if_final(error, self._me.join[0])
+                reason = error.message
+            else:
+                if first.ready and first.processes == self._process.count:
+                    self._first_uuid = first.uuid
+                    return
+                reason = first.waiting or ("it is starting" if first.processes else AWAITS_UPGRADE)
+            self._progress.say(f"waiting for the first process of this host: {reason}")
+            await asyncio.sleep(pause_s)
+            pause_s = min(pause_s * 1.2, _LONGEST_PAUSE_S)
 
     async def _is_elsewhere(self, address: str, identity: Identity) -> bool:
         try:
@@ -273,7 +304,14 @@ class Bootstrap:
 
     def _request(self) -> JoinRequest:
         return JoinRequest(
-            PROTOCOL, self._me.uuid, VERSION, self._addresses.tcp, self._addresses.meta_http, self._addresses.data_http
+            PROTOCOL,
+            self._me.uuid,
+            VERSION,
+            self._addresses.tcp,
+            self._addresses.meta_http,
+            self._addresses.data_http,
+            first_uuid=self._first_uuid,
+            process=self._process.number,
         )
 
     def _copy_secret(self, refusal: SecretRejected) -> bytes:
@@ -293,7 +331,7 @@ class Bootstrap:
     def _fail_if_final(self, error: DSDBError, address: str) -> None:
         """Raise a fatal error if retrying cannot resolve ``error``; otherwise do nothing."""
         if isinstance(error, NodeRemoved):
-            raise RemovedError(error.message) from error
+            raise removal_error(error.message) from error
         if isinstance(error, SecretRejected):
             raise self._secret_error(error) from error
         if isinstance(error, MembershipRejected):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.membership.disk_memory import probe
 from dsdbd.errors import MembershipRejected, Unavailable
 from dsdbd.meta.refusals import shard_list
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -20,13 +20,14 @@ if TYPE_CHECKING:
 
 
 async def require_other_replicas(node: LocalNode, lost: DataNode) -> None:
-    """Check that a running node with open storage owns each shard of ``lost``.
+    """Check that a running node with open storage owns each shard of ``lost``, and of the processes that it leads.
 
     The owners are probed now, because another owner may also have just lost its volume. Raises MembershipRejected if a
     shard has no other owner, and Unavailable if its other owners are not available.
     """
     state = node.metadata.state
-    shards = [place.shard for place in lookups.stored_shards(state) if lost.id in place.shard.owners]
+    gone = {lost.id} if lost.first_uuid else hosts.process_ids(state, lost.id)
+    shards = [place.shard for place in lookups.stored_shards(state) if not gone.isdisjoint(place.shard.owners)]
     advice = (
         f"Mount the previous volume if it still exists. If it is permanently lost, run DROP DATA SERVER {lost.id} "
         "FORCE on a member, which gives up the points that only this node had, and restore them from a backup."
@@ -36,7 +37,7 @@ async def require_other_replicas(node: LocalNode, lost: DataNode) -> None:
             f"this node has empty directories and cannot replace data node {lost.id}, which had the only replica of "
             f"these shards: {shard_list(sole)}. {advice}"
         )
-    others = [one for one in state.data_nodes if one.id != lost.id]
+    others = [one for one in state.data_nodes if one.id not in gone]
     responses = await asyncio.gather(*(probe(node, one.tcp_addr) for one in others))
     serving = {
         one.id

@@ -41,6 +41,8 @@ class HelloResponse(msgspec.Struct, frozen=True):
     """The time of the last metadata recovery known to the node (``MetaState.recovered_ns``)."""
     voters: tuple[str, ...] = ()
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
+    processes: int = 0
+    """The registered number of processes of the node's host, or 0 while the cluster admits no further processes."""
 
 
 class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -49,6 +51,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     ``meta_http_addr`` is empty for a node without the meta role, and ``data_http_addr`` for a node without the data
     role. ``former_addr`` is the previous address of a member that has moved and still votes under that address.
     ``replaces_lost_node`` asks the leader to drop the member at ``tcp_addr``; releases before 0.3.0 reject this field.
+    ``first_uuid`` and ``process`` identify a further process of a host, and are sent only from feature level 9.
     """
 
     protocol: int
@@ -59,6 +62,8 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     data_http_addr: str
     former_addr: str = ""
     replaces_lost_node: bool = False
+    first_uuid: str = ""
+    process: int = 1
 
 
 class PrepareResponse(msgspec.Struct, frozen=True):

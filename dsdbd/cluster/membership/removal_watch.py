@@ -9,7 +9,7 @@ import structlog
 
 from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.bootstrap import hello
-from dsdbd.errors import DSDBError, ForeignCluster, NodeRemoved, RemovedError
+from dsdbd.errors import DSDBError, ForeignCluster, NodeRemoved, removal_error
 from dsdbd.meta.identity import MOVE_ASIDE
 from dsdbd.system.clock import until_next_period_s
 
@@ -52,7 +52,7 @@ class RemovalWatch:
             return True
         reason = removed_reason(state, node.uuid)
         if reason:
-            node.fail(RemovedError(reason))
+            node.fail(removal_error(reason))
             return False
         if any(tombstone.id == node.identity.meta_id for tombstone in state.tombstones):
             await self._own_vote.give_up(tuple(meta.tcp_addr for meta in state.meta_nodes), may_return=False)
@@ -91,7 +91,7 @@ class RemovalWatch:
         try:
             answer = await hello(node.peers, address, cluster_id=node.cluster_id)
         except NodeRemoved as error:
-            node.fail(RemovedError(error.message))
+            node.fail(removal_error(error.message))
             return True
         except ForeignCluster as error:
             node.refused_peers.note(address, error.message)
@@ -108,7 +108,7 @@ class RemovalWatch:
             return False
         node.refused_peers.over(address)
         if answer.removed:
-            node.fail(RemovedError(answer.removed))
+            node.fail(removal_error(answer.removed))
             return True
         raft, voters = node.metadata.raft, tuple(meta.tcp_addr for meta in answer.meta_nodes)
         is_registered = any(meta.uuid == node.uuid for meta in answer.meta_nodes)

@@ -8,6 +8,7 @@ the renderer, the environment variable names and docs/reference/config.md are al
 
 # Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, NamedTuple
 
@@ -731,6 +732,24 @@ class ClusterFile(NamedTuple):
     """True if this host may bootstrap the cluster, or False if the file designates another host."""
 
 
+@dataclass(frozen=True, slots=True)
+class HostProcess:
+    """A node's number among the processes of its service, and the number of processes that the service should have."""
+
+    number: int = 1
+    count: int = 1
+
+    @property
+    def is_first(self) -> bool:
+        """Whether this is the process that represents the host, and the only one that may vote."""
+        return self.number == 1
+
+    @property
+    def is_surplus(self) -> bool:
+        """Whether the process runs only to hand its data over, because the number of processes was lowered."""
+        return self.number > self.count
+
+
 class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The complete configuration of a daemon."""
 
@@ -785,6 +804,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     source: Path | None = None
     """The configuration file that was read, or None."""
     cluster_file: ClusterFile | None = None
+    host_process: HostProcess = HostProcess()
     origins: Mapping[str, str] = {}
     """Maps each configured setting to its origin: ``"meta.dir"`` → ``"/etc/dsdb/dsdb.conf:12"``.
 

@@ -53,6 +53,8 @@ HANDLERS: dict[type, Handler] = {
     commands.RaiseFeatureLevel: nodes.raise_feature_level,
     commands.CreateMetaNode: nodes.create_meta_node,
     commands.CreateDataNode: nodes.create_data_node,
+    commands.CreateProcess: nodes.create_process,
+    commands.SetProcesses: nodes.set_processes,
     commands.UpdateMetaNode: nodes.update_meta_node,
     commands.UpdateDataNode: nodes.update_data_node,
     commands.DropMetaNode: nodes.drop_meta_node,

@@ -14,7 +14,7 @@ from dsdbd.limits import MAX_MOVES_PER_COMMAND
 from dsdbd.meta.apply.handler import change_shard
 from dsdbd.meta.commands import CancelMoves
 from dsdbd.meta.refusals import move_impossible, move_not_found, shard_not_found, too_many_moves
-from dsdbd.meta.state import IncomingCopy, Shard
+from dsdbd.meta.state import IncomingCopy, Shard, hosts, lookups
 from dsdbd.meta.state.changes import change_shards, with_copy_complete
 
 if TYPE_CHECKING:
@@ -36,12 +36,13 @@ def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Appl
         moves.setdefault(move.shard_id, []).append(move)
     nodes = {node.id: node.draining for node in state.data_nodes}
     excluded = {node.id for node in state.data_nodes if node.pinned or not state.balancing}
+    host_of = hosts.by_id(state)
     found: set[int] = set()
 
     def begin(shard: Shard) -> Shard:
         found.add(shard.id)
         for move in moves[shard.id]:
-            if reason := _obstacle(shard, move, nodes):
+            if reason := _obstacle(shard, move, nodes) or host_obstacle(shard, host_of, move.node_id, move.replaces):
                 raise move_impossible(shard.id, move.node_id, reason)
             if command.is_automatic and excluded & {move.node_id, move.replaces}:
                 raise move_impossible(shard.id, move.node_id, "automatic balancing was turned off")
@@ -90,14 +91,22 @@ def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> A
 
 
 def set_balancing(state: MetaState, command: SetBalancing, context: Context) -> Applied:
-    """Turn automatic balancing on or off, for one data node or for the cluster."""
+    """Turn automatic balancing on or off, for one host or for the cluster."""
     if command.node_id:
-        pinned = not command.is_on
-        nodes = tuple(replace(one, pinned=pinned) if one.id == command.node_id else one for one in state.data_nodes)
+        pinned, ids = not command.is_on, hosts.process_ids(state, command.node_id)
+        nodes = tuple(replace(one, pinned=pinned) if one.id in ids else one for one in state.data_nodes)
         state = replace(state, data_nodes=nodes)
     else:
         state = replace(state, balancing=command.is_on)
     return (state, None) if command.is_on else cancel_moves(state, CancelMoves(only_automatic=True), context)
+
+
+def host_obstacle(shard: Shard, host_of: dict[int, str], node_id: int, replaces: int = 0) -> str:
+    """Return a reason if a new replica on a node would be the second one on its host, and otherwise ""."""
+    for other in lookups.write_targets(shard):
+        if other not in (node_id, replaces) and host_of.get(other) == host_of[node_id]:
+            return f"data node {other} on the same host already has a replica"
+    return ""
 
 
 def _obstacle(shard: Shard, move: ShardMove, draining: dict[int, bool]) -> str:

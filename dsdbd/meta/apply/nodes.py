@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import reduce
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -15,7 +16,7 @@ from dsdbd.meta.commands import CancelMoves
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, refusal, shards_not_replicated
 from dsdbd.meta.results import ClusterInitialized, NodeRegistered, ShardsOrphaned
-from dsdbd.meta.state import ROLE_SWITCHED_OFF, DataNode, MetaNode, Node, QueryNode, Role, Tombstone
+from dsdbd.meta.state import ROLE_SWITCHED_OFF, DataNode, MetaNode, Node, QueryNode, Role, Tombstone, hosts
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_node
 from dsdbd.meta.state.lookups import replica_hosts
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.commands import (
         CreateDataNode,
         CreateMetaNode,
+        CreateProcess,
         CreateQueryNode,
         DropDataNode,
         DropMetaNode,
@@ -33,13 +35,14 @@ if TYPE_CHECKING:
         PauseNode,
         RaiseFeatureLevel,
         SetDraining,
+        SetProcesses,
         SetZone,
         UpdateDataNode,
         UpdateMetaNode,
     )
     from dsdbd.meta.state import MetaState, RetentionPolicy, Shard, ShardGroup
 
-    AnyCreate = CreateMetaNode | CreateDataNode | CreateQueryNode
+    AnyCreate = CreateMetaNode | CreateDataNode | CreateQueryNode | CreateProcess
     AnyUpdate = UpdateMetaNode | UpdateDataNode
 
 
@@ -66,6 +69,37 @@ def create_meta_node(state: MetaState, command: CreateMetaNode, _context: Contex
 def create_data_node(state: MetaState, command: CreateDataNode, _context: Context) -> Applied:
     """Register a data node; an already registered UUID keeps its ID."""
     return _create(state, Role.DATA, command)
+
+
+def create_process(state: MetaState, command: CreateProcess, _context: Context) -> Applied:
+    """Register a further process, which inherits the zone, the pause and the drain of its host."""
+    first = _first_process(state, command.first_uuid)
+    is_known = any(node.uuid == command.uuid for node in state.data_nodes)
+    state, result = _create(state, Role.DATA, command, first.uuid)
+    if is_known:
+        return state, result
+    *others, new = state.data_nodes
+    new = replace(first, id=new.id, uuid=new.uuid, http_addr=new.http_addr, tcp_addr=new.tcp_addr)
+    draining = first.draining or command.process > first.processes
+    new = replace(new, first_uuid=first.uuid, process=command.process, draining=draining)
+    return replace(state, data_nodes=(*others, new)), result
+
+
+def set_processes(state: MetaState, command: SetProcesses, context: Context) -> Applied:
+    """Set the number of processes of a host, which starts or stops the drain of the processes with higher numbers."""
+    first = _first_process(state, command.first_uuid)
+    for node in hosts.processes(state, first.id):
+        state = _with_changes(state, Role.DATA, node.uuid, {"processes": command.count})
+        if (draining := first.draining or node.process > command.count) != node.draining:
+            state = _with_drain(state, node, context, draining=draining, leaves=first.leaves)
+    return state, None
+
+
+def _first_process(state: MetaState, uuid: str) -> DataNode:
+    first = next((node for node in state.data_nodes if node.uuid == uuid and not node.first_uuid), None)
+    if first is None or state.feature_level < hosts.LEVEL:
+        raise refusal("node_not_found")
+    return first
 
 
 def create_query_node(state: MetaState, command: CreateQueryNode, _context: Context) -> Applied:
@@ -103,10 +137,11 @@ def drop_data_node(state: MetaState, command: DropDataNode, context: Context) ->
     node = next((node for node in state.data_nodes if node.id == command.id), None)
     if node is None:
         raise refusal("node_not_found")
-    left = tuple(other for other in state.data_nodes if other.id != node.id)
+    gone = [node] if node.first_uuid else hosts.processes(state, node.id)
+    left = tuple(other for other in state.data_nodes if other not in gone)
     if not left and not command.force:
         raise refusal("final_node")
-    removal = _NodeRemoval(node.id, tuple(other.id for other in left), command.orphan_owners, context.now_ns)
+    removal = _NodeRemoval([one.id for one in gone], [one.id for one in left], command.orphan_owners, context.now_ns)
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():
@@ -114,35 +149,38 @@ def drop_data_node(state: MetaState, command: DropDataNode, context: Context) ->
                 changed = with_policy(changed, without)
         if changed is not database:
             state = with_database(state, changed)
-    last_copies = [*(shard_id for shard_id, _ in removal.orphans), *sole_replica_shards(state, node.id)]
+    last_copies = [shard_id for shard_id, _ in removal.orphans]
+    last_copies += [shard_id for one in gone for shard_id in sole_replica_shards(state, one.id)]
     if last_copies and not command.force:
         raise shards_not_replicated(last_copies)
-    state = without_owner(replace(state, data_nodes=left), node.id)
-    state = _with_tombstone(state, node, Role.DATA, command.reason, context)
+    state = replace(state, data_nodes=left)
+    for one in reversed(gone):
+        state = _with_tombstone(without_owner(state, one.id), one, Role.DATA, command.reason, context)
     return state, ShardsOrphaned(tuple(removal.orphans))
 
 
 def set_draining(state: MetaState, command: SetDraining, context: Context) -> Applied:
-    """Start or stop draining a data node.
+    """Start or stop draining all processes of a data node's host.
 
     Starting cancels the shard transfers to the node, and stopping cancels the transfers that would replace its
     replicas.
     """
-    if not any(node.id == command.node_id for node in state.data_nodes):
+    if not (processes := hosts.processes(state, command.node_id)):
         raise refusal("node_not_found")
-    if command.draining and all(node.draining or node.id == command.node_id for node in state.data_nodes):
+    if command.draining and all(node.draining or node in processes for node in state.data_nodes):
         raise refusal("last_taking_node")
-    nodes = tuple(
-        replace(node, draining=command.draining, leaves=command.draining and command.leaves)
-        if node.id == command.node_id
-        else node
-        for node in state.data_nodes
-    )
-    contrary = CancelMoves(node_id=command.node_id) if command.draining else CancelMoves(replaces=command.node_id)
-    state = replace(state, data_nodes=nodes)
+    leaves = command.draining and command.leaves
+    for node in processes:
+        state = _with_drain(state, node, context, draining=command.draining or node.is_surplus, leaves=leaves)
     if command.lowers_replication:
         state = with_lowered_replication(state, replica_hosts(state))
-    return cancel_moves(state, contrary, context)
+    return state, None
+
+
+def _with_drain(state: MetaState, node: DataNode, context: Context, *, draining: bool, leaves: bool) -> MetaState:
+    state = _with_changes(state, Role.DATA, node.uuid, {"draining": draining, "leaves": leaves})
+    contrary = CancelMoves(node_id=node.id) if draining else CancelMoves(replaces=node.id)
+    return cancel_moves(state, contrary, context)[0]
 
 
 def set_zone(state: MetaState, command: SetZone, _context: Context) -> Applied:
@@ -160,15 +198,17 @@ def _with_all_roles(state: MetaState, uuid: str, **changes: str | int) -> MetaSt
         raise refusal("node_not_found")
     for role in Role:
         state = _with_changes(state, role, uuid, changes)
+    for sibling in [node for node in state.data_nodes if node.first_uuid == uuid]:
+        state = _with_changes(state, Role.DATA, sibling.uuid, changes)
     return state
 
 
 class _NodeRemoval:
-    """Removes a node from the owners of all shards, and collects the shards that lose their last replica."""
+    """Removes nodes from the owners of all shards, and collects the shards that lose their last replica."""
 
-    def __init__(self, node_id: int, left: Sequence[int], preferred: Mapping[int, int], now_ns: int) -> None:
+    def __init__(self, gone: Sequence[int], left: Sequence[int], preferred: Mapping[int, int], now_ns: int) -> None:
         self.orphans: list[tuple[int, int | None]] = []
-        self._node_id = node_id
+        self._gone = gone
         self._left = left
         self._preferred = preferred
         self._now_ns = now_ns
@@ -187,7 +227,7 @@ class _NodeRemoval:
         )
 
     def _from_group(self, group: ShardGroup) -> ShardGroup:
-        shards = [without_node(shard, self._node_id) for shard in group.shards]
+        shards = [reduce(without_node, self._gone, shard) for shard in group.shards]
         if all(new is old for new, old in zip(shards, group.shards, strict=True)):
             return group
         for position, shard in enumerate(shards):
@@ -210,11 +250,11 @@ class _NodeRemoval:
         return replace(shard, owners=(chosen,))
 
 
-def _create(state: MetaState, role: Role, command: AnyCreate) -> Applied:
+def _create(state: MetaState, role: Role, command: AnyCreate, host: str = "") -> Applied:
     if any(node.uuid == command.uuid for node in _nodes(state, role)):
         return _change_addresses(state, role, command)
     _reject_removed(state, role, command.uuid)
-    _reject_taken_address(state, command)
+    _reject_taken_address(state, command, host)
     number = state.max_node_id + 1
     state = replace(state, max_node_id=number)
     addresses = command.uuid, command.http_addr, command.tcp_addr
@@ -234,7 +274,7 @@ def _update(state: MetaState, role: Role, command: AnyUpdate) -> Applied:
 
 
 def _change_addresses(state: MetaState, role: Role, command: AnyCreate | AnyUpdate) -> Applied:
-    _reject_taken_address(state, command)
+    _reject_taken_address(state, command, hosts.by_uuid(state)[command.uuid])
     changes = {"http_addr": command.http_addr, "tcp_addr": command.tcp_addr}
     number = next(node.id for node in _nodes(state, role) if node.uuid == command.uuid)
     return _with_changes(state, role, command.uuid, changes), NodeRegistered(number)
@@ -279,15 +319,19 @@ def _reject_removed(state: MetaState, role: Role, uuid: str) -> None:
             )
 
 
-def _reject_taken_address(state: MetaState, command: AnyCreate | AnyUpdate) -> None:
-    """Reject an address that is registered to another UUID, which indicates a lost disk or a misconfiguration."""
-    wanted = (command.http_addr, command.tcp_addr)
+def _reject_taken_address(state: MetaState, command: AnyCreate | AnyUpdate, host: str) -> None:
+    """Reject an address that is registered to another UUID, which indicates a lost disk or a misconfiguration.
+
+    The processes of ``host`` share their client address.
+    """
+    wanted, host_of = (command.http_addr, command.tcp_addr), hosts.by_uuid(state)
     taken: list[str] = []
     remedies: list[str] = []
     for role in Role:
         for node in _nodes(state, role):
             both = [address for address in wanted if address in (node.http_addr, node.tcp_addr)]
-            if node.uuid != command.uuid and both:
+            is_shared = host_of[node.uuid] == host and node.tcp_addr != command.tcp_addr
+            if node.uuid != command.uuid and both and not is_shared:
                 taken.append(f"{role.value} node {node.id} has address {both[0]}")
                 remedies.append(role.drop_statement(node.id))
     if taken:

@@ -11,11 +11,12 @@ from msgspec.structs import replace
 from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE
 from dsdbd.meta.apply.dropped import is_retained, retain_group, retain_shard
 from dsdbd.meta.apply.handler import change_shard, require_policy
+from dsdbd.meta.apply.moves import host_obstacle
 from dsdbd.meta.apply.raw_points import without_raw_shard
 from dsdbd.meta.placement.new_groups import owners_of_new_group
-from dsdbd.meta.refusals import refusal, shards_not_replicated, too_many_groups
+from dsdbd.meta.refusals import move_impossible, refusal, shards_not_replicated, too_many_groups
 from dsdbd.meta.results import CoveringShardGroups
-from dsdbd.meta.state import Partition, Shard, ShardGroup, lookups
+from dsdbd.meta.state import Partition, Shard, ShardGroup, hosts, lookups
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_moves, without_node
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -179,6 +180,8 @@ def add_shard_owner(state: MetaState, command: AddShardOwner, _context: Context)
             return shard
         if any(copy.node == command.node_id for copy in shard.incoming):
             return with_copy_complete(shard, command.node_id)
+        if reason := host_obstacle(shard, hosts.by_id(state), command.node_id):
+            raise move_impossible(shard.id, command.node_id, reason)
         return replace(shard, owners=(*shard.owners, command.node_id))
 
     return change_shard(state, command.shard_id, add), None

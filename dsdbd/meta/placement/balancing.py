@@ -124,7 +124,12 @@ def plan_balancing(
     """
     cluster = _RestrictedLoad(state, sizes, disks, full, now_ns)
     urgent = sorted((one for one in disks if disks[one].is_filling or one in full), key=lambda one: disks[one].above(0))
-    shortages = {one: missing for one in urgent if (missing := cluster.relieve(one, is_full=one in full))}
+    disk_users = {cluster.host[one]: cluster.on_host_of(one, cluster.nodes) for one in urgent}.values()
+    shortages = {
+        donors[0]: missing
+        for donors in disk_users
+        if (missing := cluster.relieve(donors, is_full=any(one in full for one in donors)))
+    }
     if not cluster.moves:
         move_plans.even_active_groups(cluster, cluster.receivers)
         if has_started or cluster.is_uneven():
@@ -149,13 +154,14 @@ class _RestrictedLoad(ClusterLoad):
         self._pinned = {node.id for node in state.data_nodes if node.pinned}
         super().__init__(state, sizes, (), {*full, *self._pinned}, now_ns)
         self._disks = disks
-        self._gained: Counter[int] = Counter()
-        self._freed: Counter[int] = Counter()
+        self._gained: Counter[str] = Counter()
+        """The bytes that arrive on each host, whose processes share a disk."""
+        self._freed: Counter[str] = Counter()
         for shard in self.shards.values():
-            self._gained.update(dict.fromkeys(shard.arriving, shard.size_bytes))
-            self._freed.update(dict.fromkeys({*shard.owners}.difference(shard.staying), shard.size_bytes))
+            self._gained.update({self.host[one]: shard.size_bytes for one in shard.arriving})
+            self._freed.update({self.host[one]: shard.size_bytes for one in shard.owners if one not in shard.staying})
         self._open = self.receivers
-        self.receivers = [one for one in self._open if disks[one].spare > self._gained[one]]
+        self.receivers = [one for one in self._open if disks[one].spare > self._gained[self.host[one]]]
         # A node that cannot reach its share must not lower the shares of the others.
         self.share_among(
             one
@@ -173,37 +179,42 @@ class _RestrictedLoad(ClusterLoad):
 
     def can_move(self, shard: PlannedShard, donor: int, receiver: int) -> bool:
         """Return True if a replica may move for the sake of balance."""
-        fits = self._gained[receiver] + shard.size_bytes <= self._disks[receiver].spare
+        fits = self._gained[self.host[receiver]] + shard.size_bytes <= self._disks[receiver].spare
         is_allowed = receiver not in shard.former_owners and shard.copies <= shard.replica_n
         return fits and is_allowed and super().can_move(shard, donor, receiver)
 
     def move(self, shard: PlannedShard, receiver: int, replaces: int = 0) -> None:
         """Add a move to the plan, and account for its disk space."""
         super().move(shard, receiver, replaces)
-        self._gained[receiver] += shard.size_bytes
-        self._freed[replaces] += shard.size_bytes
+        if self.host[receiver] != self.host[replaces]:
+            self._gained[self.host[receiver]] += shard.size_bytes
+            self._freed[self.host[replaces]] += shard.size_bytes
 
-    def relieve(self, donor: int, *, is_full: bool) -> int:
+    def relieve(self, donors: list[int], *, is_full: bool) -> int:
         """Plan moves off a disk that is filling up, and return the bytes that it still lacks for want of a receiver.
 
         The oldest shards move first. If the node rejects writes, all of its active shards precede them.
+        ``donors`` holds the processes of one host.
         """
+        donor = donors[0]
         if donor in self._pinned:
             return 0
         wanted = -self._disks[donor].above(3)
         for may_return in (False, True):
-            for shard in sorted(self.copies_on[donor].values(), key=lambda one: (one.active != is_full, one.start_ns)):
-                if (is_full and shard.active) or (self._freed[donor] < wanted and shard.amounts[BYTES]):
-                    self._evacuate(shard, donor, () if may_return else shard.former_owners)
-        is_stuck = any(shard.amounts[BYTES] for shard in self.copies_on[donor].values())
-        return max(0, wanted - self._freed[donor]) if is_stuck else 0
+            owners = {shard: owner for owner in donors for shard in self.copies_on[owner].values()}
+            for shard in sorted(owners, key=lambda one: (one.active != is_full, one.start_ns)):
+                if (is_full and shard.active) or (self._freed[self.host[donor]] < wanted and shard.amounts[BYTES]):
+                    self._evacuate(shard, owners[shard], () if may_return else shard.former_owners)
+        is_stuck = any(shard.amounts[BYTES] for owner in donors for shard in self.copies_on[owner].values())
+        return max(0, wanted - self._freed[self.host[donor]]) if is_stuck else 0
 
     def _evacuate(self, shard: PlannedShard, donor: int, excluded: Collection[int]) -> None:
         able = [
             one
             for one in self._open
             if one not in excluded
-            and self._gained[one] + shard.size_bytes <= self._disks[one].above(3)
+            and self.host[one] != self.host[donor]
+            and self._gained[self.host[one]] + shard.size_bytes <= self._disks[one].above(3)
             and ClusterLoad.can_move(self, shard, donor, one)
         ]
         if (receiver := self.best_receiver(shard, able, donor)) is not None:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from dsdbd.limits import RESTORES_PER_NODE
 from dsdbd.meta.commands import ShardMove
-from dsdbd.meta.placement import zones
+from dsdbd.meta.placement import processes, zones
 from dsdbd.meta.placement.histories import History, choose_anchors
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -96,6 +96,9 @@ class ClusterLoad:
         now_ns: int | None = None,
     ) -> None:
         self.nodes = {node.id for node in state.data_nodes}
+        self._registered = {node.id: node for node in state.data_nodes}
+        self.host = hosts.by_id(state)
+        self.has_siblings = hosts.have_siblings(state)
         self.draining = {node.id for node in state.data_nodes if node.draining}
         self.down = self.nodes & {*down}
         self.serving = sorted(self.nodes - self.draining - self.down)
@@ -140,29 +143,38 @@ class ClusterLoad:
         serving = max(1, len(self.serving))
         self.mean = tuple(max(1e-9, sum(load[node_id] for node_id in self.serving) / serving) for load in self.load)
         self.target = self._targets()
-        """The fair share of bytes and replicas for each node. The shares are equal unless the zones differ in size."""
+        """The fair share of bytes and replicas for each node. Shares are equal unless zones or hosts differ in size."""
 
     def _targets(self) -> tuple[dict[int, float], dict[int, float]]:
-        if self._zones is None:
+        if self._zones is None and not self.has_siblings:
             return dict.fromkeys(self.serving, self.mean[BYTES]), dict.fromkeys(self.serving, self.mean[COPIES])
-        members = Counter(self._zones[node_id] for node_id in self.serving)
-        weights = {zone: [0.0, 0.0] for zone in members}
+        weights = {node_id: [0.0, 0.0] for node_id in self.serving}
         amounts: dict[int, list[int]] = {}
         for shard in self.shards.values():
             total = amounts.setdefault(min(shard.copies, len(self.serving)), [0, 0])
             for measure in MEASURES:
                 total[measure] += shard.amounts[measure]
         for copies, total in amounts.items():
-            for zone, share in zones.shares(members, copies).items():
+            for node_id, share in self._shares(copies).items():
                 for measure in MEASURES:
-                    weights[zone][measure] += total[measure] * share / members[zone]
+                    weights[node_id][measure] += total[measure] * share
         found: tuple[dict[int, float], dict[int, float]] = ({}, {})
         for measure in MEASURES:
-            wanted = {node_id: weights[self._zones[node_id]][measure] for node_id in self.serving}
+            wanted = {node_id: weights[node_id][measure] for node_id in self.serving}
             # Scale the targets, because nodes that are down or draining hold some of the replicas.
             scale = self.mean[measure] * len(wanted) / (sum(wanted.values()) or 1.0)
             found[measure].update((node_id, max(1e-9, load * scale)) for node_id, load in wanted.items())
         return found
+
+    def _shares(self, copies: int) -> dict[int, float]:
+        """Return the fraction of the shards with ``copies`` replicas that each serving node should own."""
+        nodes = [self._registered[node_id] for node_id in self.serving]
+        if self.has_siblings:
+            return processes.shares(nodes, copies)
+        zone_of = zones.zones_of(nodes)
+        members = Counter(zone_of.values())
+        shares = zones.shares(members, copies)
+        return {node_id: shares[zone] / members[zone] for node_id, zone in zone_of.items()}
 
     def _choose_anchors(self) -> dict[History, int]:
         owners: defaultdict[History, list[list[int]]] = defaultdict(list)
@@ -181,9 +193,20 @@ class ClusterLoad:
         """Return a node's number of replicas in the shard's group, or 0 if the group is not active."""
         return self.in_group[node_id, shard.group_id] if shard.active else 0
 
+    def can_receive(self, shard: PlannedShard, node_id: int, leaving: int = 0) -> bool:
+        """Return True if the node's host has no replica of the shard, except on a sibling that is ``leaving``."""
+        if node_id in shard.occupied:
+            return False
+        host = self.host
+        return not self.has_siblings or all(host[one] != host[node_id] for one in shard.occupied if one != leaving)
+
+    def on_host_of(self, node_id: int, among: Iterable[int]) -> list[int]:
+        """Return the nodes in ``among`` that run on the same host as a node, in ascending order."""
+        return sorted(one for one in among if self.host[one] == self.host[node_id])
+
     def can_move(self, shard: PlannedShard, donor: int, receiver: int) -> bool:
         """Return True if a replica can move for the sake of balance, which must not crowd a zone."""
-        if shard.dropped or receiver in shard.occupied or self.all_owners_down(shard):
+        if shard.dropped or not self.can_receive(shard, receiver, donor) or self.all_owners_down(shard):
             return False
         return self.crowding(shard, receiver, donor) <= self.crowding(shard, donor)
 
@@ -275,7 +298,7 @@ class ClusterLoad:
         ``in_rounds`` spreads incoming transfers evenly, so that an empty node does not receive all of them
         sequentially.
         """
-        able = [node_id for node_id in among if node_id not in shard.occupied]
+        able = [node_id for node_id in among if self.can_receive(shard, node_id, leaving)]
         if self._zones is not None and able:
             place = self._zones
             copies = Counter(place[other] for other in (*shard.staying, *shard.arriving) if other != leaving)

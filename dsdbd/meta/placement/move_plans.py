@@ -3,7 +3,7 @@
 This module performs no I/O.
 
 A plan starts from the load that nodes will have once all pending transfers complete. It never puts two replicas of a
-shard on one node, and never moves a replica to a node that is down or draining.
+shard on one host, and never moves a replica to a node that is down or draining. A plan for one node covers its host.
 
 Two measures are balanced: bytes and shard count. Every move lowers the sum, over all nodes and measures, of (load /
 mean load) squared. A move may therefore worsen one measure, but only by less than it improves the other, and the greedy
@@ -121,13 +121,14 @@ def plan_add(
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if refusal := _cannot_receive(cluster, node_id):
         return MovePlan(refusals=(refusal,))
-    _spread(cluster, [node_id])
-    even_active_groups(cluster, [node_id])
-    for measure in MEASURES:
-        while cluster.excess(measure, node_id) < 0:
+    processes = cluster.on_host_of(node_id, cluster.receivers)
+    _spread(cluster, processes)
+    even_active_groups(cluster, processes)
+    for measure, receiver in product(MEASURES, processes):
+        while cluster.excess(measure, receiver) < 0:
             donors = [other for other in cluster.serving if cluster.excess(measure, other) > 0]
             donors.sort(key=lambda other: -cluster.excess(measure, other))
-            if not any(_move_best_copy(cluster, measure, donor, node_id, anchors=True) for donor in donors):
+            if not any(_move_best_copy(cluster, measure, donor, receiver, anchors=True) for donor in donors):
                 break
     return plan_of(cluster)
 
@@ -145,8 +146,7 @@ def plan_drain(
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if node_id not in cluster.nodes:
         return MovePlan(refusals=(_unknown(node_id),))
-    receivers = [other for other in cluster.receivers if other != node_id]
-    return _move_all_copies(cluster, node_id, (), receivers)
+    return _move_all_copies(cluster, node_id, ())
 
 
 def plan_replace(
@@ -166,11 +166,11 @@ def plan_replace(
     cluster = ClusterLoad(state, sizes, down, closed, now_ns)
     if old not in cluster.nodes:
         return MovePlan(refusals=(_unknown(old),))
-    if old == new:
+    if cluster.host[old] == cluster.host.get(new):
         return MovePlan(refusals=(f"data node {old} cannot replace itself",))
     if refusal := _cannot_receive(cluster, new):
         return MovePlan(refusals=(refusal,))
-    return _move_all_copies(cluster, old, [new], [other for other in cluster.receivers if other != old])
+    return _move_all_copies(cluster, old, cluster.on_host_of(new, cluster.receivers))
 
 
 def plan_rebalance(
@@ -192,6 +192,8 @@ def even_out(cluster: ClusterLoad, *, spreads: bool = False, merges_moves: bool 
 
     With ``merges_moves``, a replica can be planned to move again, and its moves become one.
     """
+    # Merged moves could give a replica to a host before its other replica has left.
+    merges_moves = merges_moves and not cluster.has_siblings
     moves: list[ShardMove] = []
     while True:
         count = len(cluster.moves) if not merges_moves else 0
@@ -240,6 +242,7 @@ def plan_restore(
     """
     cluster = ClusterLoad(state, sizes, {*down, *gone}, closed, now_ns)
     leaving = cluster.draining | (cluster.nodes & {*gone})
+    leaving -= _move_to_siblings(cluster, leaving)
     lost: list[int] = []
     for shard in largest_first(cluster.shards.values()):
         bad = sorted(owner for owner in shard.staying if owner in leaving)
@@ -262,6 +265,17 @@ def plan_restore(
                 if owner in cluster.draining and cluster.can_spare(shard, owner):
                     cluster.remove(shard, owner)
     return plan_of(cluster, [_all_owners_down(lost)] if lost else [])
+
+
+def _move_to_siblings(cluster: ClusterLoad, leaving: set[int]) -> set[int]:
+    """Plan moves from the leaving processes of hosts that stay, and return the processes that need no other host."""
+    donors = {one for one in leaving if cluster.has_siblings and cluster.on_host_of(one, cluster.nodes - leaving)}
+    for donor in sorted(donors):
+        siblings = cluster.on_host_of(donor, cluster.receivers)
+        for shard in largest_first(cluster.copies_on[donor].values()):
+            if not cluster.all_owners_down(shard) and (receiver := cluster.best_receiver(shard, siblings, donor)):
+                cluster.move(shard, receiver, donor)
+    return donors - cluster.down
 
 
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
@@ -319,17 +333,21 @@ def plan_of(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
     )
 
 
-def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[int], receivers: list[int]) -> MovePlan:
-    """Plan the transfer of a node's replicas to ``receivers``, favouring ``preferred`` nodes if zones allow."""
+def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[int]) -> MovePlan:
+    """Plan the transfer of all replicas off a node's host, favouring ``preferred`` nodes if zones allow."""
     lost: list[int] = []
     unplaced: dict[str, list[int]] = {}
-    for shard in sorted(largest_first(cluster.copies_on[node_id].values()), key=lambda shard: not shard.active):
+    processes = cluster.on_host_of(node_id, cluster.nodes)
+    receivers = [other for other in cluster.receivers if other not in processes]
+    donors = {shard: donor for donor in processes for shard in cluster.copies_on[donor].values()}
+    for shard in sorted(largest_first(donors), key=lambda shard: not shard.active):
+        donor = donors[shard]
         if cluster.all_owners_down(shard):
             lost.append(shard.id)
-        elif cluster.can_spare(shard, node_id):
-            cluster.remove(shard, node_id)
-        elif (receiver := cluster.best_receiver(shard, receivers, node_id, preferred=preferred)) is not None:
-            cluster.move(shard, receiver, node_id)
+        elif cluster.can_spare(shard, donor):
+            cluster.remove(shard, donor)
+        elif (receiver := cluster.best_receiver(shard, receivers, donor, preferred=preferred)) is not None:
+            cluster.move(shard, receiver, donor)
         else:
             unplaced.setdefault(shard.policy, []).append(shard.id)
     refusals = []
@@ -348,7 +366,8 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     """Return a message that explains why no node can receive some of the source node's shards, and what to do."""
     listed = named_shards(sorted(shard_ids))
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
-    if len(receivers) >= copies:
+    hosts = len({cluster.host[node_id] for node_id in receivers})
+    if hosts >= copies:
         return (
             f"no node can receive a replica of {listed} of {policy} while transfers between other nodes are in "
             "progress: retry when those transfers have finished"
@@ -356,13 +375,13 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     silent, draining = sorted(cluster.down), sorted(cluster.draining - cluster.down)
     others = [f"data node {node_id}, which is unreachable" for node_id in silent]
     others += [f"data node {node_id}, which is draining" for node_id in draining]
-    closed = {*cluster.serving} - {*cluster.receivers, donor}
+    closed = {*cluster.serving} - {*cluster.receivers, *cluster.on_host_of(donor, cluster.nodes)}
     others += [f"data node {node_id}, which is paused or full" for node_id in sorted(closed)]
     aside = f" (not counting {', '.join(others)})" if others else ""
     remedies = ["start the unreachable node"] if silent else []
     remedies += ["resume the paused node or free disk space on the full node"] if closed else []
     remedies += [f"cancel a drain (dsdb node cancel {draining[0]})"] if draining else []
-    left = quantity(len(receivers), "data node")
+    left = quantity(hosts, "host" if cluster.has_siblings else "data node")
     return (
         f"retention policy {policy} would lose replicas: {left} would remain{aside}, but {listed} "
         f"{'needs' if len(shard_ids) == 1 else 'need'} {quantity(copies, 'replica')}; first "

@@ -6,8 +6,8 @@ from collections import Counter
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from dsdbd.meta.placement import shard_owners, zones
-from dsdbd.meta.state import lookups
+from dsdbd.meta.placement import processes, shard_owners, zones
+from dsdbd.meta.state import hosts, lookups
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -27,12 +27,16 @@ def owners_of_new_group(
     """
     is_stable = state.feature_level >= 5
     seed = shard_owners.group_seed(database, policy.name, 0 if is_stable else start_ns, policy.shard_group_duration_ns)
-    node_ids = [node.id for node in state.data_nodes]
-    draining = [node.id for node in state.data_nodes if node.draining]
-    nodes = shard_owners.eligible_nodes(node_ids, avoid, draining, policy.replica_n, seed)
     in_zones = state.feature_level >= 2 and zones.are_set(state.data_nodes)
     places = zones.zones_of(state.data_nodes) if in_zones else None
-    planned = shard_owners.plan_group(nodes, policy.replica_n, seed, places, policy.shard_count)
+    if hosts.have_siblings(state):
+        eligible = processes.eligible_nodes(state.data_nodes, avoid, policy.replica_n, seed)
+        planned = processes.plan_group(eligible, policy.replica_n, policy.shard_count)
+    else:
+        node_ids = [node.id for node in state.data_nodes]
+        draining = [node.id for node in state.data_nodes if node.draining]
+        nodes = shard_owners.eligible_nodes(node_ids, avoid, draining, policy.replica_n, seed)
+        planned = shard_owners.plan_group(nodes, policy.replica_n, seed, places, policy.shard_count)
     if is_stable and (neighbour := lookups.neighbouring_group(policy, start_ns)) is not None:
         current = tuple(shard.owners for shard in neighbour.shards)
         if _distribution(current, places or {}) == _distribution(planned, places or {}):

@@ -59,17 +59,17 @@ def plan_group(
     rotations = math.gcd(nodes, copies)
     shard_count = shard_count or nodes // rotations
     if zones is not None:
-        order = sorted(node_ids, key=lambda node_id: _shuffle_key(seed, node_id))
+        order = sorted(node_ids, key=lambda node_id: shuffle_key(seed, node_id))
         return tuple(plan_in_zones(order, zones, copies, shard_count))
     shuffle, rotation = divmod(seed, rotations)
-    shuffled = sorted(node_ids, key=lambda node_id: _shuffle_key(shuffle, node_id))
+    shuffled = sorted(node_ids, key=lambda node_id: shuffle_key(shuffle, node_id))
     return tuple(
         tuple(shuffled[(rotation + shard * copies + copy) % nodes] for copy in range(copies))
         for shard in range(shard_count)
     )
 
 
-def _shuffle_key(shuffle: int, node_id: int) -> bytes:
+def shuffle_key(shuffle: int, node_id: int) -> bytes:
     """Return a pseudo-random sort key for a node. All hosts compute the same key, so they choose the same owners."""
     return hashlib.blake2b(f"{shuffle} {node_id}".encode(), digest_size=8).digest()
 

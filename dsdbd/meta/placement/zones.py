@@ -27,8 +27,8 @@ def are_set(nodes: Iterable[DataNode]) -> bool:
 
 
 def zones_of(nodes: Iterable[DataNode]) -> dict[int, str]:
-    """Return each node's zone by node ID. A node without a zone is treated as its own zone."""
-    return {node.id: node.zone or f"\0{node.id}" for node in nodes}
+    """Return each node's zone by node ID. A host without a zone is treated as its own zone."""
+    return {node.id: node.zone or f"\0{node.host}" for node in nodes}
 
 
 def plan_in_zones(

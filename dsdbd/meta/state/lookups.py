@@ -301,8 +301,8 @@ def data_node(state: MetaState, node_id: int) -> DataNode | None:
 
 
 def replica_hosts(state: MetaState) -> int:
-    """Return the number of data nodes that automatic replication factors follow."""
-    return sum(not node.draining or state.feature_level < 6 for node in state.data_nodes)
+    """Return the number of hosts that automatic replication factors follow."""
+    return len({node.host for node in state.data_nodes if not node.draining or state.feature_level < 6})
 
 
 def paused_nodes(state: MetaState, now_ns: int) -> Iterator[Node]:

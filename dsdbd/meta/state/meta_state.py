@@ -18,7 +18,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 8
+FEATURE_LEVEL = 9
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -31,6 +31,7 @@ Level 6 adds automatic balancing, and lets automatic replication factors follow 
 Level 7 lets a shard group end before its newest point.
 Level 8 adds exemptions from downsampling, raw points beside summaries, and renames onto existing series.
 It also records expired time ranges, and the windows of continuous queries that need a backfill.
+Level 9 adds hosts with several processes.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -108,6 +109,21 @@ class DataNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Whether the node is removed from the cluster, with all its roles, once it has been drained."""
     pinned: bool = False
     """Whether an operator has excluded the node from automatic balancing (``dsdb node cancel``)."""
+    first_uuid: str = ""
+    """The UUID of the first process of the node's host (see ``hosts``), or "" if this is the first process."""
+    process: int = 1
+    processes: int = 1
+    """The number of processes that the host should have."""
+
+    @property
+    def host(self) -> str:
+        """The identity of the node's host, which is the UUID of its first process."""
+        return self.first_uuid or self.uuid
+
+    @property
+    def is_surplus(self) -> bool:
+        """Whether the node is draining into its siblings, because the number of processes was lowered."""
+        return self.process > self.processes
 
 
 class QueryNode(msgspec.Struct, frozen=True, array_like=True, gc=False):

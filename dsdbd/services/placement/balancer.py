@@ -21,7 +21,7 @@ from dsdbd.errors import DSDBError, Unavailable
 from dsdbd.meta.commands import BeginMoves, CancelMoves
 from dsdbd.meta.placement.balancing import plan_balancing
 from dsdbd.meta.placement.move_plans import largest_sizes
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 from dsdbd.meta.state.group_ends import pending_ends
 from dsdbd.meta.state.layout import same_layout
 from dsdbd.services.leader_job import LeaderJob
@@ -104,7 +104,7 @@ class Balancer(LeaderJob):
             f"balancing leaves data node {one.id} unchanged since dsdb node cancel; to include it again, run: dsdb "
             f"node add {one.id}"
             for one in state.data_nodes
-            if one.pinned
+            if one.pinned and not one.first_uuid
         ]
         return self._shortages + [Check("balancing", NOTICE, message) for message in notices]
 
@@ -224,7 +224,7 @@ class Balancer(LeaderJob):
                 + (f" in zone {one.zone}" if one.zone else ""),
             )
             for one in nodes
-            if one.id in plan.shortages
+            if one.id in plan.shortages and hosts.count(nodes) > 1
         ]
 
     def _update_progress(self) -> None:

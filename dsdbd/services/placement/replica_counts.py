@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from dsdbd.limits import RESTORES_PER_NODE, SMALL_RESTORE_BYTES
 from dsdbd.meta.commands import RaiseReplication
 from dsdbd.meta.placement import zones
-from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+from dsdbd.meta.state import INTERNAL_DATABASE, hosts, lookups
 from dsdbd.meta.state.layout import cached_per_layout
 
 if TYPE_CHECKING:
@@ -21,12 +21,12 @@ _SMALL_FACTOR = 10
 
 
 def replication_to_raise(state: MetaState, cap: int) -> RaiseReplication | None:
-    """Return the command that raises automatic replication factors to the number of data nodes, if needed.
+    """Return the command that raises automatic replication factors to the number of hosts, if needed.
 
     ``cap`` is the maximum replication factor, or 0 for no limit.
     """
-    hosts = lookups.replica_hosts(state)
-    copies = min(hosts, cap) if cap else hosts
+    available = lookups.replica_hosts(state)
+    copies = min(available, cap) if cap else available
     behind = any(
         policy.replica_auto and policy.replica_n < copies
         for database in state.databases.values()
@@ -55,7 +55,8 @@ def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collec
     """
     draining = {node.id for node in state.data_nodes if node.draining}
     leaving = {*gone} | draining
-    taking = {node.id for node in state.data_nodes} - leaving - {*closed}
+    host_of = hosts.by_id(state)
+    taking = {host for node_id, host in host_of.items() if node_id not in leaving and node_id not in closed}
     live = ((place.shard, place.policy.replica_n) for place in lookups.all_shards(state))
     dropped = ((place.shard, 1) for place in lookups.dropped_shards(state))
     for shard, copies in chain(live, dropped):
@@ -69,7 +70,7 @@ def has_missing_replicas(state: MetaState, gone: Collection[int], closed: Collec
         if good >= copies:
             if any(owner in draining for owner in bad):
                 return True
-        elif not taking.issubset(lookups.write_targets(shard)):
+        elif not taking.issubset(host_of[one] for one in lookups.write_targets(shard) if one not in bad):
             return True
     return False
 
@@ -98,10 +99,11 @@ def has_zone_imbalance(state: MetaState, down: Collection[int], closed: Collecti
     if not zones.are_set(state.data_nodes):
         return False
     places = zones.zones_of(state.data_nodes)
-    taking: dict[str, set[int]] = {}
+    host_of = hosts.by_id(state)
+    taking: dict[str, set[str]] = {}
     for node in state.data_nodes:
         if not node.draining and node.id not in down and node.id not in closed:
-            taking.setdefault(places[node.id], set()).add(node.id)
+            taking.setdefault(places[node.id], set()).add(node.host)
     for place in lookups.all_shards(state):
         owners = place.shard.owners
         if len({places[owner] for owner in owners}) == len(owners):
@@ -110,7 +112,7 @@ def has_zone_imbalance(state: MetaState, down: Collection[int], closed: Collecti
             continue
         held = Counter(places[owner] for owner in owners)
         most = max(held.values())
-        if any(held[zone] < most - 1 and not nodes.issubset(owners) for zone, nodes in taking.items()):
+        if any(held[zone] < most - 1 and not able.issubset(map(host_of.get, owners)) for zone, able in taking.items()):
             return True
     return False
 

@@ -209,7 +209,7 @@ class ReplicationFactor(LeaderJob):
 
     def _note_drains(self) -> None:
         now_s = asyncio.get_running_loop().time()
-        draining = [node.id for node in self._node.metadata.state.data_nodes if node.draining]
+        draining = [node.id for node in self._node.metadata.state.data_nodes if node.draining and not node.is_surplus]
         self._drained_since_s = {node_id: self._drained_since_s.get(node_id, now_s) for node_id in draining}
 
     def _may_assign(self) -> bool:

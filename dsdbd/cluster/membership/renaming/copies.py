@@ -15,7 +15,7 @@ from dsdbd.cluster.membership.disk_memory import probe
 from dsdbd.cluster.membership.messages import AddressChange
 from dsdbd.cluster.membership.renaming.announcement import addresses_of_others, announce, reject_duplicate
 from dsdbd.cluster.membership.renaming.start import read_stopped, votes_alone
-from dsdbd.errors import IdentityError, MembershipRejected, NodeRemoved, RemovedError
+from dsdbd.errors import IdentityError, MembershipRejected, NodeRemoved, removal_error
 from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ async def _probe_peers(node: LocalNode, addresses: Iterable[str]) -> list[ProbeR
     try:
         answers = await asyncio.gather(*(probe(node, one, raises=(NodeRemoved,)) for one in addresses))
     except NodeRemoved as error:
-        raise RemovedError(error.message) from error
+        raise removal_error(error.message) from error
     return [one for one in answers if one is not None and one.uuid != node.uuid]
 
 

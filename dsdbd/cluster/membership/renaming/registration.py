@@ -45,7 +45,9 @@ def outdated(state: MetaState, node: LocalNode) -> list[Registration]:
 
 
 def has_other_zone(state: MetaState, node: LocalNode) -> bool:
-    """Return True if this node's registered zone differs from its configured zone."""
+    """Return True if this node's registered zone differs from its configured zone. Further processes inherit it."""
+    if not node.config.host_process.is_first:
+        return False
     return any(one.zone != node.config.cluster.zone for one in state.nodes if one.uuid == node.uuid)
 
 

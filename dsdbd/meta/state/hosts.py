@@ -1,0 +1,50 @@
+"""Groups nodes into hosts. A host is one service, whose processes (siblings) share a disk, a clock and their fate.
+
+Each process is an ordinary data node, and the first one represents the host. No host owns two replicas of a shard. It
+has a second copy only while the shard moves between siblings, and an incoming copy counts towards no quorum.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dsdbd.meta.state.meta_state import DataNode, MetaState
+
+LEVEL = 9
+"""The feature level from which a host can have several processes."""
+RETIRED = "processes lowered"
+"""The removal reason of a surplus process that has handed over all its data."""
+
+
+def count(nodes: Iterable[DataNode]) -> int:
+    """Return the number of hosts on which the data nodes run."""
+    return len({node.host for node in nodes})
+
+
+def have_siblings(state: MetaState) -> bool:
+    """Return True if any host has several processes."""
+    return any(node.first_uuid for node in state.data_nodes)
+
+
+def by_id(state: MetaState) -> dict[int, str]:
+    """Return the host of each data node."""
+    return {node.id: node.host for node in state.data_nodes}
+
+
+def by_uuid(state: MetaState) -> dict[str, str]:
+    """Return the host of each node, whatever its roles."""
+    return {node.uuid: node.uuid for node in state.nodes} | {node.uuid: node.host for node in state.data_nodes}
+
+
+def processes(state: MetaState, data_id: int | None) -> list[DataNode]:
+    """Return all processes of a data node's host, starting with the first, or nothing for an unknown ID."""
+    host = next((node.host for node in state.data_nodes if node.id == data_id), None)
+    return [node for node in state.data_nodes if node.host == host]
+
+
+def process_ids(state: MetaState, data_id: int | None) -> set[int]:
+    """Return the IDs of a data node and its siblings."""
+    return {node.id for node in processes(state, data_id)}
