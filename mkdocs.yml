@@ -53,6 +53,7 @@ nav:
           - guides/high-availability.md
           - guides/add-and-replace-nodes.md
           - guides/nodes-per-host.md
+          - guides/template-unit.md
           - guides/security.md
           - guides/monitor.md
           - guides/back-up-and-restore.md

@@ -7,12 +7,16 @@ import sys
 
 from dsdb_cli.errors import EXIT_INTERRUPTED
 from dsdbd.system.installation.config_discovery import bucket_variables
+from dsdbd.system.process.confinement import exit_with_parent
+from dsdbd.system.process.interpreter import PARENT_VARIABLE
 from dsdbd.system.process.signals import ignore_meaningless_signals
 
 
 def main(arguments: list[str]) -> int:
     """Run a tool and return its exit code. Only the selected tool is imported, which keeps startup fast."""
     ignore_meaningless_signals(and_hangup=False)
+    if parent := os.environ.get(PARENT_VARIABLE):
+        exit_with_parent(int(parent))
     match arguments:
         case ["backup" | "restore", *_]:
             os.environ.update(bucket_variables(os.environ))

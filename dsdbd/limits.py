@@ -435,6 +435,8 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 # --- storage
 MIN_MEMORY_BYTES = 192 << 20
 """Minimum memory budget of a node. An idle daemon needs about half of it."""
+MAX_PROCESSES = 64
+"""Maximum number of processes in one service."""
 LATE_BATCH_NS = 3_600 * 10**9
 """Maximum time for a write to travel from its coordinator to a replica, far above any timeout or clock skew.
 

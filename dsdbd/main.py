@@ -43,6 +43,7 @@ def main() -> int:
 
 def _dispatch(args: Sequence[str]) -> int:
     from dsdbd.config import load_config
+    from dsdbd.config.processes import process_count, stored_processes
     from dsdbd.startup import allocators, command_line
     from dsdbd.system.installation.service_settings import lost_settings
     from dsdbd.system.memory.memory_budget import require_minimum_memory
@@ -71,6 +72,10 @@ def _dispatch(args: Sequence[str]) -> int:
             case command_line.Command.RUN:
                 require_minimum_memory()
                 config = load_config(invocation.config_path, os.environ, invocation.flags)
+                if (count := process_count(config)) > 1 or stored_processes(config):
+                    from dsdbd.supervisor import service
+
+                    return service.run(invocation, config, count)
                 allocators.configure(config.data.max_memory_bytes)
                 with quick_imports():
                     from dsdbd import node

@@ -85,12 +85,13 @@ from dsdbd.services.precreation import Precreation
 from dsdbd.services.retention import Retention
 from dsdbd.services.subscriptions import Subscriptions
 from dsdbd.sql.engine import SqlEngine
-from dsdbd.startup import process
+from dsdbd.startup import process, supervised
 from dsdbd.startup.local_node import create_local_node
 from dsdbd.startup.member import become_member, check_single_node_join
 from dsdbd.startup.provisioning import Provisioning
 from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import ConfigReloader
+from dsdbd.startup.service import service_process, start_logging
 from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
 from dsdbd.system.disk.temp_dir import ensure_temp_dir
 from dsdbd.system.process import service_manager
@@ -106,6 +107,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.points_writer import Forward
     from dsdbd.services.leader_job import LeaderJob
     from dsdbd.startup.command_line import Invocation
+    from dsdbd.system.process.supervision import SupervisorLink
 
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 25.0
@@ -118,8 +120,17 @@ Unflushed rows are replayed from the WAL at startup.
 
 def run(invocation: Invocation, config: Config) -> int:
     """Run this process as a node until it stops, and return the exit code. Raises DSDBError on a fatal error."""
-    process.start_logging(config)
-    return process.run(invocation, config, partial(serve, partial(process.read_config, invocation), os.environ))
+    start_logging(config)
+    with service_process(invocation, config):
+        return process.run(invocation, config, partial(serve, partial(process.read_config, invocation), os.environ))
+
+
+def run_supervised(
+    invocation: Invocation, config: Config, read_config: Callable[[], Config], link: SupervisorLink
+) -> int:
+    """Run a node as one process of a service, and return the exit code. Raises DSDBError on a fatal error."""
+    start_logging(config)
+    return process.run(invocation, config, partial(serve, read_config, os.environ, link=link))
 
 
 def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
@@ -149,7 +160,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     voters = Voters(node)
     keyring = Keyring(node)
     health = HealthChecks(node, storage, detector, cluster_files)
-    queries = RunningQueries()
+    queries = RunningQueries(node.siblings.number if node.siblings.link else 0)
     activity = Activity(node, writer, queries)
     return Services(
         node=node,
@@ -208,6 +219,7 @@ async def serve(
     config: Config,
     marks: DiskMarks,
     on_created: Callable[[Services], None] = lambda _: None,
+    link: SupervisorLink | None = None,
 ) -> None:
     """Run the node until it receives a termination signal or a fatal error is raised.
 
@@ -215,7 +227,7 @@ async def serve(
     """
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
-    node = await create_local_node(config, marks)
+    node = await create_local_node(config, marks, link)
     provisioning = Provisioning(node, environ)
     node.health.register_warnings("compiled", cache(compiled_module_warnings))
     subscriptions = Subscriptions(node) if config.subscriber.enabled else None
@@ -248,6 +260,7 @@ async def serve(
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
             "certificates": certificates.run(),
+            **({} if link is None else {"reports": supervised.report_state(services, link)}),
         }
         tasks = [asyncio.create_task(coroutine, name=name) for name, coroutine in work.items()]
         await _wait_for_shutdown(node, tasks)
@@ -266,9 +279,10 @@ def _bind(node: LocalNode, inputs: Inputs) -> tuple[Network, Certificates]:
     certificates = Certificates(node.peers.security)
     # Bind the input listeners first, so that an optional listener cannot take one of their ports.
     inputs.bind(certificates)
-    network = Network(node.config, node.peers.security, certificates)
+    network = Network(node.config, node.peers.security, certificates, node.siblings.link)
     network.bind()
-    publish_address(node.config)
+    if node.config.host_process.is_first:
+        publish_address(node.config)
     node.statistics.register_tagged("certificate", certificates.statistics)
     node.health.register_warnings("configuration", certificates.problems)
     return network, certificates
@@ -411,6 +425,8 @@ def _handle_signals(node: LocalNode, reloading: ConfigReloader) -> None:
 def _on_signal(node: LocalNode) -> None:
     """Shut down cleanly on the first signal, and exit immediately on the second signal."""
     if node.fatal.done():
+        if node.siblings.link is not None:
+            return  # Ctrl+C reaches a process both directly and through the supervisor, which counts the signals.
         os._exit(1)
     log.info("stopping")
     node.fatal.set_result(None)
@@ -426,6 +442,9 @@ async def _stop(
 ) -> None:
     """Shut down in order: leadership, listeners, background tasks, pending writes, Raft, and then the store."""
     node, store = services.node, services.storage.opened
+    if node.siblings.link is not None:
+        await inputs.stop()
+        await supervised.leave(node, node.siblings.link)
     await transfer_leadership_on_shutdown(node)
     node.metadata.stop_waiting()
     await asyncio.gather(network.stop(), inputs.stop(), pgsql.stop())

@@ -41,11 +41,12 @@ class Layout:
     system: type[System]
     nodes: int = 1
     secured: bool = False
+    processes: int = 1
 
     @property
     def data_name(self) -> str:
         """The name of the directory with the loaded history. Layouts that differ only in settings share it."""
-        return f"{self.system.name}-{self.nodes}"
+        return f"{self.system.name}-{self.nodes}" + (f"-p{self.processes}" if self.processes > 1 else "")
 
 
 LAYOUTS = {
@@ -54,6 +55,7 @@ LAYOUTS = {
         Layout("influxdb", "InfluxDB", Influxdb),
         Layout("dsdb-1", "DSDB, one node", Dsdb),
         Layout("dsdb-auth", "DSDB, one node, authentication and limits", Dsdb, secured=True),
+        Layout("dsdb-p2", "DSDB, one service with two processes", Dsdb, processes=2),
         Layout("dsdb-3", "DSDB, three nodes", Dsdb, 3),
         Layout("dsdb-2", "DSDB, two nodes", Dsdb, 2),
         Layout("dsdb-5", "DSDB, five nodes", Dsdb, 5),
@@ -98,11 +100,15 @@ class Deployment:
     def _configure_daemons(self) -> None:
         """Configure the DSDB nodes with the ports recorded in their metadata and with the layout's settings."""
         if self._is_loading:
-            self._ports_path.write_text(json.dumps([(node.http_port, node.meta_port) for node in self._daemons]))
-        for index, (http_port, meta_port) in enumerate(json.loads(self._ports_path.read_text())):
+            for node in self._daemons if self.layout.processes > 1 else ():
+                node.reserve_process_ports()
+            ports = [(node.http_port, node.meta_port, node.process_base_port) for node in self._daemons]
+            self._ports_path.write_text(json.dumps(ports))
+        for index, (http_port, meta_port, *base_port) in enumerate(json.loads(self._ports_path.read_text())):
             daemon = self._daemons[index]
             self.servers[index].port = daemon.http_port = http_port
             daemon.meta_port = meta_port
+            daemon.processes, daemon.process_base_port = self.layout.processes, sum(base_port)
             daemon.join = [self._daemons[0].meta_address] if index and self._is_loading else []
             daemon.settings = _SECURED_SETTINGS if self.layout.secured else {}
 
@@ -142,7 +148,8 @@ class Deployment:
             self.servers[0].create_database()
             return
         count = len(self._daemons)
-        wait_until(lambda: len(self._daemons[0].servers()["data_nodes"]) == count, "all nodes have joined", 120)
+        nodes = count * self.layout.processes
+        wait_until(lambda: len(self._daemons[0].servers()["data_nodes"]) == nodes, "all nodes have joined", 120)
         create_database(self._daemons, min(count, _MAX_REPLICAS))
 
     def settle_and_stop(self) -> None:

@@ -19,6 +19,9 @@ cpu     CPU time with default settings, from the kernel's clocks of the daemons 
         Processes that share a core evict each other from the CPU caches, which makes larger clusters look slower.
         --processes 12 gives every size that handicap, by running twelve single nodes or four clusters of three nodes.
 
+With --one-service, a size is the number of processes of one service, which stores one replica and has one client port.
+The counts pass is skipped. The supervisor is not measured, because it does not take part in requests.
+
 The order of the hosts repeats, so the caches are equally warm at every size. Above 12 nodes, the default workloads are
 only host-panel, week-panel and agent-write, because the heartbeats alone can use most of a small host's CPU time.
 
@@ -67,6 +70,7 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--idle-s", type=float, default=10.0, help="duration of the idle pass for each size")
     parser.add_argument("--quota", type=float, help="also measure the rate with this many cores per node; needs root")
     parser.add_argument("--processes", type=int, default=1, help="run as many clusters of a size as fit this number")
+    parser.add_argument("--one-service", action="store_true", help="sizes are values of the processes setting")
     parser.add_argument("--top", type=int, default=0, help="list this many functions with the most bytecodes")
     parser.add_argument("--address", default="127.0.0.1", help="loopback address on which the nodes listen")
     parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
@@ -93,7 +97,14 @@ def _time_clusters(root: Path, options: argparse.Namespace, results: Results) ->
             with results.step(f"starting size {size}"):
                 copies = max(options.processes // size, 1)
                 deployment = stack.enter_context(
-                    deploy(root / str(size), size, _workloads(options, size), copies, host=options.address)
+                    deploy(
+                        root / str(size),
+                        size,
+                        _workloads(options, size),
+                        copies,
+                        one_service=options.one_service,
+                        host=options.address,
+                    )
                 )
                 with deployment.running():
                     if "idle" in options.passes:
@@ -117,7 +128,7 @@ def main() -> None:
     where, results = machine(), Results()
     try:
         with tempfile.TemporaryDirectory(prefix="scale-") as directory:
-            for size in options.sizes if "counts" in options.passes else ():
+            for size in options.sizes if "counts" in options.passes and not options.one_service else ():
                 with results.step(f"counting size {size}"):
                     count(Path(directory, f"counts{size}"), options.address, size, _workloads(options, size), results)
             if {"idle", "cpu"} & set(options.passes):

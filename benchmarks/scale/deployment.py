@@ -31,7 +31,7 @@ class Deployment:
     def __init__(self, nodes: list[Daemon], size: int, workloads: Sequence[Workload]) -> None:
         self.nodes = nodes
         self.size = size
-        self.pids = [node.process.pid for node in nodes if node.process]
+        self.pids = [pid for node in nodes if node.process for pid in node.process_ids().values() or [node.process.pid]]
         self.workloads = workloads
         self.balancer = Balancer(nodes)
         self._next_ms = 0
@@ -59,7 +59,7 @@ class Deployment:
 
     def next_requests(self, workload: Workload, count: int) -> list[bytes]:
         """Return at least ``count`` requests: the same number for each node."""
-        count += -count % len(self.nodes)
+        count += -count % len(self.pids)
         start_ms = max(self._next_ms, int(time.time() * 1000))
         self._next_ms = start_ms + count
         return workload.requests(count, start_ms)
@@ -94,14 +94,14 @@ class Deployment:
             self._signal(signal.SIGSTOP)
 
     def _signal(self, number: signal.Signals) -> None:
-        for node in self.nodes:
-            if node.process:
-                node.process.send_signal(number)
+        for pid in self.pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
 
 
 @contextlib.contextmanager
 def deploy(
-    root: Path, size: int, workloads: Sequence[Workload], copies: int = 1, **options: Any
+    root: Path, size: int, workloads: Sequence[Workload], copies: int = 1, *, one_service: bool = False, **options: Any
 ) -> Iterator[Deployment]:
     """Start and load ``copies`` clusters, and kill them afterwards. The options are those of ``Daemon``."""
     if "PYTEST_VERSION" not in os.environ:
@@ -110,7 +110,7 @@ def deploy(
         nodes: list[Daemon] = []
         for copy in range(copies):
             cluster = stack.enter_context(contextlib.closing(Cluster(root / str(copy))))
-            _start(cluster, size, workloads, options)
+            _start(cluster, size, workloads, {**options, "processes": size if one_service else 1})
             nodes += cluster.daemons
         deployment = Deployment(nodes, size, workloads)
         with contextlib.closing(deployment.balancer):
@@ -119,9 +119,12 @@ def deploy(
 
 def _start(cluster: Cluster, size: int, workloads: Sequence[Workload], options: dict[str, Any]) -> None:
     first = cluster.add(**options).start()
-    for node in [cluster.add(join=[first.meta_address], **options).start(wait=False) for _ in range(size - 1)]:
+    for node in [
+        cluster.add(join=[first.meta_address], **options).start(wait=False) for _ in range(size - first.processes)
+    ]:
         node.wait_ready(_TIMEOUT_S)
-    cluster.wait_servers(size, _TIMEOUT_S)
+    if first.processes == 1:
+        cluster.wait_servers(size, _TIMEOUT_S)
     deployment = Deployment(cluster.daemons, size, workloads)
     with contextlib.closing(deployment.balancer):
         deployment.wait_healthy()

@@ -30,7 +30,7 @@ def measure_idle(deployment: Deployment, seconds: float, results: Results) -> No
     """Record the mean cost of a node while no client sends requests."""
 
     def readings() -> list[tuple[float, float]]:
-        return [(served_requests(node, NODE_ROUTES), time.perf_counter()) for node in deployment.nodes]
+        return [(served_requests(node, NODE_ROUTES) / node.processes, time.perf_counter()) for node in deployment.nodes]
 
     time.sleep(seconds / 2)  # Let the background work after the last write finish.
     before, meter = readings(), CpuMeter(deployment.pids)
@@ -74,11 +74,11 @@ class Round:
     def measure(self, workload: Workload, level: str) -> None:
         """Record the cost of a workload with few or many connections."""
         deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
-        connections = workload.connections(len(deployment.nodes))[level]
+        connections = workload.connections(len(deployment.pids))[level]
         count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
         count = max(1, round(count * self.length))
         deployment.warm_up(workload, count, connections)
-        nodes = deployment.nodes if workload.name == "skew" else []
+        nodes = deployment.nodes if workload.name == "skew" and deployment.nodes[0].processes == 1 else []
         before = [stored_rows(node, workload.database) for node in nodes]
         _, costs_s = self._send(workload, count, connections)
         busiest_s = sum(max(costs_s[at : at + size]) for at in range(0, len(costs_s), size))

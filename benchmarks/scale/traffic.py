@@ -18,16 +18,17 @@ _TIMEOUT_S = 60.0
 
 
 class Balancer:
-    """A pool of keep-alive connections to each node."""
+    """A pool of keep-alive connections to each node, or to each process of a service."""
 
     def __init__(self, nodes: Sequence[Daemon]) -> None:
         self._runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
-        self._pools: list[tuple[Daemon, list[Client]]] = [(node, []) for node in nodes]
+        self._pools: list[tuple[Daemon, list[Client]]] = [(node, []) for node in nodes for _ in range(node.processes)]
 
     def send(self, requests: Sequence[bytes], connections: int) -> list[Response]:
         """Send the requests, ``connections`` at a time, and return the responses in any order."""
 
         async def send_all() -> list[list[Response] | BaseException]:
+            await self._connect_to_processes(connections)
             remaining = enumerate(requests)
             senders = [self._send_each(remaining) for _ in range(connections)]
             return await asyncio.gather(*senders, return_exceptions=True)
@@ -38,6 +39,14 @@ class Balancer:
                 raise result
             responses += result
         return responses
+
+    async def _connect_to_processes(self, connections: int) -> None:
+        """Fill the pools of a service in turn, which is the order in which its supervisor assigns connections."""
+        for count in range(connections):
+            for node, pool in self._pools:
+                if node.processes > 1 and len(pool) <= count:
+                    pool.append(Client(node.host, node.http_port))
+                    await pool[-1].exchange(b"GET /status HTTP/1.1\r\nHost: localhost\r\n\r\n")
 
     async def _send_each(self, requests: Iterator[tuple[int, bytes]]) -> list[Response]:
         responses = []

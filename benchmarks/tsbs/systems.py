@@ -306,11 +306,11 @@ class Dsdb(InfluxApi):
         return self.root / "data"
 
     def _busy(self) -> bool:
-        for series in self.statement("SHOW STATS").get("series", ()):
-            if series["name"] == "storage":
-                figures = dict(zip(series["columns"], series["values"][0], strict=True))
-                return bool(figures["head_bytes"] or figures["queue_bytes"])
-        raise ServerFailed("dsdb: SHOW STATS returned no storage statistics")
+        tables = [one for one in self.statement("SHOW STATS").get("series", ()) if one["name"] == "storage"]
+        if not tables:
+            raise ServerFailed("dsdb: SHOW STATS returned no storage statistics")
+        stores = [dict(zip(one["columns"], one["values"][0], strict=True)) for one in tables]
+        return any(one["head_bytes"] or one["queue_bytes"] for one in stores)
 
 
 class Influxdb(InfluxApi):

@@ -32,7 +32,8 @@ class Authorizer:
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
-        self._passwords = PasswordCache()
+        self._passwords = PasswordCache(lambda *result: node.siblings.tell("login", *result))
+        node.siblings.serve("login", self._passwords.record)
         self._has_admin = lookups.has_admin(node.metadata.state)
         node.metadata.on_change(self._update)
 

@@ -8,6 +8,7 @@ import hashlib
 import hmac
 import os
 from collections import OrderedDict
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -46,7 +47,9 @@ class _Login(NamedTuple):
 class PasswordCache:
     """Caches password check results under a keyed digest of the password. Must be used on one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_checked: Callable[[str, str, bool], None] = lambda *_: None) -> None:
+        """``on_checked`` receives the arguments for ``record`` after each check."""
+        self._on_checked = on_checked
         self._key = os.urandom(32)
         # Successes and failures are cached separately, so that guesses never evict correct passwords.
         self._results: dict[bool, OrderedDict[_Key, None]] = {True: OrderedDict(), False: OrderedDict()}
@@ -99,6 +102,10 @@ class PasswordCache:
         except TimeoutError:
             raise Overloaded(_QUEUE_FULL_MESSAGE) from None
 
+    async def record(self, network: str, name: str, is_correct: bool) -> None:
+        """Apply another process's check to the backoff, so that more processes do not allow more guesses."""
+        self._queue.record((network, name), correct=is_correct, now_s=asyncio.get_running_loop().time())
+
     def _work(self) -> None:
         """Start the next password checks, one per thread. If all senders are backing off, schedule a retry."""
         loop = asyncio.get_running_loop()
@@ -129,6 +136,7 @@ class PasswordCache:
         else:
             login.result.set_result(work.result())
             self._queue.record(sender, correct=work.result(), now_s=asyncio.get_running_loop().time())
+            self._on_checked(*sender, work.result())
             keys = self._results[work.result()]
             keys[login.key] = None
             while len(keys) > MAX_CACHED_PASSWORD_CHECKS:

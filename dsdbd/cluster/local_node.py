@@ -12,6 +12,7 @@ from dsdbd.cluster.health import HealthRegistry
 from dsdbd.cluster.load.query_scheduler import QueryScheduler
 from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
+from dsdbd.cluster.siblings import Siblings
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.meta.state import lookups
@@ -83,6 +84,7 @@ class LocalNode(msgspec.Struct, dict=True):
         self.health.register_warnings("memory", self.memory.problems)
         self.scheduler = QueryScheduler(cpu_count(), lambda: len(self.metadata.state.data_nodes) > 1)
         self.query_turns = self.scheduler.turns
+        self.siblings = Siblings(self.config.host_process.number, self.peers)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 

@@ -21,6 +21,7 @@ from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
 from dsdbd.http.sockets.services import API, Service, listening_sockets, services_at
 from dsdbd.system.network.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.system.network.listening import IPV6_ERRORS, ListenAddress, bind_error, listen, resolve
+from dsdbd.system.process.supervision import HTTP, SupervisorLink
 
 if TYPE_CHECKING:
     import socket
@@ -44,7 +45,10 @@ _STOP_TIMEOUT_S = 3.0
 class Network:
     """The listening sockets of a node and its HTTP servers, one for each set of services that share an address."""
 
-    def __init__(self, config: Config, security: LinkSecurity, certificates: Certificates) -> None:
+    def __init__(
+        self, config: Config, security: LinkSecurity, certificates: Certificates, link: SupervisorLink | None = None
+    ) -> None:
+        self._link = link
         self._config = config
         self._security = security
         self._wanted: dict[ListenAddress, frozenset[Service]] = {}
@@ -88,8 +92,12 @@ class Network:
         A failure raises AddressError only if the node cannot run without the socket. ``required_by`` is then the
         configured address that needs it.
         """
+        services = {one for other, found in self._wanted.items() if address in (other, other.wildcard) for one in found}
         try:
-            self._sockets[address] = listen(address)
+            if self._link is not None and services & API:
+                self._sockets[address] = self._link.listen(address, protocol=HTTP, has_peers=bool(services - API))
+            else:
+                self._sockets[address] = listen(address)
         except OSError as error:
             if required_by is not None:
                 raise AddressError(bind_error(required_by, address.port, error)) from error

@@ -26,6 +26,7 @@ from dsdbd.pgsql.statement_runner import IDLE, StatementRunner
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.network.idle_connections import IdleConnections
 from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
+from dsdbd.system.network.shared_ports import Server, start_server
 
 if TYPE_CHECKING:
     import ssl
@@ -70,7 +71,7 @@ class PgsqlListener:
         self._auth = auth
         self._catch_up = catch_up
         self._tls = tls
-        self._servers: list[asyncio.Server] = []
+        self._servers: list[Server] = []
         self._links: set[ClientLink] = set()
         self._unauthenticated = IdleConnections(MAX_SQL_CONNECTIONS)
         """The connections that have not authenticated yet."""
@@ -87,6 +88,7 @@ class PgsqlListener:
         self._is_stopping = False
         self._counters = dict.fromkeys(_COUNTERS, 0)
         node.statistics.register("pgsql", self._counters)
+        node.siblings.serve("pgsql-cancel", self._cancel)
 
     # --- listening
 
@@ -101,17 +103,17 @@ class PgsqlListener:
         except AddressError as error:
             log.warning("address not served", address=wanted.address, setting=wanted.setting, reason=error.message)
             return
+        supervisor = self._node.siblings.link
         for address in addresses:
             text = join_address(*address)
             try:
-                sock = listen(address)
+                sock = listen(address) if supervisor is None else supervisor.listen(address, protocol="pgsql")
             except OSError as error:
                 if error.errno not in IPV6_ERRORS or address == addresses[0]:
                     reason = bind_error(text, port, error)
                     log.warning("address not served", address=text, setting=wanted.setting, reason=reason)
                 continue
-            loop = asyncio.get_running_loop()
-            self._servers.append(await loop.create_server(lambda: ClientLink(self._serve), sock=sock))
+            self._servers.append(await start_server(lambda: ClientLink(self._serve), sock))
             log.info("listening", address=text, services="pgsql")
 
     async def stop(self) -> None:
@@ -198,7 +200,9 @@ class PgsqlListener:
                 case client.Startup() as startup:
                     return startup
                 case client.CancelRequest(process, key):
-                    self._cancel(process, key)
+                    await self._cancel(process, key)
+                    if process not in self._sessions:
+                        await self._node.siblings.ask("pgsql-cancel", object, process, key)
                     return None
                 case client.EncryptionRequest(is_tls):
                     context = self._tls() if is_tls and not link.is_encrypted else None
@@ -245,7 +249,7 @@ class PgsqlListener:
                 self._sessions[process] = key, session
                 return process, key
 
-    def _cancel(self, process: int, key: int) -> None:
+    async def _cancel(self, process: int, key: int) -> None:
         known, session = self._sessions.get(process, (None, None))
         if session is not None and known == key:
             session.cancel()

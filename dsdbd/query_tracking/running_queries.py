@@ -32,6 +32,7 @@ _UNITS_NS = (10**9, 10**6, 10**3)
 
 Row = tuple[int, str, str, str, str]
 """A row of SHOW QUERIES: query ID, query text, database, duration and status."""
+_ID_STEP = 100
 COLUMNS = ("qid", "query", "database", "duration", "status")
 
 
@@ -63,7 +64,9 @@ class RunningQuery(msgspec.Struct, eq=False):
 class RunningQueries:
     """The queries running on a node. IDs start at 1 after each restart. Must be used on the event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, process: int = 0) -> None:
+        """If the service has several processes, every query ID ends with the two digits of ``process``."""
+        self._process = process
         self._queries: dict[int, RunningQuery] = {}
         self._held = Holdings()
         self._last = 0
@@ -102,7 +105,8 @@ class RunningQueries:
                 "(MAX_RUNNING_QUERIES); retry later, or find the cause with SHOW QUERIES"
             )
         self._last += 1
-        query = RunningQuery(self._last, text, database, now_s, stop, user, address, databases, tenant)
+        qid = self._last * _ID_STEP + self._process if self._process else self._last
+        query = RunningQuery(qid, text, database, now_s, stop, user, address, databases, tenant)
         self._held.add(tenant, 1)
         self._queries[query.qid] = query
         return query
@@ -114,6 +118,10 @@ class RunningQueries:
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
             self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
+
+    def process_of(self, qid: int) -> int:
+        """Return the number of the process that has issued a query ID, or 0 if the service has one process."""
+        return self._process and qid % _ID_STEP
 
     def kill(self, qid: int, user: str = "") -> None:
         """Cancel a query. The query remains listed until its request has finished.

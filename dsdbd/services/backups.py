@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -24,7 +25,7 @@ from dsdbd.meta.state.backups import Candidate, may_start_backup
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.clock import until_next_period_s
 from dsdbd.system.disk.directories import reject_unmounted
-from dsdbd.system.process.interpreter import TOOLS_MODULE, module_command, module_environment
+from dsdbd.system.process.interpreter import PARENT_VARIABLE, TOOLS_MODULE, module_command, module_environment
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 
 if TYPE_CHECKING:
@@ -130,7 +131,8 @@ class Backups:
                 args += ["-after", format_rfc3339nano(good_ns)]
             async with self._open_api() as path:
                 code, report = await _run(
-                    [*module_command(TOOLS_MODULE), "backup", "-host", str(path), *args, settings.destination]
+                    [*module_command(TOOLS_MODULE), "backup", "-host", str(path), *args, settings.destination],
+                    is_supervised=self._node.siblings.link is not None,
                 )
         except DSDBError as error:
             code, report = 1, error.message
@@ -151,11 +153,11 @@ def _require_directory(path: Path) -> None:
         raise StartError(f"directory {path} does not exist: mount its disk, or create it")
 
 
-async def _run(args: list[str]) -> tuple[int, str]:
+async def _run(args: list[str], *, is_supervised: bool = False) -> tuple[int, str]:
     """Run a command, and return its exit status and the end of its stderr. Cancellation terminates the command."""
     process = await asyncio.create_subprocess_exec(
         *args,
-        env=module_environment(),
+        env=module_environment() | ({PARENT_VARIABLE: str(os.getpid())} if is_supervised else {}),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,

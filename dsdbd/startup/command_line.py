@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from dsdbd.config import PACKAGED_BASE, Flags, load_config, render_config
+from dsdbd.config.processes import process_count
 from dsdbd.errors import UsageError
 from dsdbd.system.installation.config_discovery import config_path, discover
 from dsdbd.text.flags import FlagError, InvalidValue, Kind, UnknownFlag, split_flags
@@ -174,6 +175,7 @@ def run_config(invocation: Invocation, environ: Mapping[str, str]) -> tuple[str,
     """Return the output of ``dsdbd config``: the effective configuration and its warnings. Raises ConfigError."""
     base = PACKAGED_BASE if invocation.packaged else None
     config = load_config(invocation.config_path, environ, invocation.flags, base=base)
+    process_count(config)
     warnings = (f"{event}: {', '.join(filter(None, values.values()))}\n" for event, values in config.warnings)
     return render_config(config), "".join(warnings)
 

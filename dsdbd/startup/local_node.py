@@ -24,6 +24,7 @@ from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.origin import load_origin
 from dsdbd.startup.single_node_cluster import adopt_cluster_file
+from dsdbd.startup.supervised import follow_supervisor
 from dsdbd.system.clock import SystemClock
 from dsdbd.system.disk import directories
 from dsdbd.system.disk.durable_files import make_dirs
@@ -33,11 +34,12 @@ if TYPE_CHECKING:
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.config import Config
     from dsdbd.meta.identity import Identity
+    from dsdbd.system.process.supervision import SupervisorLink
 
 log = structlog.get_logger("daemon")
 
 
-async def create_local_node(config: Config, marks: DiskMarks) -> LocalNode:
+async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLink | None = None) -> LocalNode:
     """Create the ``LocalNode`` with its directories, identity, addresses and cluster secret."""
     meta_dir = config.meta.dir
     directories.reject_unmounted([meta_dir])
@@ -89,6 +91,8 @@ async def create_local_node(config: Config, marks: DiskMarks) -> LocalNode:
     )
     holder.append(node)
     register_checks(node)
+    if link is not None:
+        follow_supervisor(node, link)
     await _take_address(node, marks)
     return node
 

@@ -203,6 +203,7 @@ def test_class_attributes_match_settings() -> None:
             "cluster_secret",
             "host_process",
             "origins",
+            "service_paths",
             "warnings",
         }
         assert fields == settings, section.name

@@ -92,6 +92,15 @@ def free_port(host: str = "127.0.0.1") -> int:
             return port
 
 
+def free_ports(count: int, host: str = "127.0.0.1") -> int:
+    """Return the first of ``count`` consecutive free ports."""
+    ports = [free_port(host)]
+    while len(ports) < count:
+        port = free_port(host)
+        ports = [*ports, port] if port == ports[-1] + 1 else [port]
+    return ports[0]
+
+
 class Timekeeper:
     """The clock on which tests wait. An in-process cluster replaces it with its own while it is open."""
 
@@ -161,6 +170,8 @@ class Daemon:
     http_port: int = 0
     meta_port: int = 0
     pgsql_port: int = 0
+    processes: int = 1
+    process_base_port: int = 0
     join: Sequence[str] = ()
     settings: Mapping[str, Sequence[str]] = field(default_factory=dict)
     environ: Mapping[str, str] = field(default_factory=dict)
@@ -193,6 +204,15 @@ class Daemon:
     def log(self) -> str:
         return self.log_path.read_text() if self.log_path.exists() else ""
 
+    def reserve_process_ports(self) -> None:
+        """Choose the ports of the additional processes, with room for raising their number to eight."""
+        self.process_base_port = self.process_base_port or free_ports(max(self.processes, 8) - 1, self.host) - 2
+
+    def process_ids(self) -> dict[int, int]:
+        """Return the latest PID of each supervised process by number."""
+        lines = [json.loads(line) for line in self.log.split("\n")[:-1] if '"process started"' in line]
+        return {line["process"]: line["pid"] for line in lines}
+
     def write_config(self) -> Path:
         self.root.mkdir(parents=True, exist_ok=True)
         sections: dict[str, list[str]] = {
@@ -214,6 +234,9 @@ class Daemon:
         elif not self.balanced:
             sections["coordinator" if "coordinator" in self.settings else "cluster"] = ['balancing-delay = "87600h"']
         top: list[str] = []
+        if self.processes > 1 or self.process_base_port:
+            self.reserve_process_ports()
+            top += [f"processes = {self.processes}", f"process-base-port = {self.process_base_port}"]
         for section, lines in self.settings.items():
             if section:
                 sections.setdefault(section, []).extend(lines)

@@ -17,6 +17,7 @@ from dsdbd.config.values import check_host, join_address
 
 META, DATA = "meta", "data"
 ZONE: KeyPath = ("cluster", None, "zone")
+PROCESSES: KeyPath = (TOP, None, "processes")
 _OTHER_ROLES = ("master", "backend", "index", "compute")
 """The role keys in the cluster.json of Trueno, a separate system whose file DSDB accepts as a cluster file."""
 KEYS: Mapping[str, Setting] = {
@@ -27,6 +28,7 @@ KEYS: Mapping[str, Setting] = {
         settings.integer("meta-port", 8091, "Port where nodes join and follow the metadata.", least=1, most=65535),
         settings.strings("roles", "Roles in addition to serving queries: meta, data."),
         SECTIONS["cluster"].settings["zone"],
+        SECTIONS[TOP].settings["processes"],
         *(settings.boolean(role, False, "A role.") for role in _OTHER_ROLES),
     )
 }
@@ -35,7 +37,7 @@ KEYS: Mapping[str, Setting] = {
 _ROLES = 'use "meta" to vote on the metadata, "data" to store points, both, or [] for a query-only node'
 
 
-class Machine(msgspec.Struct, frozen=True):
+class Machine(msgspec.Struct, frozen=True, repr_omit_defaults=True):
     """A host in the cluster file, with its address, ports, roles and zone."""
 
     name: str
@@ -47,6 +49,8 @@ class Machine(msgspec.Struct, frozen=True):
     founds: bool
     """True if only this host may bootstrap the cluster."""
     zone: str
+    processes: Value = None
+    """Omitted from the representation if unset, so that the file's digest matches that of earlier releases."""
 
     @property
     def meta_address(self) -> str:
@@ -65,7 +69,7 @@ def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None
         key = written.lower().replace("_", "-")
         if key not in KEYS:
             close = nearest(key, KEYS)
-            meant = f"did you mean {close}?" if close else f"valid keys are {', '.join(list(KEYS)[:5])}"
+            meant = f"did you mean {close}?" if close else f"valid keys are {', '.join(list(KEYS)[:6])}"
             problems.append((written, f"{written}: unknown key; {meant}"))
             continue
         try:
@@ -95,6 +99,7 @@ def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None
         stores=DATA in roles,
         founds=bool(values.get("master")),
         zone=str(values.get("zone") or ""),
+        processes=values.get("processes"),
     )
     return machine, []
 
@@ -133,6 +138,8 @@ def settings_of(machine: Machine, others: Sequence[Machine]) -> Iterator[tuple[K
     yield ("data", None, "enabled"), machine.stores
     if machine.zone:
         yield ZONE, machine.zone
+    if machine.processes is not None:
+        yield PROCESSES, machine.processes
 
 
 def _is_loopback(host: str) -> bool:

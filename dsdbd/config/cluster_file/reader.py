@@ -11,7 +11,7 @@ import msgspec
 
 from dsdbd.config.advertised_host import bound_host
 from dsdbd.config.cluster_file.document import Document, read_document
-from dsdbd.config.cluster_file.machine import ZONE, Machine, read_machine, settings_of
+from dsdbd.config.cluster_file.machine import PROCESSES, ZONE, Machine, read_machine, settings_of
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema.setting import parse_value, string
 from dsdbd.config.schema.table import SECTIONS, TOP
@@ -43,12 +43,12 @@ class MachinesFile(msgspec.Struct):
     def source_of(self, machine: Machine) -> Source:
         """Return all settings that the cluster file defines for one host.
 
-        The settings shared by all hosts override the settings derived from the host's entry, except its zone.
+        The settings shared by all hosts override the settings from the host's entry, except its zone and processes.
         """
         others = [other for other in self.machines if other is not machine]
         origin = f"{self.name}, machine {machine.name}"
         follows = {key: GivenValue(value, origin, RANK_CLUSTER_FILE) for key, value in settings_of(machine, others)}
-        own = {key: value for key, value in follows.items() if key == ZONE}
+        own = {key: value for key, value in follows.items() if key in (ZONE, PROCESSES)}
         return msgspec.structs.replace(self.source, given=follows | self.source.given | own)
 
 

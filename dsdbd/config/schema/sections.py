@@ -37,6 +37,7 @@ from dsdbd.config.schema.setting import (
     size,
     string,
 )
+from dsdbd.limits import MAX_PROCESSES
 
 SECRET_VARIABLE = "DSDB_CLUSTER_SECRET"  # noqa: S105 - the name of a variable
 _LOG_LEVELS = ("debug", "info", "warning", "warn", "error", "critical")
@@ -450,7 +451,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "max-memory",
             0,
-            "Memory budget of the node, including its SQL workers. 0: the cgroup limit or physical memory.",
+            "Memory budget of all processes, including SQL workers. 0: the cgroup limit or physical memory.",
         ),
     ]
     series_limit: Annotated[
@@ -781,6 +782,29 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
             "Single-use token from dsdb node invite, with which a new node obtains the cluster secret.",
         ),
     ]
+    processes: Annotated[
+        int,
+        integer(
+            "processes",
+            1,
+            'Number of processes that share the client ports and the memory budget. "auto": one for each core, with '
+            "at least 1 GiB each and at most 16. A node that stores no points always runs one process.",
+            least=1,
+            most=MAX_PROCESSES,
+            auto=True,
+        ),
+    ]
+    process_base_port: Annotated[
+        int,
+        integer(
+            "process-base-port",
+            0,
+            "From the second process on, process N listens for other nodes on this port plus N. 0: the port of "
+            "bind-address plus 12, which is 8100 by default.",
+            least=0,
+            most=65533,
+        ),
+    ]
     meta: MetaConfig
     data: DataConfig
     cluster: ClusterConfig
@@ -805,6 +829,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration file that was read, or None."""
     cluster_file: ClusterFile | None = None
     host_process: HostProcess = HostProcess()
+    service_paths: tuple[Path, ...] = ()
+    """The service's directories and cluster file, if this is the configuration of one of its additional processes."""
     origins: Mapping[str, str] = {}
     """Maps each configured setting to its origin: ``"meta.dir"`` → ``"/etc/dsdb/dsdb.conf:12"``.
 

@@ -64,6 +64,8 @@ class Setting(msgspec.Struct, frozen=True):
     """The value in the configuration that the packages install, if it differs from ``default``."""
     zero_is_most: bool = False
     """True if zero, which means "no limit" in InfluxDB, is replaced with the maximum."""
+    allows_auto: bool = False
+    """True if an integer setting also accepts "auto", which is stored as ``AUTO``."""
     reloads: bool = False
     """True if the setting is marked ``RELOADED`` and can be changed without a restart."""
 
@@ -74,6 +76,7 @@ class Setting(msgspec.Struct, frozen=True):
         return self.key.replace("-", "_") + suffix
 
 
+AUTO: Final = 0
 RELOADED: Final = "reloaded"
 """Marks a setting that can change without a restart. Code must read it from ``LocalNode.config`` on every use."""
 
@@ -83,9 +86,9 @@ def boolean(key: str, default: bool, text: str) -> Setting:
     return Setting(key, Kind.BOOLEAN, default, text)
 
 
-def integer(key: str, default: int, text: str, *, least: int, most: int, unit: str = "") -> Setting:
+def integer(key: str, default: int, text: str, *, least: int, most: int, unit: str = "", auto: bool = False) -> Setting:
     """Define an integer setting with inclusive bounds."""
-    return Setting(key, Kind.INTEGER, default, text, unit, least, most)
+    return Setting(key, Kind.INTEGER, default, text, unit, least, most, allows_auto=auto)
 
 
 def string(key: str, default: str, text: str, *, optional: bool = True) -> Setting:
@@ -224,9 +227,11 @@ def _parse_word(setting: Setting, word: str) -> Value:
             if word.lower() not in _BOOLEANS:
                 raise ValueError("not a boolean; use true or false")
             return _BOOLEANS[word.lower()]
+        case Kind.INTEGER if setting.allows_auto and word.lower() == "auto":
+            return AUTO
         case Kind.INTEGER:
             if not re.fullmatch(r"[+-]?[0-9][0-9_]*(?:\.0+)?", word):
-                raise ValueError("not an integer; use digits only")
+                raise ValueError("not an integer; use digits only" + (', or "auto"' if setting.allows_auto else ""))
             return _bounded(setting, int(word.partition(".")[0]))
         case Kind.SIZE:
             return _size(setting, word)
@@ -307,6 +312,8 @@ def value_to_toml(setting: Setting, value: Value) -> str:
         case Kind.LIST:
             assert isinstance(value, tuple)
             return "[" + ", ".join(map(quote, value)) + "]"
+        case Kind.INTEGER if setting.allows_auto and value == AUTO:
+            return quote("auto")
         case Kind.INTEGER | Kind.SIZE:
             return repr(value)
     return quote("" if value is None else str(value))

@@ -8,7 +8,7 @@ import os
 import threading
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.coordinator.metrics.storage_metrics import StorageMetrics
@@ -41,6 +41,22 @@ class NodeMetrics:
         self._writes = writes
         self._queries = queries
         self.storage = StorageMetrics(node, storage)
+        node.siblings.serve("statistics", self._own)
+
+    async def gather_service(self, *, with_shards: bool = True) -> list[StatisticsRow]:
+        """Return the metrics of every process of the service, with a ``process`` tag if there are several."""
+        siblings, own = self._node.siblings, await self._own(with_shards)
+        if not siblings.others:
+            return own
+        found = await siblings.ask("statistics", list[tuple[str, dict[str, str], dict[str, Any]]], with_shards)
+        return [
+            StatisticsRow(name, {**tags, "process": str(number)}, values)
+            for number in sorted((siblings.number, *found))
+            for name, tags, values in found.get(number, own)
+        ]
+
+    async def _own(self, with_shards: bool) -> list[StatisticsRow]:
+        return await self.gather() if with_shards else self.counters()
 
     async def gather(self, *, every_shard: bool = True) -> list[StatisticsRow]:
         """Return all metrics. Without ``every_shard``, the older shards of a policy are summed. Raises OSError."""

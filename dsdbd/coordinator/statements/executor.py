@@ -101,7 +101,7 @@ async def _execute(statement: ast.Statement, context: StatementContext) -> Serie
         return iter([written_rows(await backfill(statement, context))])
     if isinstance(statement, ast_show.ShowContinuousQueries):
         return _continuous_queries(context.node.metadata.state, context.user)
-    return iter(_show_metadata(statement, context))
+    return iter(await _show_metadata(statement, context))
 
 
 def needs_post(statement: ast.Statement, context: StatementContext) -> ast.Statement | None:
@@ -149,11 +149,11 @@ async def _select_into(statement: ast.Select, context: StatementContext) -> int:
     )
 
 
-def _show_metadata(statement: ast.Statement, context: StatementContext) -> list[SeriesRows]:
+async def _show_metadata(statement: ast.Statement, context: StatementContext) -> list[SeriesRows]:
     state = context.node.metadata.state
     match statement:
         case ast_show.ShowStats(module):
-            return show_stats(context, module)
+            return await show_stats(context, module)
         case ast_show.ShowDiagnostics(module):
             return show_diagnostics(context, module)
         case ast_show.ShowDatabases():

@@ -62,6 +62,8 @@ async def kill_query(node: LocalNode, queries: RunningQueries, qid: int, host: s
     """
     own = "" if user is None or is_administrator(node.metadata.state, user) else user
     address = node.addresses.tcp if host is None else find_host(node.metadata.state, host)
+    if address in node.siblings.roster.addresses.values():
+        address = node.siblings.roster.addresses.get(queries.process_of(qid)) or address
     if address == node.addresses.tcp:
         queries.kill(qid, own)
         return
@@ -79,6 +81,8 @@ def find_host(state: MetaState, host: str) -> str:
     Raises RequestError unless exactly one node matches.
     """
     hosts = _hosts(state)
+    if host in hosts:  # The processes of a service also have this address as their HTTP address.
+        return host
     exact = {address for address, names in hosts.items() if host in names}
     loose = {address for address, names in hosts.items() if any(name.rpartition(":")[0] == host for name in names)}
     found = exact or loose

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from dsdbd.query import SeriesRows
 
 
-def show_stats(context: StatementContext, module: str | None) -> list[SeriesRows]:
+async def show_stats(context: StatementContext, module: str | None) -> list[SeriesRows]:
     """Return this node's statistics since startup, optionally limited to one ``module``."""
     return [
         replace(table_rows(name, tuple(values), [tuple(values.values())]), tags=tags or None)
-        for name, tags, values in context.services.figures.counters()
+        for name, tags, values in await context.services.figures.gather_service(with_shards=False)
         if module in (None, name)
     ]
 

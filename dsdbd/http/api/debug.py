@@ -7,6 +7,7 @@ As in InfluxDB 1.x, ``/debug/vars`` returns the node's statistics and ``/debug/r
 from __future__ import annotations
 
 import asyncio
+import heapq
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from dsdbd.coordinator.metrics.node_metrics import memory_metrics
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import RequestError
 from dsdbd.http.server.client_disconnect import cancel_when_gone
+from dsdbd.http.server.request_stats import Profile
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.log.logs import RECENT
 
@@ -39,6 +41,10 @@ class DebugPages:
         self._services = services
         self._auth = auth
         self._stats = stats
+        self._siblings = services.node.siblings
+        self._siblings.serve("memory", _memory)
+        self._siblings.serve("log", _recent_log)
+        self._siblings.serve("requests", self._count_requests)
 
     def routes(self) -> list[web.RouteDef]:
         """Return the ``/debug`` routes."""
@@ -52,7 +58,8 @@ class DebugPages:
         """Return all of the node's statistics as JSON."""
         await self._auth.require_admin(request)
         node = self._services.node
-        memory = memory_metrics()
+        others = (await self._siblings.ask("memory", dict[str, Any])).values()
+        memory = {name: value + sum(one[name] for one in others) for name, value in memory_metrics().items()}
         page: dict[str, Any] = {
             "system": {
                 "currentTime": format_rfc3339nano(node.clock.now_ns()),
@@ -62,15 +69,17 @@ class DebugPages:
             "cmdline": sys.argv,
             "memstats": {**memory, "HeapInuse": memory["HeapAlloc"]},
         }
-        for figures in await self._services.figures.gather():
-            tags = {"bind": request.host} if figures.name == "httpd" else figures.tags
+        for figures in await self._services.figures.gather_service():
+            tags = {"bind": request.host, **figures.tags} if figures.name == "httpd" else figures.tags
             _add(page, figures._replace(tags=tags))
         return web.Response(body=msgspec.json.encode(page) + b"\n", headers=_CONTENT_TYPE)
 
     async def _report(self, request: web.Request) -> web.StreamResponse:
         """Return the diagnostic files for `dsdb report` that must be collected on this host, keyed by file name."""
         await self._auth.require_admin(request)
-        files = await asyncio.to_thread(_node_files, self._services.node.config)
+        others = (await self._siblings.ask("log", list[str])).values()
+        lines = list(heapq.merge(RECENT.lines(), *others))  # Each line starts with its time.
+        files = await asyncio.to_thread(_node_files, self._services.node.config, lines)
         return web.Response(body=msgspec.json.encode(files), headers=_CONTENT_TYPE)
 
     async def _requests(self, request: web.Request) -> web.StreamResponse:
@@ -79,17 +88,38 @@ class DebugPages:
         wait_s = _seconds(request.query.get("seconds", ""))
         cancelled = Cancellation()
         with self._stats.profile() as profile, cancel_when_gone(request, cancelled):
-            await cancelled.guard(asyncio.ensure_future(asyncio.sleep(wait_s)))
+            others = await cancelled.guard(asyncio.ensure_future(self._requests_elsewhere(wait_s)))
+        for sender, counts in others:
+            profile[sender] = {name: count + profile.get(sender, {}).get(name, 0) for name, count in counts.items()}
         lines = [f"{_text(sender)}: {_text(profile[sender])}" for sender in sorted(profile)]
         body = "{\n" + ",\n".join(lines) + "\n}\n"
         return web.Response(text=body, headers={**_CONTENT_TYPE, "Connection": "close"})
 
+    async def _count_requests(self, wait_s: int) -> Profile:
+        with self._stats.profile() as profile:
+            await asyncio.sleep(wait_s)
+        return profile
 
-def _node_files(config: Config) -> dict[str, str]:
+    async def _requests_elsewhere(self, wait_s: int) -> list[tuple[str, dict[str, int]]]:
+        """Wait for ``wait_s``, and return the requests that the service's other processes have counted meanwhile."""
+        asking = self._siblings.ask("requests", Profile, wait_s, timeout_s=wait_s + _DEFAULT_PROFILE_S)
+        answers, _ = await asyncio.gather(asking, asyncio.sleep(wait_s))
+        return [item for answer in answers.values() for item in answer.items()]
+
+
+async def _memory() -> object:
+    return memory_metrics()
+
+
+async def _recent_log() -> list[str]:
+    return RECENT.lines()
+
+
+def _node_files(config: Config, log: list[str]) -> dict[str, str]:
     # Imported lazily to keep startup fast.
     from dsdbd.diagnostics.node_files import node_files
 
-    return node_files(config, RECENT.lines())
+    return node_files(config, log)
 
 
 def _seconds(text: str) -> int:

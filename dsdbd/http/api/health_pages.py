@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from dsdbd.cluster.health import FAIL, PASS, WARN
+from dsdbd.cluster.health import FAIL, PASS, WARN, Check
 from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.server.responses import json_response, no_content
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _WAIT = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 _MAX_WAIT_S = 3600.0
+_SIBLING_TIMEOUT_S = 2.0
 _POLL_S = 0.02
 _FLUX_DISABLED = (
     "Flux query service disabled: DSDB does not support Flux. Use InfluxQL at /query; in Grafana, select "
@@ -41,6 +42,9 @@ class HealthPages:
         self._node = services.node
         self._auth = auth
         self._page: MetricsPage | None = None
+        self._node.siblings.serve("health", self._own_checks)
+        self._node.siblings.serve("restored", self._why_not_restored)
+        self._node.siblings.serve("metrics", self._export_metrics)
 
     def routes(self) -> list[web.RouteDef]:
         """Return the routes of the status endpoints."""
@@ -86,7 +90,7 @@ class HealthPages:
     async def _health(self, request: web.Request) -> web.StreamResponse:
         """Return this node's health as JSON, with status 200 for pass and warn, and 503 for fail."""
         node = self._node
-        checks = node.health.failed()
+        checks = await self._checks()
         status = FAIL if any(check.status == FAIL for check in checks) else WARN if checks else PASS
         if backfills := backfill_notices(node.metadata.state):
             backfills = backfill_notices(node.metadata.state, names=await self._auth.is_admin(request))
@@ -105,6 +109,24 @@ class HealthPages:
         }
         return json_response(page, status=503 if status == FAIL else 200)
 
+    async def _own_checks(self) -> list[Check]:
+        return self._node.health.failed()
+
+    async def _checks(self) -> list[Check]:
+        """Return the failed checks of all processes. Another process's failure is a warning, as this one can serve."""
+        siblings, own = self._node.siblings, await self._own_checks()
+        answers = await siblings.ask("health", list[Check], timeout_s=_SIBLING_TIMEOUT_S)
+        found: dict[Check, Check] = {}
+        for number in siblings.others:
+            for check in answers.get(number, ()):
+                found.setdefault(check, Check(check.name, WARN, f"process {number}: {check.message}"))
+            if number not in answers:
+                own.append(Check("processes", WARN, f"process {number} of this service is not responding; see the log"))
+        return own + [shown for check, shown in found.items() if check not in own]
+
+    async def _why_not_restored(self) -> str:
+        return self._services.lost_replicas.why_not_restored()
+
     async def _ready(self, request: web.Request) -> web.StreamResponse:
         """Report whether a load balancer should route requests to this node.
 
@@ -118,18 +140,30 @@ class HealthPages:
         if restored not in ("true", "false"):
             raise RequestError('parameter "restored" must be "true" or "false"')
         reason = self._services.health.why_not_ready(wanted)
+        siblings = self._node.siblings
+        if not reason and siblings.roster.starting:
+            reason = f"process {siblings.roster.starting[0]} of this service is starting"
         if not reason and restored == "true":
-            reason = self._services.lost_replicas.why_not_restored()
+            answers = await siblings.ask("restored", str)
+            others = (answers.get(number, f"process {number} is not responding") for number in siblings.others)
+            reason = await self._why_not_restored() or next(filter(None, others), "")
         page = {"status": "not ready" if reason else "ready", "message": reason}
         return json_response(page, status=503 if reason else 200)
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
         """Serve the metrics to any client, but show database and user names only to administrators."""
         names = await self._auth.is_admin(request)
+        page = await self._loaded_page()
+        body, content_type = await page.render(request.headers.get("Accept", ""), names=names)
+        return web.Response(body=body, headers={"Content-Type": content_type})
+
+    async def _export_metrics(self, names: bool) -> object:
+        return await (await self._loaded_page()).export(names=names)
+
+    async def _loaded_page(self) -> MetricsPage:
         if self._page is None:
             self._page = await asyncio.to_thread(_metrics_page, self._services)
-        body, content_type = await self._page.render(request.headers.get("Accept", ""), names=names)
-        return web.Response(body=body, headers={"Content-Type": content_type})
+        return self._page
 
     async def _cluster(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)

@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
+from dsdbd.cluster import siblings
 from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
@@ -91,6 +92,7 @@ class NodeApi:
             web.post("/leave", signed(membership.leave)),
             web.post(invitations.PATH, membership.redeem),
             web.post(keyring.PATH, signed(membership.take_secret)),
+            web.post(siblings.PATH, signed(self._answer_sibling)),
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
             web.post(FENCE_PATH, signed(self._fence)),
@@ -165,6 +167,9 @@ class NodeApi:
         Such requests normally bypass aiohttp, unless their connection has been handed over to it.
         """
         return web.Response(body=await self._points.begin_batches(request.query)(body))
+
+    async def _answer_sibling(self, _: web.Request, body: bytes) -> web.StreamResponse:
+        return web.Response(body=await self._node.siblings.receive(body))
 
     def _start_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)

@@ -17,6 +17,7 @@ from dsdbd.inputs.listeners.lines import LineConnection
 from dsdbd.inputs.listeners.opentsdb_connection import OpentsdbConnection
 from dsdbd.inputs.listeners.specs import ListenerSpec, listener_specs
 from dsdbd.system.network.listening import IPV6_ERRORS, bind_error, listen, resolve
+from dsdbd.system.network.shared_ports import Server, start_server
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.statistics import TaggedCounters
     from dsdbd.inputs.intake import Destination, Intake
+    from dsdbd.system.process.supervision import SupervisorLink
     from dsdbd.system.tls.renewal import Certificates
 
     MakeHttp = Callable[[Destination], Awaitable[Callable[[], asyncio.Protocol]]]
@@ -36,13 +38,13 @@ _STOP_TIMEOUT_S = 3.0
 class _Listener:
     """One configured listener with its sockets."""
 
-    def __init__(self, spec: ListenerSpec, certificates: Certificates) -> None:
+    def __init__(self, spec: ListenerSpec, certificates: Certificates, link: SupervisorLink | None) -> None:
         self.spec = spec
         self._tls = None if spec.tls is None else certificates.serve(*spec.tls).following_context()
-        self.sockets = _bind(spec)
+        self.sockets = _bind(spec, link)
         self._batcher: Batcher | None = None
         self._datagrams: list[DatagramSocket] = []
-        self._servers: list[asyncio.Server] = []
+        self._servers: list[Server] = []
 
     async def start(self, node: LocalNode, intake: Intake, make_http: MakeHttp) -> None:
         spec = self.spec
@@ -50,14 +52,13 @@ class _Listener:
         batcher = Batcher(node, intake, name, spec.destination, spec.limits, spec.decode, spec.count_points)
         self._batcher = batcher
         batcher.start()
-        loop = asyncio.get_running_loop()
         if spec.transport == socket.SOCK_DGRAM:
             self._datagrams = [DatagramSocket(sock, batcher, spec.buffer_bytes) for sock in self.sockets]
         else:
             connection: Callable[[], asyncio.Protocol] = partial(LineConnection, batcher)
             if spec.takes_http:
                 connection = partial(OpentsdbConnection, batcher, await make_http(spec.destination))
-            self._servers = [await loop.create_server(connection, sock=sock, ssl=self._tls) for sock in self.sockets]
+            self._servers = [await start_server(connection, sock, self._tls) for sock in self.sockets]
         log.info(
             "listening",
             address=spec.address,
@@ -99,7 +100,7 @@ class Inputs:
         """Bind the addresses of all listeners. Raises AddressError or ConfigError."""
         try:
             for spec in listener_specs(self._node.config):
-                self._listeners.append(_Listener(spec, certificates))
+                self._listeners.append(_Listener(spec, certificates, self._node.siblings.link))
         except Exception:
             for listener in self._listeners:
                 listener.close_sockets()
@@ -117,21 +118,23 @@ class Inputs:
 
     async def stop(self) -> None:
         """Stop receiving, and store the data that has already arrived."""
-        await asyncio.gather(*(listener.stop() for listener in self._listeners))
+        listeners, self._listeners = self._listeners, []
+        await asyncio.gather(*(listener.stop() for listener in listeners))
 
 
-def _bind(spec: ListenerSpec) -> list[socket.socket]:
+def _bind(spec: ListenerSpec, link: SupervisorLink | None) -> list[socket.socket]:
     """Bind and return a listener's sockets. Raises AddressError."""
+    open_port = listen if link is None else partial(link.listen, protocol=spec.section)
     host, port = split_address(spec.address)
     first, *others = resolve(spec.address, host, port)
     try:
-        sockets = [listen(first, spec.transport)]
+        sockets = [open_port(first, spec.transport)]
     except OSError as error:
         reason = bind_error(spec.address, port, error, spec.transport)
         raise AddressError(f"[[{spec.section}]] {reason}") from error
     for address in others:
         try:
-            sockets.append(listen(address, spec.transport))
+            sockets.append(open_port(address, spec.transport))
         except OSError as error:
             if error.errno not in IPV6_ERRORS:
                 text = join_address(*address)

@@ -34,6 +34,8 @@ _MAX_TRACEBACK_CHARACTERS = 65_536
 RECENT = RecentLog(MAX_RECENT_LOG_CHARS)
 """The most recent log lines as JSON. Per-request lines are excluded because they would evict all other lines."""
 
+CONSTANT_VALUES: dict[str, object] = {}
+"""The values that every line of this process includes."""
 _REQUEST_LOGGERS = (("http", "info"), ("query", "info"))
 """The logger names and levels of the lines that are written for every request."""
 LEVELS = {
@@ -171,6 +173,7 @@ def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
         "level": _LEVEL_NAMES.get(method, method),
         "logger": logger.name if record is None else record.name,
         "event": _clean_value(event_dict.pop("event", "")),
+        **CONSTANT_VALUES,
     }
     if legacy := LEGACY_EVENTS.get(str(line["event"])):
         line["legacy_event"] = legacy

@@ -103,8 +103,7 @@ class MemoryBudget:
         self.total_bytes, self.source = available_memory()
         if 0 < configured_bytes <= self.total_bytes:
             self.total_bytes, self.source = configured_bytes, "[data] max-memory"
-        headroom_bytes = max(self.total_bytes * _HEADROOM_PERCENT // 100, _MIN_HEADROOM_BYTES)
-        self._threshold_bytes = max(self.total_bytes - headroom_bytes, self.total_bytes * 2 // 3)
+        self.restrict(1.0)
         self._next_collection_s = -math.inf
         self.releases = self.rejections = 0
         self._rejected_s = -math.inf
@@ -113,6 +112,12 @@ class MemoryBudget:
         self._releasing = threading.Lock()
         self._used_bytes = 0
         self._measured_s = self._released_s = -math.inf
+
+    def restrict(self, fraction: float) -> None:
+        """Release memory and reject work as if the budget were only ``fraction`` of its size."""
+        usable_bytes = max(int(self.total_bytes * fraction), min(self.total_bytes, MIN_MEMORY_BYTES))
+        headroom_bytes = max(usable_bytes * _HEADROOM_PERCENT // 100, _MIN_HEADROOM_BYTES)
+        self._threshold_bytes = max(usable_bytes - headroom_bytes, usable_bytes * 2 // 3)
 
     def __str__(self) -> str:
         """Return a description of the memory budget for use in messages."""

@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 
 _MEMBERSHIP = Path("/proc/self/cgroup")
 _MOUNT = Path("/sys/fs/cgroup")
+_sharing_processes = 1
 _MEMORY_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
 """The cgroup files that hold memory limits.
 
@@ -41,7 +42,13 @@ def usable_cpus(membership: Path = _MEMBERSHIP, mount: Path = _MOUNT) -> float:
 
 def cpu_count() -> int:
     """Return the number of threads that can run in parallel. This value is used to size thread pools."""
-    return math.ceil(usable_cpus())
+    return math.ceil(usable_cpus() / _sharing_processes)
+
+
+def share_cpus(processes: int) -> None:
+    """Make ``cpu_count`` return the share of one of ``processes`` processes. Call this before importing the node."""
+    global _sharing_processes
+    _sharing_processes = processes
 
 
 def _directories(controller: str, membership: Path, mount: Path) -> Iterator[Path]:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 TOOLS_MODULE = "dsdb_tools"
 """The module that implements ``backup``, ``restore``, ``import``, ``report`` and ``doctor``."""
+PARENT_VARIABLE = "DSDBD_PARENT_PID"
+"""The variable with the PID of a node that a tool must not outlive."""
 
 
 def module_command(module: str) -> list[str]:

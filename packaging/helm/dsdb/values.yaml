@@ -18,6 +18,9 @@ fullnameOverride: ""
 # Run `dsdb node remove` for the pods with the highest ordinals before you lower this number.
 # The exception is 0, which stops the cluster and keeps its volumes.
 replicas: 3
+# The number of processes in each pod, which share its memory limit. Request one CPU for each. "auto" counts the cores
+# of the host, unless there is a CPU limit.
+processes: 1
 
 # A Secret with the keys cluster-secret (at least 16 bytes) and admin-password. By default, the chart generates one.
 # Required with `helm template` and Argo CD, which would generate different values every time.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from tests.packaging.hosts import Host
 
-PAGE = "guides/nodes-per-host"
+PAGE = "guides/template-unit"
 HEALTHY = "dsdb status | grep -E '^status +pass' || { dsdb status; false; }"
 INSTANCE_PID = "systemctl show --value -p MainPID dsdb@1"
 REINSTALL = "dpkg --install dist/dsdb_*.deb"

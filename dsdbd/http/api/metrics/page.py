@@ -10,7 +10,7 @@ from prometheus_client import PROCESS_COLLECTOR, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, choose_encoder
 from prometheus_client.registry import Collector
 
-from dsdbd.http.api.metrics import cluster, inputs, memory, node, replicas, requests, storage
+from dsdbd.http.api.metrics import cluster, inputs, memory, node, processes, replicas, requests, storage
 from dsdbd.http.api.metrics.released_names import released_families
 from dsdbd.http.server.request_metrics import REQUESTS
 
@@ -44,12 +44,27 @@ class MetricsPage:
         If ``names`` is true, metrics that reveal database and user names are included.
         """
         encode, content_type = _encoder(accept)
+        siblings = self._services.node.siblings
+        if not siblings.others:
+            return await asyncio.to_thread(encode, await self._own(names=names)), content_type
+        numbers = list(siblings.roster.addresses)
+        own, others = await asyncio.gather(
+            self.export(names=names), siblings.ask("metrics", list[processes.Family], names)
+        )
+        page = processes.ServicePage({siblings.number: own, **others}, numbers)
+        return await asyncio.to_thread(encode, page), content_type
+
+    async def export(self, *, names: bool) -> list[processes.Family]:
+        """Return the metrics of this process for the process that answers a scrape."""
+        return await asyncio.to_thread(processes.exported, await self._own(names=names))
+
+    async def _own(self, *, names: bool) -> Collector:
         services, statistics = self._services, await self._gather_statistics()
         now = list(_event_loop_families(services))
         state, down = services.node.metadata.state, services.detector.down()
         shards = cluster.shard_families(state, down, services.node.clock.now_ns())
         lasting = itertools.chain(shards, _snapshot_families(services, statistics, names=names))
-        return await asyncio.to_thread(encode, _Page(itertools.chain(now, lasting))), content_type
+        return _Page(itertools.chain(now, lasting))
 
     async def _gather_statistics(self) -> list[StatisticsRow]:
         """Return all statistics, omitting the storage statistics if the disk fails or hangs."""

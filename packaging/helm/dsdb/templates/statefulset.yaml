@@ -20,6 +20,9 @@
 {{- $env = set $env "DSDB_BACKUP_INTERVAL" $backup.interval }}
 {{- $env = set $env "DSDB_BACKUP_KEEP" $backup.keep }}
 {{- end }}
+{{- if ne (toString (default 1 .Values.processes)) "1" }}
+{{- $env = set $env "DSDB_PROCESSES" .Values.processes }}
+{{- end }}
 {{- range $name, $value := .Values.env }}
 {{- if hasPrefix "INFLUXDB_" $name }}
 {{- fail (printf "env.%s could be overridden by the chart's variables; use the prefix DSDB_" $name) }}
