@@ -15,6 +15,7 @@ from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected, Shel
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.table import counted, duration_text, size_text, table_lines, value_text
 from dsdb_cli.server.client import Client
+from dsdb_cli.server.cluster_status import process_number
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.terminal import shown_document
 
@@ -176,8 +177,9 @@ def node_lines(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
     # Omit the QUERY and ZONE columns unless they are needed: most clusters have no query-only nodes and no zones.
     has_query_nodes = any(node.get("query_id") for node in nodes)
     has_zones = any(node.get("zone") for node in nodes)
+    has_processes = any(process_number(node) > 1 for node in nodes)
     columns = (*_LIST_HEADER[:2], *(["QUERY"] if has_query_nodes else []), *_LIST_HEADER[2:])
-    rows = [(*columns, *(["ZONE"] if has_zones else []))]
+    rows = [(*columns, *(["ZONE"] if has_zones else []), *(["PROCESS"] if has_processes else []))]
     for node in nodes:
         shard_bytes, hint_bytes = node.get("bytes"), node.get("kept_bytes")
         rows.append(
@@ -193,6 +195,7 @@ def node_lines(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
                 "-" if shard_bytes is None else size_text(int(shard_bytes)),
                 "-" if hint_bytes is None else size_text(int(hint_bytes)),
                 *([value_text(node.get("zone"))] if has_zones else []),
+                *([str(process_number(node))] if has_processes else []),
             )
         )
     return table_lines(rows)

@@ -6,15 +6,18 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from dsdb_cli.errors import ShellError
+from dsdb_cli.server.cluster_status import process_number
 from dsdb_cli.server.endpoint import split_address
 
 
 def resolve_node(name: str, nodes: Sequence[Mapping[str, Any]]) -> int:
     """Return the ID of the only node with the given name. Raises ShellError, which lists the candidates.
 
-    A name is a node's host name or its first label, optionally with the port. DNS is not consulted.
+    A name is a node's host name or its first label, optionally with the port. DNS is not consulted. The first
+    process represents its host.
     """
     matches = [node for node in nodes if _has_name(node["tcp_addr"], name)]
+    matches = [node for node in matches if process_number(node) == 1] or matches
     if len(matches) == 1:
         return _node_id(matches[0])
     problem = f'The node name "{name}" is ambiguous' if matches else f'No node is named "{name}"'

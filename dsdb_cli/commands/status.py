@@ -11,7 +11,7 @@ from dsdb_cli.errors import BadResponse, ConnectionFailed
 from dsdb_cli.flags import parse_flags
 from dsdb_cli.output import exact_json
 from dsdb_cli.output.table import counted, duration_text, join_cells, padded_rows, size_text, value_text
-from dsdb_cli.server.cluster_status import STATUS_PATH, status_error_message
+from dsdb_cli.server.cluster_status import STATUS_PATH, process_number, status_error_message
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
 from dsdb_cli.terminal import shown_document, shown_lines
@@ -78,12 +78,13 @@ def run_status(args: Sequence[str], environ: Mapping[str, str]) -> int:
 def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
     """Format a /cluster/status response for the terminal. Missing values are shown as ``-``."""
     nodes = [node for node in document.get("nodes") or () if isinstance(node, Mapping)]
+    unit = "host" if any(process_number(node) > 1 for node in nodes) else "node"
     lines = [
         f"cluster    {value_text(document.get('cluster_id'))}, version {value_text(document.get('version'))}",
         f"status     {_coloured(value_text(document.get('status')), colours)}",
         f"leader     {_leader(document)}",
         f"shards     {_shards(document.get('shards') or {})}",
-        *_fault_tolerance_lines(document.get("losses_borne") or {}),
+        *_fault_tolerance_lines(document.get("losses_borne") or {}, unit),
         *_activity(document),
         *map(_downsampling, document.get("downsampling") or ()),
         *_encryption(nodes),
@@ -109,8 +110,8 @@ def _shards(shards: Mapping[str, Any]) -> str:
     return f"{total} in {groups} {'group' if groups == '1' else 'groups'}, {unavailable} unavailable"
 
 
-def _fault_tolerance_lines(tolerance: Mapping[str, Any]) -> list[str]:
-    """Return lines that show how many node failures metadata changes, reads and writes can tolerate.
+def _fault_tolerance_lines(tolerance: Mapping[str, Any], unit: str) -> list[str]:
+    """Return lines that show how many node or host failures metadata changes, reads and writes can tolerate.
 
     The list is empty if the server is too old to report its fault tolerance.
     """
@@ -124,18 +125,18 @@ def _fault_tolerance_lines(tolerance: Mapping[str, Any]) -> list[str]:
         ends["reads"] = "reads and writes"
         del known["writes"]
     return [
-        f"{'' if number else 'tolerance':<10} {_tolerance_text(spare, ends[what])}"
+        f"{'' if number else 'tolerance':<10} {_tolerance_text(spare, ends[what], unit)}"
         for number, (what, spare) in enumerate(known.items())
     ]
 
 
-def _tolerance_text(spare: int, end: str) -> str:
+def _tolerance_text(spare: int, end: str, unit: str) -> str:
     if spare < 0:
         scope = "" if end == "metadata changes" else " for some shards"
         return f"{end} are unavailable{scope} because too many nodes are down"
     if not spare:
-        return f"{end} cannot tolerate a node failure"
-    return f"{end} can tolerate {spare} node {'failure' if spare == 1 else 'failures'}"
+        return f"{end} cannot tolerate a {unit} failure"
+    return f"{end} can tolerate {spare} {unit} {'failure' if spare == 1 else 'failures'}"
 
 
 def _balancing_text(balancing: Mapping[str, Any]) -> str:
@@ -210,7 +211,7 @@ def _node_row(node: Mapping[str, Any]) -> tuple[str, ...]:
     ids = [f"{role} {node[f'{role}_id']}" for role in ("meta", "data", "query") if node.get(f"{role}_id")]
     contact = node.get("last_contact_s")
     return (
-        value_text(node.get("host")),
+        value_text(node.get("host")) if process_number(node) == 1 else f"  process {node['process']}",
         ",".join(str(role) for role in node.get("roles") or ()) or "-",
         ", ".join(ids) or "-",
         value_text(node.get("http_addr")),

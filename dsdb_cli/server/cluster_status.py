@@ -16,3 +16,8 @@ def status_error_message(url: str, code: int, document: Any) -> str:
         return f"{url} has no {STATUS_PATH} endpoint: the server is not a DSDB node."
     reason = document.get("error") if isinstance(document, Mapping) else None
     return f"{url} responded to {STATUS_PATH} with status {code}: {reason or 'the response is not a cluster status'}."
+
+
+def process_number(node: Mapping[str, Any]) -> int:
+    """Return a node's number among the processes of its host. Earlier versions have one process and omit it."""
+    return int(node.get("process") or 1)

@@ -71,6 +71,13 @@ class Node(msgspec.Struct, frozen=True):
     message: str = ""
     activity: Activity | None = None
     paused_s: int = 0
+    host_id: int = 0
+    process: int = 1
+
+    @property
+    def host(self) -> int | str:
+        """A key that the processes of one host share."""
+        return self.host_id or self.tcp_addr
 
 
 class RunningQuery(NamedTuple):

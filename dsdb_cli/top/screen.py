@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from dsdb_cli.output.table import size_text
+from dsdb_cli.output.table import counted, size_text
 from dsdb_cli.terminal import shown
 from dsdb_cli.top.cells import Cell, Column, Line, fitted, number_text, side_by_side, table, text_width, time_text
 from dsdb_cli.top.cluster import Activity, Cluster, Node, RunningQuery
@@ -128,8 +128,9 @@ def plain_text(line: Line) -> str:
 
 def _summary(cluster: Cluster, read_at: str) -> Line:
     activities = list(cluster.activities())
+    nodes, hosts = len(cluster.nodes), sum(node.process == 1 for node in cluster.nodes)
     parts = (
-        f"{len(cluster.nodes)} nodes" if len(cluster.nodes) != 1 else "1 node",
+        counted(nodes, "node") + (f" on {counted(hosts, 'host')}" if hosts < nodes else ""),
         f"{number_text(sum(one.points for one in activities))} points/s",
         f"{number_text(sum(one.writes for one in activities))} writes/s",
         f"{number_text(sum(one.queries for one in activities))} queries/s",
@@ -160,7 +161,10 @@ def _nodes(cluster: Cluster, order: Order, most: int, width: int | None) -> list
         activity = node.activity
         return activity is not None, 0.0 if activity is None else -_ORDER_KEYS[order](activity), node.tcp_addr
 
-    nodes = sorted(cluster.nodes, key=key)[:most]
+    by_host: dict[int | str, list[Node]] = {}
+    for node in sorted(cluster.nodes, key=key):
+        by_host.setdefault(node.host, []).append(node)
+    nodes = [node for processes in by_host.values() for node in sorted(processes, key=lambda one: one.process)][:most]
     return table(_NODE_COLUMNS, [_node_row(node) for node in nodes], width)
 
 
@@ -169,7 +173,11 @@ def _node_row(node: Node) -> list[Cell]:
     state = "warn" if node.state == "up" and node.message else node.state
     if state == "down" and node.paused_s:
         state = "paused"
-    row = [Cell(node.tcp_addr), Cell(roles), Cell(state, _STATE_STYLES.get(state, ""))]
+    row = [
+        Cell(node.tcp_addr),
+        Cell(roles if node.process == 1 else f"process {node.process}"),
+        Cell(state, _STATE_STYLES.get(state, "")),
+    ]
     activity = node.activity
     if activity is None:
         return row + [Cell("-")] * (len(_NODE_COLUMNS) - len(row))

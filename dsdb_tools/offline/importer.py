@@ -53,6 +53,7 @@ class _WriteResult(msgspec.Struct):
 
 class _Node(msgspec.Struct):
     data_id: int | None = None
+    process: int = 1
 
 
 class _Status(msgspec.Struct):
@@ -91,7 +92,8 @@ class Importer:
                 by_database.setdefault(self._options.node.new_database or shard.database, []).append(shard)
         if not by_database:
             return
-        data_nodes = sum(bool(node.data_id) for node in self._client.call("GET", "/cluster/status", _Status).nodes)
+        nodes = self._client.call("GET", "/cluster/status", _Status).nodes
+        data_nodes = sum(bool(node.data_id) and node.process == 1 for node in nodes)
         databases = [plan_database(name, own, self._before, data_nodes) for name, own in by_database.items()]
         self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(Preparation(databases)))
         for database in databases:

@@ -18,7 +18,7 @@ from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
 from dsdbd.cluster.metadata_follower import LONG_POLL_S
 from dsdbd.cluster.rpc.outcomes import polled_metadata
 from dsdbd.errors import DSDBError
-from dsdbd.meta.state import decode_state
+from dsdbd.meta.state import decode_state, hosts
 from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ class MetadataRelay:
         return f"{cause}, and no other node has confirmed its list of shards"
 
     async def confirm(self, tolerated: int) -> int:
-        """Bring the metadata up to date, and return the number of data nodes that may still have newer metadata.
+        """Bring the metadata up to date, and return the number of hosts that may still have newer metadata.
 
         This does not rely on the failure detector, which may notice a partition only after a write has succeeded.
         If the number would exceed ``tolerated``, the call waits for an election.
@@ -98,11 +98,12 @@ class MetadataRelay:
         return False
 
     async def unconfirmed_nodes(self) -> int:
-        """Fetch the metadata from the other data nodes, and return how many did not respond."""
+        """Fetch the metadata from the other data nodes, and return on how many hosts one did not respond."""
         peers = [one for one in self._node.metadata.state.data_nodes if one.uuid != self._node.uuid]
         reachable = [one.tcp_addr for one in peers if one.uuid not in self._detector.silent_peers()]
         reachable = [address for address in reachable if address not in self._detector.diverged_peers]
-        return len(peers) - sum(await asyncio.gather(*map(self._fetch, reachable)))
+        fetched = dict(zip(reachable, await asyncio.gather(*map(self._fetch, reachable)), strict=True))
+        return hosts.count(one for one in peers if not fetched.get(one.tcp_addr))
 
     async def run(self) -> None:
         """Follow a peer's metadata while a link is broken, so that peers can use new shards here; until cancelled."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.meta.state import hosts
+
 if TYPE_CHECKING:
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
@@ -13,7 +15,7 @@ if TYPE_CHECKING:
 def clock_disagreement(detector: FailureDetector) -> str:
     """Return the reason why no majority of nodes agrees on the time.
 
-    The result is empty if a majority agrees or the cluster has only one node.
+    The result is empty if a majority agrees or the cluster has only one host.
     """
     agreed = detector.agreed_time()
     if agreed is None:
@@ -27,9 +29,9 @@ def clock_disagreement(detector: FailureDetector) -> str:
 def clock_problem(node: LocalNode, detector: FailureDetector, versions: VersionClock) -> str:
     """Return the reason why the clock cannot be trusted, or an empty string.
 
-    A single node distrusts its clock after a recent jump. A cluster requires a majority of its clocks to agree.
+    A single host distrusts its clock after a recent jump. A cluster requires a majority of its clocks to agree.
     """
-    if len(node.members) == 1 and versions.has_jumped():
+    if not hosts.other_addresses(node.metadata.state, node.uuid) and versions.has_jumped():
         return (
             "this host's clock may be wrong: within the last ten minutes, either the clock was changed, or this "
             "node started with a clock that differed from the time of the last write by more than a day"

@@ -20,12 +20,12 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 from dsdbd.meta import recovery
 from dsdbd.meta.placement.votes import failures_tolerated
-from dsdbd.meta.state import authentication, backups, downsampling, lookups
+from dsdbd.meta.state import authentication, backups, downsampling, hosts, lookups
 from dsdbd.replication.transfer.pauses import time_left
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
@@ -128,7 +128,7 @@ class ClusterStatus:
             "notices": notes,
             "leader": None if leader is None else {"meta_id": leader.id, "tcp_addr": leader.tcp_addr},
             **_progress([response for response in responses if isinstance(response, StatusResponse)]),
-            "nodes": sorted(rows.values(), key=lambda row: row["meta_id"] or row["data_id"] or row["query_id"]),
+            "nodes": _by_host(rows.values()),
             "failures_tolerated": tolerated,
             "losses_borne": tolerated,  # legacy key name, used by version 0.2.0
             "shards": _shard_summary(shards),
@@ -151,9 +151,7 @@ class ClusterStatus:
 
         Returns three lists of messages: about unreachable nodes, about problems, and notices.
         """
-        silent: list[str] = []
-        problems: list[str] = []
-        notes: list[str] = []
+        responding: list[tuple[dict[str, Any], StatusResponse]] = []
         unreached: list[tuple[str, str]] = []
         slow: dict[str, str] = {}
         newest = max(
@@ -166,21 +164,20 @@ class ClusterStatus:
                 row["activity"] = response.activity if isinstance(response, StatusResponse) else None
             if isinstance(response, StatusResponse):
                 row.update(_reachable_node_fields(response, newest, is_self=uuid == self._node.uuid))
-                problems += [f"{row['tcp_addr']}: {problem}" for problem in response.problems]
-                notes += [f"{row['tcp_addr']}: {notice}" for notice in response.notices]
+                responding.append((row, response))
                 unreached += [(row["tcp_addr"], address) for address in response.silent]
                 slow |= response.slow
             else:
                 row.update(state="down", message=response, last_contact_s=contacts.get(row["tcp_addr"]))
-                if not row["paused_s"]:
-                    silent.append(_unreachable_message(row, response))
-        notes += [_pause_notice(row) for row in rows.values() if row["paused_s"]]
+        problems = _once_per_host((row, one) for row, response in responding for one in response.problems)
+        notes = _once_per_host((row, one) for row, response in responding for one in response.notices)
+        notes += [_pause_notice(row) for row in rows.values() if row["paused_s"] and row["process"] == 1]
         _set_waiting(
             rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
         )
         set_clocks(rows.values(), self._detector.clocks_ahead_s())
         problems += [*slow.values(), *_broken_links(unreached, rows.values())]
-        return silent, problems, notes
+        return list(_unreachable_messages(rows.values())), problems, notes
 
     async def _fetch_status(self, uuid: str, address: str, with_activity: bool) -> StatusResponse | str:
         if uuid == self._node.uuid:
@@ -244,9 +241,24 @@ def _registered(state: MetaState, now_ns: int) -> dict[str, dict[str, Any]]:
         row = rows.setdefault(query.uuid, _row(query.tcp_addr))
         row["roles"].append("query")
         row.update(query_id=query.id, http_addr=query.http_addr)
+    labels = hosts.labels(state)
     for one in state.nodes:
-        rows[one.uuid].update(zone=one.zone, paused_s=max(0, one.paused_until_ns - now_ns) // 10**9)
+        rows[one.uuid].update(labels[one.uuid], zone=one.zone, paused_s=max(0, one.paused_until_ns - now_ns) // 10**9)
     return rows
+
+
+def _by_host(rows: Collection[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Sort the status rows by the ID of their host's first process, and then by process number."""
+    order = {row["host_id"]: row["meta_id"] or row["host_id"] for row in rows if row["process"] == 1}
+    return sorted(rows, key=lambda row: (order[row["host_id"]], row["process"]))
+
+
+def _once_per_host(messages: Iterable[tuple[Mapping[str, Any], str]]) -> list[str]:
+    """Prefix each message with the address of its node, and omit the repetitions from the node's siblings."""
+    found: dict[tuple[int, str], str] = {}
+    for row, message in messages:
+        found.setdefault((row["host_id"], message), f"{row['tcp_addr']}: {message}")
+    return list(found.values())
 
 
 def _set_waiting(rows: Iterable[dict[str, Any]], kept_for: Iterable[Mapping[int, int]]) -> None:
@@ -266,8 +278,9 @@ def set_clocks(rows: Collection[dict[str, Any]], ahead_s: Mapping[str, float]) -
     ``ahead_s`` maps each peer's address to its clock offset relative to this node.
     """
     known = {row["tcp_addr"]: ahead_s.get(row["tcp_addr"], 0.0) for row in rows if row["state"] == "up"}
-    # With an even number of nodes, use the value between the two medians that is closest to the local clock.
-    middle_s = min(max(median_low(known.values()), 0.0), median_high(known.values())) if known else 0.0
+    # With an even number of hosts, use the value between the two medians that is closest to the local clock.
+    clocks = {row.get("host_id", row["tcp_addr"]): known[row["tcp_addr"]] for row in rows if row["state"] == "up"}
+    middle_s = min(max(median_low(clocks.values()), 0.0), median_high(clocks.values())) if known else 0.0
     for row in rows:
         if row["tcp_addr"] in known:
             row["clock_ahead_s"] = round(known[row["tcp_addr"]] - middle_s, 3)
@@ -296,12 +309,22 @@ def _distinct(problems: Collection[str]) -> list[str]:
     return [one for one in dict.fromkeys(problems) if one.partition(": ")[2] not in problems]
 
 
-def _unreachable_message(row: Mapping[str, Any], reason: str) -> str:
-    """Return the problem message for an unreachable node."""
-    number = row["data_id"] or row["meta_id"]
-    end = f"dsdb node replace {number} NEW" if number else f"dsdb node remove {row['query_id']}"
-    reason = reason.removeprefix(f"cannot reach {row['tcp_addr']}: ")
-    return f"{row['tcp_addr']} is unreachable: {reason}; start it, or if it is permanently lost, run: {end}"
+def _unreachable_messages(rows: Collection[dict[str, Any]]) -> Iterator[str]:
+    """Yield a problem message for each unreachable host, and for each unreachable process of a running host."""
+    running = {row["host_id"] for row in rows if row["state"] == "up"}
+    for row in rows:
+        if row["state"] == "up" or row["paused_s"]:
+            continue
+        address, number = row["tcp_addr"], row["host_id"]
+        problem = f"{address} is unreachable: {row['message'].removeprefix(f'cannot reach {address}: ')}"
+        if number in running:
+            yield (
+                f"{problem}; it is process {row['process']} of a running service, which restarts it; if it does not "
+                "return, check the log of that service and the firewall rules for this port"
+            )
+        elif row["process"] == 1:
+            end = f"dsdb node remove {number}" if row["query_id"] else f"dsdb node replace {number} NEW"
+            yield f"{problem}; start it, or if it is permanently lost, run: {end}"
 
 
 def _pause_notice(row: Mapping[str, Any]) -> str:
@@ -377,7 +400,7 @@ def _moves(state: MetaState, rows: Iterable[dict[str, Any]]) -> dict[str, Any]:
 def unassigned_replicas(state: MetaState) -> tuple[int, int]:
     """Return how many replicas must still be assigned and removed to match the current replication factors."""
     missing = surplus = 0
-    most = len(state.data_nodes)
+    most = hosts.count(state.data_nodes)
     for place in lookups.all_shards(state):
         owners, incoming = place.shard.owners, place.shard.incoming
         added = sum(1 for arrival in incoming if not arrival.replaces)

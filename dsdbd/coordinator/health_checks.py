@@ -11,7 +11,7 @@ from dsdbd.cluster.health import FAIL, WARN, Check
 from dsdbd.cluster.secrets.health import rejected_secret
 from dsdbd.config import readable_secret_warnings
 from dsdbd.meta.refusals import shard_list
-from dsdbd.meta.state import authentication, backups, lookups
+from dsdbd.meta.state import authentication, backups, hosts, lookups
 from dsdbd.meta.state.layout import cached_per_layout
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class ShardCounts(NamedTuple):
     unreadable: Sequence[int] = ()
 
     def failures_tolerated(self) -> dict[str, int | None]:
-        """Return how many more data node failures the cluster can tolerate for reads and for writes.
+        """Return how many more host failures the cluster can tolerate for reads and for writes.
 
         Both values are None if there are no shards.
         """
@@ -97,15 +97,16 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
     unreadable: list[int] = []
     reads: list[int] = []
     writes: list[int] = []
-    most = len(state.data_nodes)
-    paused_ids = {node.id for node in state.data_nodes if node.id in paused}
+    most = hosts.count(state.data_nodes)
+    host_of = hosts.by_id(state)
+    paused_hosts = {node.host for node in state.data_nodes if node.id in paused}
     for place in lookups.all_shards(state):
         groups.add(place.group.id)
         total += 1
         owners = place.shard.owners
         # A paused node receives no new replicas, so do not count a replica as missing if only a paused node could hold
         # it.
-        wanted = min(place.policy.replica_n, most - len(paused_ids.difference(owners)))
+        wanted = min(place.policy.replica_n, most - len(paused_hosts.difference(map(host_of.get, owners))))
         reachable = sum(owner not in down for owner in owners)
         reads.append(reachable - (len(owners) // 2 + 1 if place.policy.read_consistency == "quorum" else 1))
         if reachable and reads[-1] < 0:
@@ -178,11 +179,12 @@ class HealthChecks:
             return
         state, paused = self._node.metadata.state, self._node.paused_nodes()
         if self._detector.is_cut_off() and silent.keys() - paused.values():
-            others = len(self._detector.response_ages_s())
+            reached, others = self._detector.reached_hosts()
+            unit = "hosts" if hosts.have_siblings(state) else "nodes"
             yield Check(
                 "partition",
                 WARN,
-                f"this node can reach only {others - len(silent)} of {others} other nodes: either the network is "
+                f"this node can reach only {reached} of {others} other {unit}: either the network is "
                 "partitioned or the remaining nodes are down",
             )
         for address, reason in sorted(silent.items()):
@@ -251,7 +253,9 @@ class HealthChecks:
         if not down:
             return ""
         has_no_data_node = len(down) == len(state.data_nodes)
-        has_no_peer = len(detector.silent_peers()) == len(self._node.members) - 1
+        silent = {one.tcp_addr for one in state.nodes if one.uuid in detector.silent_peers()}
+        others = hosts.other_addresses(state, self._node.uuid)
+        has_no_peer = bool(others) and others <= silent
         is_isolated = has_no_data_node or has_no_peer or detector.is_cut_off()
         if not (is_isolated and detector.one_way_peers()):
             failing = _count_without_quorum(state, down)

@@ -24,6 +24,8 @@ def notices(config: Config, state: MetaState, *, creates_admin: bool = False) ->
 
     ``creates_admin`` is True if the node creates the first administrator itself, which prevents clients from doing so.
     """
+    if not config.host_process.is_first:
+        return
     http = config.http
     is_open = not (http.auth_enabled or state.authentication.required)
     sql = pgsql_address(config)

@@ -20,7 +20,7 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
 
     ``full`` lists the data nodes whose disks are full. Nodes that are down are expected to recover, and still count.
     """
-    staying = [node for node in state.data_nodes if not node.draining]
+    staying = [node for node in state.data_nodes if not node.draining and not node.first_uuid]
     if not all(node.zone for node in staying):
         return
     nodes = Counter(node.zone for node in staying)
@@ -48,7 +48,7 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
 
 def nodes_without_zone(state: MetaState) -> list[str]:
     """Return a notice if some data nodes have no zone configured while other data nodes do."""
-    found = [str(node.id) for node in state.data_nodes if not node.zone]
+    found = [str(node.id) for node in state.data_nodes if not node.zone and not node.first_uuid]
     if not found or not zones.are_set(state.data_nodes):
         return []
     named = ", ".join(found)

@@ -116,7 +116,8 @@ def consequences(survey: Survey, written_ns: int) -> str:
     """
     state, lost = survey.state, ", ".join(survey.given_up)
     answering = {survey.tcp_addr, *survey.answers}
-    owners = {node.id for node in state.data_nodes if node.tcp_addr in answering}
+    own = {node.host for node in state.data_nodes if node.tcp_addr == survey.tcp_addr}
+    owners = {node.id for node in state.data_nodes if node.tcp_addr in answering or node.host in own}
     shards = list(lookups.all_shards(state))
     orphans = [place.shard.id for place in shards if not owners & set(place.shard.owners)]
     which = f": {shard_list(orphans)}" if orphans else ""

@@ -59,8 +59,8 @@ class Backups:
         self._shown = str(parse_bucket(destination)) if is_bucket(destination) else destination
 
     async def run(self) -> None:
-        """Start each backup that is due on this node, until cancelled."""
-        while True:
+        """Start each backup that is due on this node, until cancelled. The first process does this for its host."""
+        while self._node.config.host_process.is_first:
             await asyncio.sleep(until_next_period_s(_PERIOD_S))
             try:
                 if not self._settings.destination:

@@ -12,6 +12,7 @@ from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.inputs.series_names import series_of
 from dsdbd.meta.commands import CreateDatabase, CreateRetentionPolicy, PolicySpec
+from dsdbd.meta.state import hosts
 from dsdbd.model.columns import Column, Points
 from dsdbd.model.field_type import FieldType
 
@@ -82,7 +83,7 @@ class MonitorDatabase:
             terms = PolicySpec(_POLICY, _DURATION_NS, None, _SHARD_GROUP_NS)
             await metadata.propose(CreateDatabase(self._name, terms, max_replicas=most))
         elif _POLICY not in known.policies:
-            nodes = len(metadata.state.data_nodes)
+            nodes = hosts.count(metadata.state.data_nodes)
             copies = max(1, min(nodes, most) if most else nodes)
             await metadata.propose(CreateRetentionPolicy(self._name, _POLICY, _DURATION_NS, copies, _SHARD_GROUP_NS))
 

@@ -14,6 +14,7 @@ from dsdbd.config import split_address
 from dsdbd.errors import CorruptData, StartError
 from dsdbd.meta.identity import load_identity
 from dsdbd.meta.raft.api import RaftTimings
+from dsdbd.meta.state import hosts
 from dsdbd.meta.stored_metadata import read_metadata
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def known_peers(config: Config) -> list[str]:
         return list(config.join)
     if not state.nodes or identity is None:
         return list(config.join)
-    return sorted({node.tcp_addr for node in state.nodes if node.uuid != identity.uuid})
+    return sorted(hosts.other_addresses(state, identity.uuid))
 
 
 def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:

@@ -465,10 +465,12 @@ class Admission:
         except MetaRejected as error:
             if error.refusal != NOT_REPLICATED_CODE:
                 raise
+            gone = {data.id} if data.first_uuid else hosts.process_ids(self._node.metadata.state, data.id)
+            sole = {(one,) for one in gone}
             dropped = [
                 str(entry.id)
                 for entry in self._node.metadata.state.dropped
-                if any(place.shard.owners == (data.id,) for place in lookups.shards_of(entry.content))
+                if any(place.shard.owners in sole for place in lookups.shards_of(entry.content))
             ]
             kept = (
                 (

@@ -27,7 +27,7 @@ from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
@@ -96,8 +96,8 @@ class ClusterReader:
             options.has_synced_metadata = True
 
     def _largest_minority(self, policy: RetentionPolicy) -> int:
-        """Return how many data nodes can be unreachable while every possible shard keeps a majority of its owners."""
-        return (min(policy.replica_n, len(self._node.metadata.state.data_nodes)) - 1) // 2
+        """Return how many hosts can be unreachable while every possible shard keeps a majority of its owners."""
+        return (min(policy.replica_n, hosts.count(self._node.metadata.state.data_nodes)) - 1) // 2
 
     def _must_confirm(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> bool:
         if options.has_synced_metadata or options.outdated_metadata or options.allows_stale:

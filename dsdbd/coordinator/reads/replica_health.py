@@ -143,19 +143,21 @@ class ReplicaHealth:
         return not self._handoff.may_miss_points(owner, place.shard.id) and self._detector.is_clean(owner)
 
     def _distance(self, owner: int) -> int:
-        """Rank an owner by distance: 0 for this node, 1 for the same zone, 2 for other zones.
+        """Rank an owner by distance: 0 for this node, 1 for a sibling, 2 for the same zone, 3 for other zones.
 
-        A paused or unknown node ranks 3, because a paused node may stop at any moment. A slow node ranks 4.
+        A paused or unknown node ranks 4, because a paused node may stop at any moment. A slow node ranks 5.
         """
         if owner == self._node.data_id:
             return 0
         if self._detector.is_slow(owner) or self.hedging.was_late(owner):
-            return 4
+            return 5
         peer = lookups.data_node(self._node.metadata.state, owner)
         if peer is None or (peer.paused_until_ns and peer.paused_until_ns > self._node.clock.now_ns()):
-            return 3
+            return 4
+        if peer.processes > 1 and peer.http_addr == self._node.addresses.data_http:
+            return 1
         zone = self._node.config.cluster.zone
-        return 1 if zone and peer.zone == zone else 2
+        return 2 if zone and peer.zone == zone else 3
 
     def _is_unavailable(self, owner: int, place: ShardPlace) -> bool:
         if owner == self._node.data_id:

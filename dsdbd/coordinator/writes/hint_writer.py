@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.errors import DSDBError, Unavailable
+from dsdbd.meta.state import hosts
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -69,17 +70,19 @@ class HintWriter:
         return True
 
     async def _ensure_remote_hint(self, owner: int, write: ReplicatedBatch) -> bool:
-        """Ensure that a hint for the owner is stored on a node that has no replica, and return True on success.
+        """Ensure that a hint for the owner is stored on a host that has no replica, and return True on success.
 
-        The local hint is sufficient if this node has no replica. Otherwise the hint is sent to another node.
+        The local hint is sufficient if this host has no replica. Otherwise the hint is sent to another host.
         """
         node, state = self._node, self._node.metadata.state
-        if node.data_id not in write.confirmed_by:
+        if hosts.process_ids(state, node.data_id).isdisjoint(write.confirmed_by):
             return not self._is_draining()
         down = self._detector.down()
+        taken = {one.host for one in state.data_nodes if one.id in write.confirmed_by}
         others = [
             other for other in state.data_nodes if not (other.id in write.sent_to or other.id in down or other.draining)
         ]
+        others = sorted((one for one in others if one.host not in taken), key=lambda one: one.process)
         path = f"/internal/shards/{write.key.shard_id}?index={state.index}&hint={owner}"
         timeout_s = node.config.cluster.shard_writer_timeout_s
         for other in others[:_MAX_NODES_TRIED]:

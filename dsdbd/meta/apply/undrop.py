@@ -20,12 +20,12 @@ from dsdbd.meta.apply.undrop_moves import with_moves
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
 from dsdbd.meta.results import Undropped
-from dsdbd.meta.state import Database, DroppedKind, Privilege, RetentionPolicy, ShardGroup
+from dsdbd.meta.state import Database, DroppedKind, Privilege, RetentionPolicy, ShardGroup, hosts
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import stored_names
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
     from dsdbd.meta.apply.handler import Applied, Context
     from dsdbd.meta.commands import Undrop
@@ -44,7 +44,7 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
     require_no_schema_change(state, entry.content.name)
     if command.name:
         check_name(command.name)
-    content, lost = _with_owners(entry.content, [node.id for node in state.data_nodes])
+    content, lost = _with_owners(entry.content, state)
     before = state
     state = replace(state, dropped=tuple(other for other in state.dropped if other is not entry))
     if entry.kind is DroppedKind.DATABASE:
@@ -61,12 +61,13 @@ def undrop(state: MetaState, command: Undrop, context: Context) -> Applied:
     return with_moves(before, state, entry, context.now_ns), replace(restored, lost=lost)
 
 
-def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, tuple[int, ...]]:
+def _with_owners(content: Database, state: MetaState) -> tuple[Database, tuple[int, ...]]:
     """Assign an owner to every shard of a restored database that has none.
 
     Returns the updated database and the IDs of these shards, which are now empty.
     """
     lost: list[int] = []
+    node_ids = [node.id for node in state.data_nodes]
 
     def with_owner(shard: Shard, group: ShardGroup) -> Shard:
         if shard.owners:
@@ -74,7 +75,8 @@ def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, 
         lost.append(shard.id)
         owner = shard_owners.choose_new_owner([other.owners for other in group.shards], node_ids, None)
         assert owner is not None, "there are data nodes"
-        return replace(shard, owners=(owner,))
+        # A pending transfer has no source, and its target may be on the new owner's host.
+        return replace(shard, owners=(owner,), incoming=() if state.feature_level >= hosts.LEVEL else shard.incoming)
 
     return with_shards(content, with_owner), tuple(lost)
 

@@ -21,6 +21,8 @@ def declared(state: MetaState, uuid: str, *, enabled: bool) -> Authentication:
     """
     before, members = state.authentication, _members(state).keys()
     nodes, required = members & set(before.nodes), before.required
+    if any(node.uuid == uuid and node.first_uuid for node in state.data_nodes):
+        return before
     if enabled:
         nodes.add(uuid)
         required = required or nodes >= members
@@ -63,6 +65,6 @@ def problems(state: MetaState) -> list[str]:
 
 
 def _members(state: MetaState) -> dict[str, str]:
-    """Return the address of every meta and data node, keyed by UUID."""
+    """Return the address of every meta and data node, keyed by UUID. The first process represents its host."""
     voting = {node.uuid: node.tcp_addr for node in state.meta_nodes}
-    return voting | {node.uuid: node.tcp_addr for node in state.data_nodes}
+    return voting | {node.uuid: node.tcp_addr for node in state.data_nodes if not node.first_uuid}

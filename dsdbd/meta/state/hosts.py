@@ -48,3 +48,16 @@ def processes(state: MetaState, data_id: int | None) -> list[DataNode]:
 def process_ids(state: MetaState, data_id: int | None) -> set[int]:
     """Return the IDs of a data node and its siblings."""
     return {node.id for node in processes(state, data_id)}
+
+
+def other_addresses(state: MetaState, uuid: str) -> set[str]:
+    """Return the node-to-node addresses of the nodes on all hosts except that of the node ``uuid``."""
+    host_of = by_uuid(state)
+    return {node.tcp_addr for node in state.nodes if host_of[node.uuid] != host_of.get(uuid)}
+
+
+def labels(state: MetaState) -> dict[str, dict[str, int]]:
+    """Return the ``host_id`` and ``process`` of each node by UUID. A host has the ID of its first process."""
+    ids = {node.uuid: node.id for node in state.nodes}
+    numbers = {node.uuid: node.process for node in state.data_nodes}
+    return {uuid: {"host_id": ids[host], "process": numbers.get(uuid, 1)} for uuid, host in by_uuid(state).items()}

@@ -1,7 +1,8 @@
 """Plans, applies and monitors the node operations: add, drain, remove, replace, rebalance and pause.
 
 Any node can handle an operation. Each request builds its plan from the metadata and the shards that the nodes report,
-so a repeated request resumes where the previous request stopped, and concurrent requests are safe.
+so a repeated request resumes where the previous request stopped, and concurrent requests are safe. An operation
+applies to all processes of a host.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 import structlog
-from msgspec.structs import replace
 
 from dsdbd.cluster.membership.admission import vote_loss
 from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
@@ -22,9 +22,10 @@ from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected, NotFound, 
 from dsdbd.meta.apply.databases import with_lowered_replication
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.apply.moves import begin_moves, cancel_moves
+from dsdbd.meta.apply.nodes import set_draining
 from dsdbd.meta.commands import CancelMoves, PauseNode, RemoveShardOwner, SetBalancing, SetDraining
 from dsdbd.meta.placement import move_plans
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 from dsdbd.meta.state.meta_state import Role
 from dsdbd.replication.transfer import file_client, pauses
 from dsdbd.replication.transfer.progress import WAITING
@@ -131,10 +132,13 @@ class ShardOperations:
         for query in state.query_nodes:
             rows[query.uuid] = {"meta_id": None, "tcp_addr": query.tcp_addr, "http_addr": query.http_addr}
             rows[query.uuid] |= {"data_id": None, "query_id": query.id, **self._zone_and_pause(query)}
+        for uuid, labels in hosts.labels(state).items():
+            rows[uuid] |= labels
         for row in rows.values():
             down = row["tcp_addr"] in silent or row["data_id"] in stored.down
             row["state"] = "down" if down else "draining" if row.get("draining") else "up"
-        return list(rows.values())
+        order = {row["host_id"]: position for position, row in enumerate(rows.values()) if row["process"] == 1}
+        return sorted(rows.values(), key=lambda row: (order[row["host_id"]], row["process"]))
 
     def _zone_and_pause(self, one: Node) -> dict[str, Any]:
         left_ns = max(0, one.paused_until_ns - self._node.clock.now_ns())
@@ -231,6 +235,7 @@ class ShardOperations:
         state, sizes, down = self._node.metadata.state, stored.shard_bytes(), stored.down
         closed = closed_nodes(self._node, self._detector)
         now_ns = self._node.clock.now_ns()
+        _reject_further_process(state, request)
         if request.op in _SWITCHES:
             return move_plans.MovePlan(refusals=() if state.feature_level >= 6 else (_NO_BALANCING,))
         if self._yields_to(request):
@@ -269,7 +274,7 @@ class ShardOperations:
                 plan = await asyncio.to_thread(
                     move_plans.plan_drain, state, sizes, down, data_id, closed=closed, now_ns=now_ns
                 )
-                if len(state.data_nodes) == 1:
+                if hosts.count(state.data_nodes) == 1:
                     refusals = (
                         f"data node {data_id} is the only data node, so its shards cannot be moved elsewhere",
                         *refusals,
@@ -284,14 +289,15 @@ class ShardOperations:
         return data is not None and not data.draining and self._node.metadata.state.feature_level >= 6
 
     def _lowered(self, request: OperationRequest, down: frozenset[int]) -> list[dict[str, Any]]:
-        """Return the automatic replication factors that exceed the number of nodes that remain after a drain.
+        """Return the automatic replication factors that exceed the number of hosts that remain after a drain.
 
         None is lowered while one of those nodes is down, because its replicas could not replace the removed replicas.
         """
         state = self._node.metadata.state
         data = self._registrations(request.node).data if request.op in ("drain", "remove") else None
-        left = [one.id for one in state.data_nodes if one != data and not one.draining]
-        if data is None or not left or not down.isdisjoint(left) or state.feature_level < 6:
+        staying = [one for one in state.data_nodes if data and one.host != data.host and not one.draining]
+        left = {one.host for one in staying}
+        if not left or any(one.id in down for one in staying) or state.feature_level < 6:
             return []
         return [
             {"database": database.name, "retention_policy": policy.name, "from": policy.replica_n, "to": len(left)}
@@ -364,12 +370,13 @@ class ShardOperations:
         return size_bytes / ((response.rate_bytes_per_s if response is not None else 0) or _ASSUMED_BYTES_PER_S)
 
     def _registrations(self, number: int) -> Registrations:
-        """Return all role registrations of the node with the given current or former ID. Raises NotFound."""
+        """Return all role registrations of the host with the given current or former node ID. Raises NotFound."""
         state = self._node.metadata.state
         everyone: tuple[Node | Tombstone, ...] = (*state.nodes, *state.tombstones)
         uuid = next((one.uuid for one in everyone if one.id == number), None)
         if uuid is None:
             raise NotFound(f"node {number} not found; run SHOW SERVERS to list the node IDs")
+        uuid = hosts.by_uuid(state).get(uuid, uuid)
         return Registrations(
             uuid,
             next((one for one in state.meta_nodes if one.uuid == uuid), None),
@@ -461,10 +468,11 @@ class ShardOperations:
         leaves = leaves and metadata.state.feature_level >= 2
         if (data.draining, data.leaves) != (drains, leaves) or lowers:
             await metadata.propose(SetDraining(data.id, draining=drains, leaves=leaves, lowers_replication=lowers))
-        if request.op == "cancel" or (request.op == "add" and data.draining):
-            await metadata.propose(CancelMoves(replaces=data.id))
-        if request.op == "cancel":
-            await metadata.propose(CancelMoves(node_id=data.id))
+        for process in hosts.processes(metadata.state, data.id):
+            if request.op == "cancel" or (request.op == "add" and data.draining):
+                await metadata.propose(CancelMoves(replaces=process.id))
+            if request.op == "cancel":
+                await metadata.propose(CancelMoves(node_id=process.id))
 
     async def _is_done(self, request: OperationRequest, stored: StoredShards) -> bool:
         """Return True if an operation's transfers have finished, after completing any pending node removal."""
@@ -474,11 +482,11 @@ class ShardOperations:
             return not incoming
         if request.op in ("cancel", "pause", "resume", *_SWITCHES):
             return True
-        registrations = self._registrations(request.node)
-        if registrations.data is not None:
-            if any(registrations.data.id in (one.node, one.replaces) for one in incoming):
+        data = self._registrations(request.node).data
+        for process in () if data is None else hosts.processes(state, data.id):
+            if any(process.id in (one.node, one.replaces) for one in incoming):
                 return False
-            if request.op in ("remove", "replace") and not self._holds_nothing(registrations.data, stored):
+            if request.op in ("remove", "replace") and not self._holds_nothing(process, stored):
                 return False
         if request.op in ("remove", "replace"):
             await self._remove_registrations(request)
@@ -496,7 +504,10 @@ class ShardOperations:
 
     async def _remove_registrations(self, request: OperationRequest) -> None:
         """Unregister a node's roles, starting with the data role, because a meta-only node is a valid interim state."""
-        for node, role in self._leaving(request):
+        leaving, own = self._leaving(request), lookups.data_node(self._node.metadata.state, self._node.data_id or 0)
+        if own is not None and any(one.uuid == own.first_uuid for one, _ in leaving):
+            leaving.reverse()  # This process ends with the data role of its host.
+        for node, role in leaving:
             try:
                 await self._membership.leave(encode(LeaveRequest(node.id, role)), forwarded=False)
             except (MembershipRejected, MetaRejected):
@@ -531,8 +542,18 @@ def _serving(state: MetaState, data_id: int) -> MetaState:
     """Return the metadata as it would be if the node were not draining."""
     if not any(node.id == data_id and node.draining for node in state.data_nodes):
         return state
-    nodes = tuple(replace(node, draining=False) if node.id == data_id else node for node in state.data_nodes)
-    return cancel_moves(replace(state, data_nodes=nodes), CancelMoves(replaces=data_id), Context(0, 0))[0]
+    return set_draining(state, SetDraining(data_id, draining=False), Context(0, 0))[0]
+
+
+def _reject_further_process(state: MetaState, request: OperationRequest) -> None:
+    """Raise RequestError if a drain names a further process, because the operator may not mean its whole host."""
+    named = lookups.data_node(state, request.node)
+    if request.op in _DRAINS and named is not None and named.first_uuid:
+        first = hosts.processes(state, named.id)[0]
+        raise RequestError(
+            f"data node {named.id} is process {named.process} of {first.tcp_addr}. To {request.op} the whole host, "
+            f"specify node {first.id}; to use fewer processes, lower the processes setting and restart the service"
+        )
 
 
 def _plan_add(
@@ -540,10 +561,11 @@ def _plan_add(
 ) -> move_plans.MovePlan:
     """Plan the shard moves to a new node: first any missing replicas it can host, then its share of the rest."""
     missing = move_plans.plan_restore(state, sizes, down, closed=closed, now_ns=now_ns)
+    receivers = hosts.process_ids(state, data_id)
     wanted = [
         (move, size)
         for move, size in zip(missing.moves, missing.sizes, strict=True)
-        if move.node_id == data_id and not move.replaces
+        if move.node_id in receivers and not move.replaces
     ]
     moves = tuple(move for move, _ in wanted)
     for command in move_plans.MovePlan(moves).commands():

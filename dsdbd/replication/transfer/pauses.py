@@ -13,7 +13,7 @@ from dsdbd.config.values import format_duration, parse_duration
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_PAUSE_S
 from dsdbd.meta.refusals import named_shards
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -45,10 +45,11 @@ def time_left(seconds: float) -> str:
 
 def unreadable_shards_warning(state: MetaState, data_id: int, down: Collection[int]) -> str:
     """Return a warning about shards that are unreadable while a data node is down, or an empty string."""
+    stopped = hosts.process_ids(state, data_id)
     found = [
         place.shard.id
         for place in lookups.all_shards(state)
-        if data_id in place.shard.owners and {*place.shard.owners} <= {data_id, *down}
+        if not stopped.isdisjoint(place.shard.owners) and stopped.union(down).issuperset(place.shard.owners)
     ]
     if not found:
         return ""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.disks.identity import Restoration
 from dsdbd.errors import DSDBError
 from dsdbd.meta.refusals import named_shards
-from dsdbd.meta.state import Role, lookups
+from dsdbd.meta.state import Role, hosts, lookups
 from dsdbd.meta.state.layout import cached_per_layout
 
 if TYPE_CHECKING:
@@ -70,9 +70,11 @@ class LostReplicas:
 @cached_per_layout
 def _short_of_replicas(state: MetaState, paused: Collection[int]) -> list[int]:
     """Return the shards that have too few owners, unless no node could receive another replica."""
-    receivers = {one.id for one in state.data_nodes if not one.draining and one.id not in paused}
+    host_of = hosts.by_id(state)
+    receivers = {one.host for one in state.data_nodes if not one.draining and one.id not in paused}
     return [
         place.shard.id
         for place in lookups.all_shards(state)
-        if len(place.shard.owners) < place.policy.replica_n and not receivers.issubset(place.shard.owners)
+        if len(place.shard.owners) < place.policy.replica_n
+        and not receivers.issubset(map(host_of.get, place.shard.owners))
     ]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.errors import MembershipRejected
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 from dsdbd.replication.transfer.operations import OperationRequest, ShardOperations
 from dsdbd.services.leader_job import LeaderJob
 
@@ -37,8 +37,12 @@ class Removals(LeaderJob):
 
     def _ready(self) -> list[int]:
         state = self._node.metadata.state
-        leaving = [node.id for node in state.data_nodes if node.leaves]
-        return [node_id for node_id in leaving if not lookups.shards_owned(state, node_id)]
+        leaving = [node.id for node in state.data_nodes if node.leaves and not node.first_uuid]
+        return [
+            node_id
+            for node_id in leaving
+            if not any(lookups.shards_owned(state, one) for one in hosts.process_ids(state, node_id))
+        ]
 
     async def run_once(self) -> None:
         """Remove drained nodes. A voter that is needed for quorum remains until it can be removed safely."""

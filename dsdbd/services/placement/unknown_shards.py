@@ -20,7 +20,7 @@ from dsdbd.coordinator.writes.field_types import DropCause
 from dsdbd.errors import DSDBError
 from dsdbd.influxql.format.expressions import quote_identifier
 from dsdbd.meta.refusals import shard_list
-from dsdbd.meta.state import AUTOGEN
+from dsdbd.meta.state import AUTOGEN, hosts
 from dsdbd.meta.state.lookups import stored_names
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.system.clock import until_next_period_s
@@ -202,7 +202,7 @@ def _create_statement(state: MetaState, key: ShardKey, *, autogen: bool) -> str:
     database = quote_identifier(key.database)
     statements = [] if key.database in state.databases else [f"CREATE DATABASE {database}"]
     if not (statements and autogen and key.policy == AUTOGEN):
-        replicas = max(1, min(len(state.data_nodes), _MAX_SUGGESTED_REPLICAS))
+        replicas = max(1, min(hosts.count(state.data_nodes), _MAX_SUGGESTED_REPLICAS))
         policy = quote_identifier(key.policy)
         statements.append(f"CREATE RETENTION POLICY {policy} ON {database} DURATION INF REPLICATION {replicas}")
     return "; ".join(statements)

@@ -46,7 +46,7 @@ from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
 from dsdbd.cluster.rpc.link_quality import LinkQuality
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, ForeignCluster, StartError, Unavailable
-from dsdbd.meta.state import FEATURE_LEVEL
+from dsdbd.meta.state import FEATURE_LEVEL, hosts
 from dsdbd.meta.state.lineage import has_diverged
 from dsdbd.system.clock import elapsed_s, until_next_period_s
 
@@ -88,6 +88,7 @@ class WatchedPeer(msgspec.Struct):
     probe_now: asyncio.Event
     """Set to trigger an immediate probe."""
     link: LinkQuality
+    host: str = ""
     kept_for_s: float = NOT_REPORTED_S
     clock_read_s: float = float("-inf")
     clock_begin_ns: int = 0
@@ -184,6 +185,9 @@ class FailureDetector:
         self._node = node
         self._marks = marks
         self._watched: dict[str, WatchedPeer] = {}
+        self._host = node.uuid
+        self._remote: list[WatchedPeer] = []
+        """The peers on other hosts. Siblings share this node's clock, disk and network, so they confirm nothing."""
         self._by_data_id: dict[int, WatchedPeer] = {}
         self._series_epochs: dict[int, int | None] = {}
         self._seen_state: object = None
@@ -238,14 +242,14 @@ class FailureDetector:
     def slow(self) -> set[int]:
         """Return the IDs of the running data nodes, including this one, that are slow or that a node has set aside."""
         found = set(filter(self.is_slow, self._by_data_id))
-        if self._node.data_id is not None and (self.is_set_aside or self._node.uuid in self._slow.reasons):
+        if self._node.data_id is not None and (self.is_set_aside or self._host in self._slow.reasons):
             found.add(self._node.data_id)
         return found
 
     def is_slow(self, data_id: int) -> bool:
         """Return True if another data node is running, but is slow or has been set aside by any node."""
         peer = self._by_data_id.get(data_id)
-        return peer is not None and (peer.is_set_aside or peer.uuid in self._slow.reasons) and not peer.state.is_down
+        return peer is not None and (peer.is_set_aside or peer.host in self._slow.reasons) and not peer.state.is_down
 
     def round_trip_s(self, data_id: int) -> float:
         """Return the shortest recent round-trip time to a data node, or 0 if it is unknown."""
@@ -330,7 +334,7 @@ class FailureDetector:
 
     def awaits_first_response(self) -> bool:
         """Return True if probing has just begun: no peer has responded yet, but not all of them have failed."""
-        peers = self._watched.values()
+        peers = self._remote or self._watched.values()
         if self._seen_state is None or any(one.started_ns for one in peers):
             return False
         return not peers or not all(one.state.reason for one in peers)
@@ -449,9 +453,21 @@ class FailureDetector:
             self._led_s = now_s
         return now_s - self._led_s
 
+    def reached_hosts(self) -> tuple[int, int]:
+        """Return how many other hosts have a reachable process, and how many there are."""
+        return len(self._representatives()), len({one.host for one in self._remote})
+
+    def _representatives(self) -> Collection[WatchedPeer]:
+        """Return the first running process of each other host."""
+        found: dict[str, WatchedPeer] = {}
+        for one in self._remote:
+            if not one.state.is_down:
+                found.setdefault(one.host, one)
+        return found.values()
+
     def is_cut_off(self) -> bool:
-        """Return True if the cluster has three or more nodes and this node cannot reach a majority."""
-        reached, others = sum(not one.state.is_down for one in self._watched.values()), len(self._watched)
+        """Return True if the cluster has three or more hosts and this node cannot reach a majority."""
+        reached, others = self.reached_hosts()
         return others > 1 and 2 * (1 + reached) <= 1 + others
 
     def expects_leader(self) -> bool:
@@ -493,14 +509,16 @@ class FailureDetector:
         return {one.address: max(0.0, now_s - one.state.seen_s) for one in self._watched.values()}
 
     def agreed_time(self) -> AgreedTime | None:
-        """Return the time agreed by the members' clocks, or None if no majority is reachable. Thread-safe."""
-        members, begin_ns = self._node.members, int(elapsed_s() * 1e9)
-        others_ns = [
-            one.clock_begin_ns + begin_ns
+        """Return the time agreed by the hosts' clocks, or None if no majority is reachable. Thread-safe."""
+        own, begin_ns = self._node.uuid, int(elapsed_s() * 1e9)
+        host_of = {own: own} | hosts.by_uuid(self._node.metadata.state)
+        clocks_ns = {
+            host_of[one.uuid]: one.clock_begin_ns + begin_ns
             for one in tuple(self._watched.values())
-            if one.uuid in members and one.clock_begin_ns and not one.state.is_down
-        ]
-        return agreed_time([self._node.clock.host_ns(), *others_ns], len(members))
+            if one.uuid in host_of and one.clock_begin_ns and not one.state.is_down
+        }
+        clocks_ns[host_of[own]] = self._node.clock.host_ns()
+        return agreed_time(clocks_ns.values(), len({*host_of.values()}))
 
     def agreed_now_ns(self) -> int | None:
         """Return the latest time that a majority of the members' clocks have reached, or None if unknown.
@@ -531,7 +549,7 @@ class FailureDetector:
         corrected_s = self._node.clock.correction_ns / 1e9
         return [
             (one.clock_read_s, one.state.clock_ahead_s - corrected_s)
-            for one in self._watched.values()
+            for one in self._remote
             if not one.state.is_down and one.clock_read_s > float("-inf")
         ]
 
@@ -541,7 +559,7 @@ class FailureDetector:
 
     def clock_problems(self) -> list[str]:
         """Return warnings about clock skew between this node and its peers."""
-        return clock_problems(self.clocks_ahead_s())
+        return clock_problems({one.address: one.state.clock_ahead_s for one in self._representatives()})
 
     def figures(self) -> dict[str, dict[str, float]]:
         """Return the ``dsdb_peer`` metrics of every peer, keyed by address."""
@@ -646,19 +664,19 @@ class FailureDetector:
 
     def _judge_speeds(self, now_s: float) -> None:
         """Decide which peers are slow, and which of them to set aside."""
-        running = [one for one in self._watched.values() if not one.state.is_down]
-        syncs = {one.uuid: one.sync for one in running if one.sync}
+        running = self._representatives()
+        syncs = {one.host: one.sync for one in running if one.sync}
         if self.sync:
-            syncs[self._node.uuid] = self.sync
+            syncs[self._host] = self.sync
         had_slow = bool(self._slow.reasons)
         self._slow.judge(
-            syncs, {one.uuid: one.round_trips.latency for one in running if one.round_trips.latency}, now_s
+            syncs, {one.host: one.round_trips.latency for one in running if one.round_trips.latency}, now_s
         )
         if not (had_slow or self._slow.reasons):
             return
         needed = self._last_owners()
         for peer in self._watched.values():
-            reason = self._slow.reasons.get(peer.uuid)
+            reason = self._slow.reasons.get(peer.host)
             peer.has_yielded = bool(reason) and (peer.has_yielded or (peer.sets_us_aside and peer.data_id in needed))
             is_possible = peer.can_stand_aside and not peer.has_yielded and self._node.config.hinted_handoff.enabled
             if reason and is_possible and peer.data_id not in needed:
@@ -709,7 +727,7 @@ class FailureDetector:
         ]
         self.diverged_peers = [one.address for one in others if one.has_diverged]
         self.is_set_aside = bool(setting_aside)
-        if 2 * len(setting_aside) > len(others):
+        if 2 * len({one.host for one in self._remote if one.uuid in setting_aside}) > len(self._representatives()):
             self.set_aside_by_most.set()
         else:
             self.set_aside_by_most.clear()
@@ -787,7 +805,7 @@ class FailureDetector:
         if state is self._seen_state:
             return
         self._seen_state = state
-        data = {one.uuid: one.id for one in state.data_nodes}
+        data, host_of = {one.uuid: one.id for one in state.data_nodes}, hosts.by_uuid(state)
         numbers = {one.uuid: one.id for one in state.nodes} | data
         wanted = {one.uuid: one.tcp_addr for one in state.nodes if one.uuid != self._node.uuid}
         for uuid, watched in list(self._watched.items()):
@@ -804,6 +822,9 @@ class FailureDetector:
                 )
                 self._watched[uuid].excludes_us = time.monotonic() - self._began_s < _START_S
             self._watched[uuid].data_id, self._watched[uuid].number = data.get(uuid), numbers[uuid]
+            self._watched[uuid].host = host_of[uuid]
+        self._host = host_of.get(self._node.uuid, self._node.uuid)
+        self._remote = [one for one in self._watched.values() if one.host != self._host]
         self._by_data_id = {one.data_id: one for one in self._watched.values() if one.data_id is not None}
         self._series_epochs.clear()
         for watched in self._by_data_id.values():
@@ -945,7 +966,7 @@ class FailureDetector:
                 )
             )
             marks.is_refuted = True
-        elif answer.remembered and not self._node.awaited_peers:
+        elif answer.remembered and not self._node.awaited_peers and (watched.host != self._host or not self._remote):
             marks.is_confirmed = True
 
     @staticmethod

@@ -16,6 +16,7 @@ from dsdbd.cluster.membership.messages import AddressChange, AddressChangeRespon
 from dsdbd.cluster.rpc.outcomes import NodeIsCopy
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, ForeignCluster, IdentityError, MembershipRejected
+from dsdbd.meta.state import hosts
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -103,9 +104,11 @@ def addresses_of_others(state: MetaState, uuid: str) -> set[str]:
 
 def holder(state: MetaState, address: str, uuid: str) -> str:
     """Describe the node other than ``uuid`` that is registered at ``address``, or return "" if there is none."""
+    host_of = hosts.by_uuid(state)
     for role, nodes in state.nodes_by_role.items():
         for node in nodes:
-            if node.uuid != uuid and address in (node.tcp_addr, node.http_addr):
+            is_sibling = host_of[node.uuid] == host_of.get(uuid)
+            if node.uuid != uuid and (address == node.tcp_addr or (address == node.http_addr and not is_sibling)):
                 return f"{role.value} node {node.id} (uuid {node.uuid})"
     return ""
 

@@ -46,15 +46,18 @@ async def reject_outdated_copy(node: LocalNode, marks: DiskMarks) -> None:
     await _reject_running_original(node, marks)
     answers = await _probe_peers(node, asked)
     await _judge(node, marks, answers, abstains=len(stored.voters) > 2)
-    if not (votes_alone(identity, stored) or marks.is_accepted_copy or _are_conclusive(marks, stored, answers)):
+    if not (votes_alone(identity, stored) or marks.is_accepted_copy or _are_conclusive(node, marks, stored, answers)):
         node.awaited_peers = tuple(sorted(asked))
 
 
-def _are_conclusive(marks: DiskMarks, stored: StoredMetadata, answers: list[ProbeResponse]) -> bool:
+def _are_conclusive(node: LocalNode, marks: DiskMarks, stored: StoredMetadata, answers: list[ProbeResponse]) -> bool:
     """Return whether the responding peers would know it if the original had continued.
 
-    A peer that was down at the time would not, and could form a majority with the copy.
+    A peer that was down at the time would not, and could form a majority with the copy. Nor would the further
+    processes of this host, which were copied along with it.
     """
+    siblings = {one.uuid for one in stored.state.data_nodes if one.first_uuid == node.uuid}
+    answers = [one for one in answers if one.uuid not in siblings]
     if not answers:
         return False
     if stored.state.feature_level < 4 or any(one.is_witness for one in answers) or marks.is_original():
@@ -75,7 +78,7 @@ async def confirm_move(node: LocalNode, marks: DiskMarks) -> None:
         asked = {*asked, *node.announced.values()} - {node.addresses.tcp}
         answers = await _probe_peers(node, asked)
         await _judge(node, marks, answers)
-        if _are_conclusive(marks, stored, answers):
+        if _are_conclusive(node, marks, stored, answers):
             node.awaited_peers = ()
             return
         last_resort = (

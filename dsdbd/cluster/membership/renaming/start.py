@@ -15,6 +15,7 @@ from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.errors import CorruptData, IdentityError, MembershipRejected, StorageCorrupt, StorageFailed
 from dsdbd.meta.identity import Phase, is_being_renamed, save_identity
 from dsdbd.meta.raft.log.offline import locked, rename_voter
+from dsdbd.meta.state import hosts
 from dsdbd.meta.stored_metadata import read_metadata
 
 if TYPE_CHECKING:
@@ -37,8 +38,8 @@ def votes_alone(identity: Identity, stored: StoredMetadata) -> bool:
 
 
 def is_alone(identity: Identity, stored: StoredMetadata) -> bool:
-    """Return True if no other node is a voter or is registered in the cluster."""
-    return votes_alone(identity, stored) and not addresses_of_others(stored.state, identity.uuid)
+    """Return True if no other host is a voter or is registered in the cluster."""
+    return votes_alone(identity, stored) and not hosts.other_addresses(stored.state, identity.uuid)
 
 
 def read_alone(identity: Identity, meta_dir: Path) -> bool:

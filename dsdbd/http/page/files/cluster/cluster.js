@@ -82,7 +82,7 @@ export async function show(root, params, signal) {
 /** Returns the warning for a failed refresh, with links to other nodes. The last known state remains visible. */
 function silence(error, {status, at}) {
   const others = (status?.nodes ?? []).filter((node) =>
-    node.state === "up" && node.http_addr && node.http_addr !== location.host);
+    node.state === "up" && !(node.process > 1) && node.http_addr && node.http_addr !== location.host);
   return notice("warning", error.message, at ? ` Showing data from ${timeText(at).slice(11, 19)}.` : "",
     others.length > 0 && [" Try another node: ", others.slice(0, 5).map((node) =>
       [h("a", {href: `${location.protocol}//${node.http_addr}/#cluster`}, node.http_addr), " "])]);

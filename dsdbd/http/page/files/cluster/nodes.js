@@ -3,6 +3,7 @@
 import {bar, h} from "../dom.js";
 import {bytes, counted, duration, shortNumber, wholeNumber} from "../format.js";
 import {nodeLink} from "./names.js";
+import {hosts} from "./placement.js";
 
 const FULL = 0.9;
 /** A clock skew above this many seconds delays time-based deletes and is reported as a problem. */
@@ -37,6 +38,7 @@ function ownedShards(shards) {
 
 function name(node, owned) {
   const roles = [
+    node.process > 1 && `process ${node.process} of node ${node.host_id}`,
     node.data_id !== null && `data ${node.data_id}`,
     node.meta_id !== null && `meta ${node.meta_id}${node.is_leader ? ", leader" : ""}`,
     node.zone && `zone ${node.zone}`,
@@ -51,11 +53,13 @@ function health(node, status, replace) {
   const absent = node.paused_s ? "paused" : "down";
   const kind = node.state !== "up" ? absent : node.message ? "warn" : drains ? "draining" : "up";
   const word = {down: "down", paused: "stopped", warn: "needs attention", draining: "draining", up: "up"}[kind];
+  const hostRuns = status.nodes.some((one) => one.process > 1 && one.host_id === node.host_id && one.state === "up");
+  const replaceable = hosts(status.nodes).length > 1 && !(node.process > 1) && !hostRuns;
   return [
     h("span", {class: `state ${kind}`}, word),
     node.paused_s > 0 && h("small", {}, `paused for another ${duration(node.paused_s)}`),
     node.message ? h("small", {}, node.message) : drains && h("small", {}, "receives no new shards"),
-    kind === "down" && status.nodes.length > 1 && node.query_id === null && h("button",
+    kind === "down" && replaceable && node.query_id === null && h("button",
       {type: "button", class: "quiet", onclick: () => replace(node.data_id ?? node.meta_id)}, "Replace …"),
   ];
 }

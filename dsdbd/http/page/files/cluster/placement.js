@@ -14,25 +14,33 @@ export function placement({shards, copies, moves, status}) {
   const nodes = dataNodes(status);
   const down = new Set(nodes.filter((node) => node.state === "down").map((node) => String(node.data_id)));
   const paused = new Set(nodes.filter((node) => node.paused_s).map((node) => String(node.data_id)));
+  const total = hosts(nodes).length;
+  const pausedHosts = hosts(nodes).filter((node) => node.paused_s).length;
   const arriving = new Map();
   for (const move of moves) arriving.set(move.shard, [...(arriving.get(move.shard) ?? []), move]);
   const groups = new Map();
   for (const shard of shards) {
     let group = groups.get(shard.shard_group);
     if (!group) {
-      const wanted = Math.min(copies.get(`${shard.database}\n${shard.retention_policy}`) ?? 1, nodes.length);
+      const wanted = Math.min(copies.get(`${shard.database}\n${shard.retention_policy}`) ?? 1, total);
       group = entry(shard.database, shard.retention_policy, wanted);
       Object.assign(group, {id: shard.shard_group, start: shard.start_time, end: shard.end_time});
       groups.set(shard.shard_group, group);
     }
-    addShard(group, shard, {down, paused, total: nodes.length}, arriving.get(shard.id) ?? []);
+    addShard(group, shard, {down, paused, total, pausedHosts}, arriving.get(shard.id) ?? []);
   }
   return fold(groups.values());
 }
 
-/** Returns the data nodes, sorted by ID. */
+/** Returns the first process of each host, which represents the host in operations. */
+export function hosts(nodes) {
+  return nodes.filter((node) => !(node.process > 1));
+}
+
+/** Returns the data nodes, sorted by host and ID. */
 export function dataNodes(status) {
-  return status.nodes.filter((node) => node.data_id !== null).sort((a, b) => a.data_id - b.data_id);
+  return status.nodes.filter((node) => node.data_id !== null)
+    .sort((a, b) => a.host_id - b.host_id || a.data_id - b.data_id);
 }
 
 function entry(database, policy, copies) {
@@ -48,12 +56,12 @@ function cellOf(group, node) {
   return cell;
 }
 
-function addShard(group, shard, {down, paused, total}, arriving) {
+function addShard(group, shard, {down, paused, total, pausedHosts}, arriving) {
   const owners = String(shard.owners).split(",").filter(Boolean);
   const answering = owners.filter((owner) => !down.has(owner)).length;
   // A replica on a paused node is expected back, so it is not missing.
   const expected = owners.filter((owner) => !down.has(owner) || paused.has(owner)).length;
-  const wanted = Math.min(group.copies, total - [...paused].filter((node) => !owners.includes(node)).length);
+  const wanted = Math.min(group.copies, total - pausedHosts + owners.filter((owner) => paused.has(owner)).length);
   group.shards.push(shard.id);
   for (const owner of owners) {
     cellOf(group, Number(owner))[!down.has(owner) ? "whole" : paused.has(owner) ? "paused" : "down"] += 1;

@@ -1,6 +1,7 @@
 /** The form for cluster operations, which shows a preview before an operation can be started. */
 
 import {h, notice, put} from "../../dom.js";
+import {hosts} from "../placement.js";
 import {postJson} from "../../server.js";
 import {nodeName} from "../names.js";
 import {planned} from "./plan.js";
@@ -93,8 +94,8 @@ export function orderForm(signal, refresh) {
   function update(now) {
     status = now;
     for (const select of [node, to]) fillNodes(select, now);
-    for (const part of [fields, help]) part.hidden = now.nodes.length < 2;
-    alone.hidden = now.nodes.length > 1;
+    for (const part of [fields, help]) part.hidden = hosts(now.nodes).length < 2;
+    alone.hidden = hosts(now.nodes).length > 1;
   }
 
   function choose(name, number) {
@@ -111,7 +112,7 @@ export function orderForm(signal, refresh) {
 
 /** Updates the options, keeping the selection. If the selected node has left the cluster, nothing is selected. */
 function fillNodes(select, status) {
-  const nodes = status.nodes.map((node) => [String(node.data_id ?? node.meta_id ?? node.query_id), node]);
+  const nodes = hosts(status.nodes).map((node) => [String(node.data_id ?? node.meta_id ?? node.query_id), node]);
   const text = (number, node) => `${number}: ${node.tcp_addr}${node.state === "up" ? "" : " (down)"}`;
   const wanted = ["choose …", ...nodes.map(([number, node]) => text(number, node))];
   if ([...select.options].map((option) => option.text).join("\n") === wanted.join("\n")) return;
