@@ -235,6 +235,8 @@ An unauthenticated client must not be able to fill the disk.
 # --- query text
 MAX_QUERY_CHARS = 1 << 20
 """Maximum length of a query. A longer query is rejected before it is parsed, because parsing holds the GIL."""
+MAX_REQUEST_HEAD_BYTES = MAX_QUERY_CHARS + (64 << 10)
+"""Maximum size of the URL and the headers of an HTTP request together. A larger request gets status 400."""
 MAX_QUERY_NESTING = 64
 """Maximum nesting of parentheses, calls and subqueries.
 

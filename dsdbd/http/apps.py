@@ -87,13 +87,13 @@ class Applications:
         """Return the current value of ``[http] max-connection-limit``."""
         return self._node.config.http.max_connection_limit
 
-    def fast_path(self, make_connection: Callable[[], Any], *, requires_tls: bool) -> FastPath:
+    def fast_path(self, application: web.Server, *, requires_tls: bool) -> FastPath:
         """Return the fast path for a client API address, which serves simple writes and queries without aiohttp.
 
-        ``make_connection`` serves the requests that the fast path cannot handle.
+        ``application`` serves the requests that the fast path cannot handle.
         """
         return FastPath(
-            make_connection,
+            application,
             self._write,
             self._query,
             self._promql,

@@ -15,7 +15,7 @@ from dsdbd.config import join_address, split_address
 from dsdbd.config.optional_listeners import ADMIN, extra_http_addresses
 from dsdbd.errors import AddressError, ConfigError
 from dsdbd.http.internal.node_connection import NodeConnection
-from dsdbd.http.server.aiohttp_connection import AiohttpConnection, track_requests
+from dsdbd.http.server.connection import HttpServer
 from dsdbd.http.sockets.connection_limit import limited
 from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
 from dsdbd.http.sockets.services import API, Service, listening_sockets, services_at
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
     from dsdbd.config import Config
     from dsdbd.http.apps import Applications
-    from dsdbd.http.fast_path.connection import FastPath
     from dsdbd.http.internal.node_connection import NodeConnections
     from dsdbd.meta.raft import RaftNode
     from dsdbd.system.tls.link_security import LinkSecurity
@@ -56,8 +55,7 @@ class Network:
         self._listeners: list[Listener] = []
         self._endpoints: dict[frozenset[Service], Endpoint] = {}
         self._runners: list[web.AppRunner] = []
-        self._fast_paths: list[FastPath] = []
-        self._servers: list[FastPath | web.Server] = []
+        self._servers: list[HttpServer] = []
         self._node_connections: NodeConnections | None = None
         self._accepting = AcceptThread()
         self._certificates = certificates
@@ -169,8 +167,8 @@ class Network:
         if endpoint is not None:
             return endpoint
         tls = self._tls(services)
-        server, make_aiohttp = await self._serve(applications.build(services, tls=tls is not None))
-        factory = self._connection_factory(applications, server, make_aiohttp, services, requires_tls=tls is not None)
+        application = await self._serve(applications.build(services, tls=tls is not None))
+        factory = self._connection_factory(applications, application, services, requires_tls=tls is not None)
         loop = asyncio.get_running_loop()
         endpoint = self._endpoints[services] = Endpoint(loop, factory, tls, Service.NODE in services)
         if endpoint.takes_raft and not self._config.meta.cluster_tracing:
@@ -180,48 +178,34 @@ class Network:
             endpoint.node_factory = functools.partial(NodeConnection, applications.node_connections, factory)
         return endpoint
 
-    async def connections_of(self, application: web.Application) -> Callable[[], AiohttpConnection]:
+    async def connections_of(self, application: web.Application) -> HttpServer:
         """Start a server for an application that has its own listener, and return its protocol factory."""
-        server, make_aiohttp = await self._serve(application)
+        server = HttpServer(await self._serve(application))
         self._servers.append(server)
-        return make_aiohttp
+        return server
 
-    async def _serve(self, application: web.Application) -> tuple[web.Server, Callable[[], AiohttpConnection]]:
-        """Start the aiohttp server for an application without listening, and return it with its protocol factory."""
-        options: dict[str, Any] = {
-            "access_log": None,
-            # server/request_body.py decompresses bodies, because it limits their size and detects truncation.
-            "auto_decompress": False,
-            # Clients send long statements in the URL.
-            "max_line_size": limits.MAX_QUERY_CHARS,
-        }
-        runner = web.AppRunner(application, handle_signals=False, shutdown_timeout=_STOP_TIMEOUT_S)
+    async def _serve(self, application: web.Application) -> web.Server:
+        """Start an aiohttp application without listening."""
+        runner = web.AppRunner(application, handle_signals=False)
         await runner.setup()
         self._runners.append(runner)
-        server = runner.server
-        assert server is not None
-        track_requests(server)
-        return server, functools.partial(AiohttpConnection, server, loop=asyncio.get_running_loop(), **options)
+        assert runner.server is not None
+        return runner.server
 
     def _connection_factory(
-        self,
-        applications: Applications,
-        server: web.Server,
-        make_aiohttp: Callable[[], AiohttpConnection],
-        services: frozenset[Service],
-        *,
-        requires_tls: bool,
+        self, applications: Applications, application: web.Server, services: frozenset[Service], *, requires_tls: bool
     ) -> Callable[[], Any]:
-        """Return the protocol factory for an endpoint: the fast path if it serves clients, otherwise aiohttp."""
-        serving: FastPath | web.Server = server
-        make: Callable[[], Any] = make_aiohttp
-        if services & API:
-            serving = make = fast_path = applications.fast_path(make_aiohttp, requires_tls=requires_tls)
-            self._fast_paths.append(fast_path)
-        self._servers.append(serving)
-        if not services & API:
-            return make
-        return limited(make, lambda: serving.connections, applications.max_connections, applications.signatures.is_node)
+        """Return the protocol factory for an endpoint, which has the fast path if it serves clients."""
+        has_clients = bool(services & API)
+        server = (
+            applications.fast_path(application, requires_tls=requires_tls) if has_clients else HttpServer(application)
+        )
+        self._servers.append(server)
+        if not has_clients:
+            return server
+        return limited(
+            server, lambda: server.connections, applications.max_connections, applications.signatures.is_node
+        )
 
     def client_tls(self) -> ssl.SSLContext | None:
         """Return the API's current TLS context, or None if the API does not use TLS."""
@@ -243,16 +227,17 @@ class Network:
         """Stop accepting connections, give running requests time to finish, and close all connections."""
         await self._accepting.stop()
         self._close_sockets()
-        stopping = [fast_path.stop(_STOP_TIMEOUT_S) for fast_path in self._fast_paths]
+        stopping = [server.stop(_STOP_TIMEOUT_S) for server in self._servers]
         if self._node_connections is not None:
             stopping.append(self._node_connections.stop(_STOP_TIMEOUT_S))
-        await asyncio.gather(*stopping, *(runner.cleanup() for runner in self._runners))
+        await asyncio.gather(*stopping)
+        await asyncio.gather(*(runner.cleanup() for runner in self._runners))
 
     def _close_idle(self) -> None:
         """Close idle connections if sockets, rather than storage files, account for most open file descriptors."""
-        connections: list[Any] = [one for server in self._servers for one in server.connections]
+        connections = [one for server in self._servers for one in server.connections]
         if len(connections) >= max_connection_files() // 2:
-            close_idle([one.transport for one in connections if one.is_idle and one.transport is not None])
+            close_idle([one.link for one in connections if one.is_idle])
 
     def _close_sockets(self) -> None:
         for sock in self._sockets.values():

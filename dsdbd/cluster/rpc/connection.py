@@ -116,7 +116,7 @@ class PeerConnection(asyncio.Protocol):
         self.used_s = 0.0
         self.pacer: ReadPacer | None = None
         self._transport: asyncio.Transport | None = None
-        self._reader: ResponseReader | None = None
+        self._reader = ResponseReader(limits.MAX_INTERNAL_BODY_BYTES)
         self._answered: asyncio.Future[PeerResponse] | None = None
         self._tenant, self._received_bytes = Tenant(), 0
         self._active_s = 0.0
@@ -132,7 +132,6 @@ class PeerConnection(asyncio.Protocol):
         loop = asyncio.get_running_loop()
         if self._transport is None:
             raise ConnectionResetError("the connection was closed")
-        self._reader = ResponseReader(limits.MAX_INTERNAL_BODY_BYTES)
         self._tenant, self._received_bytes = current_job.get().tenant, 0
         if self.pacer is not None:
             self.pacer.note_request(self._tenant)
@@ -147,7 +146,7 @@ class PeerConnection(asyncio.Protocol):
             raise
         finally:
             self._timer.cancel()
-            self._answered = self._reader = None  # An idle connection must not keep its last response in memory.
+            self._answered = None  # An idle connection must not keep its last response in memory.
         self.used_s = loop.time()
         if self._received_bytes > _UNPACED_BYTES and self.pacer is not None:
             self.pacer.note_large_response(self._tenant)
@@ -186,7 +185,7 @@ class PeerConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Feed received bytes to the response parser."""
-        if self._answered is None or self._answered.done() or self._reader is None:
+        if self._answered is None or self._answered.done():
             self.close()  # no request is in flight
             return
         self._active_s = asyncio.get_running_loop().time()
@@ -205,6 +204,7 @@ class PeerConnection(asyncio.Protocol):
         """Mark the connection as closed and fail any request in flight."""
         self.is_open = False
         self._transport = None
+        self._reader.discard()
         self._fail(exc if isinstance(exc, OSError) else ConnectionResetError("the connection was closed"))
 
 

@@ -11,8 +11,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import hmac
-import re
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -22,58 +21,6 @@ SENDER_HEADER = "X-DSDB-Node"
 SIGNATURE_HEADER = "X-DSDB-Signature"
 DIGEST_HEADER = "X-DSDB-Body-Digest"
 """The header with the SHA-256 digest of the body. Version 0.1.0 does not send it."""
-HEADERS = (CLUSTER_HEADER, SENDER_HEADER, SIGNATURE_HEADER, DIGEST_HEADER)
-_NAMES = {name.lower(): name for name in HEADERS}
-_USUAL_NAMES = ("host", *HEADERS)
-_MAX_LENGTH_DIGITS = 12
-_HEAD_END = b"\r\n\r\n"
-_USUAL_HEAD = re.compile(
-    rb"([A-Z]+) ([!-~]+) HTTP/1\.1\r\nHost: ([!-~]+)\r\n"
-    + "".join(rf"{name}: ([!-~]*)\r\n" for name in HEADERS).encode()
-    + rb"Content-Length: ([0-9]{1,12})\r\n\r\n"
-)
-"""Matches the request line and headers that ``PeerClient.call`` sends."""
-
-
-class SignedHead(NamedTuple):
-    """The request line and headers of a request that may be signed.
-
-    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lowercase, and may omit
-    Content-Length. ``body_bytes`` is the length of the body, and ``size_bytes`` is the length of the header section.
-    """
-
-    method: str
-    path_qs: str
-    headers: Mapping[str, str]
-    body_bytes: int
-    size_bytes: int
-
-
-def read_head(data: bytes) -> SignedHead | None:
-    """Parse the request headers at the start of ``data``; return None if incomplete or unsupported.
-
-    This code performs no I/O.
-    """
-    if (usual := _USUAL_HEAD.match(data)) is not None:
-        method, path_qs, *values, length = b"\n".join(usual.groups()).decode().split("\n")
-        return SignedHead(method, path_qs, dict(zip(_USUAL_NAMES, values, strict=True)), int(length), usual.end())
-    return _read_any_head(data)
-
-
-def _read_any_head(data: bytes) -> SignedHead | None:
-    end = data.find(_HEAD_END)
-    if end < 0:
-        return None
-    first, *lines = data[:end].decode("latin-1").split("\r\n")
-    method, _, rest = first.partition(" ")
-    path_qs, _, version = rest.rpartition(" ")
-    pairs = [line.partition(":") for line in lines]
-    headers = {_NAMES.get(name.lower(), name.lower()): value.strip() for name, _, value in pairs}
-    length = headers.get("content-length", "0")
-    is_plain = "transfer-encoding" not in headers and length.isdecimal() and len(length) <= _MAX_LENGTH_DIGITS
-    if version != "HTTP/1.1" or len(headers) != len(pairs) or not is_plain:
-        return None
-    return SignedHead(method, path_qs, headers, int(length), end + len(_HEAD_END))
 
 
 def digest_of(body: bytes) -> str:

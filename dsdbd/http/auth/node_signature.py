@@ -11,6 +11,7 @@ from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.secret import own_secret_file
 from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRejected
 from dsdbd.http.server.request_body import read_body
+from dsdbd.http.server.request_parser import Head, read_node_head
 from dsdbd.http.server.responses import FROM_NODE
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.network.own_names import is_loopback_ip
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 FORWARDED = ("Forwarded", "Via", "X-Forwarded-For", "X-Real-IP")
 """Headers that proxies add to forwarded requests."""
-_FORWARDED_LOWER = frozenset(name.lower() for name in FORWARDED)
 _MAX_ADDRESSES = 1_000
 
 
@@ -60,29 +60,31 @@ class NodeSignatures:
 
     def is_node(self, data: bytes, transport: Any) -> bool:
         """Return True if the first bytes of a connection prove that another node opened it."""
-        head = signing.read_head(data)
-        if head is None or not (self._node.peers.security.secret or is_between_loopback(transport)):
+        head = read_node_head(data)
+        if head is None or signing.SIGNATURE_HEADER not in head.envelope.headers:
             return False
-        if self._has_signature(head):
+        if not (self._node.peers.security.secret or is_between_loopback(transport)):
+            return False
+        headers, secrets = head.envelope.headers, self._node.peers.security.secrets
+        digest = headers.get(signing.DIGEST_HEADER) or signing.EMPTY_DIGEST
+        if signing.is_signed(headers, secrets, method=head.envelope.method, path_qs=head.target, digest=digest):
             return True
         peer = transport.get_extra_info("peername")
-        return signing.DIGEST_HEADER not in head.headers and bool(peer) and self._may_be_older(peer[0])
+        return signing.DIGEST_HEADER not in headers and bool(peer) and self._may_be_older(peer[0])
 
-    def proves_node(self, head: signing.SignedHead, *, is_loopback: bool) -> bool:
+    def proves_node(self, head: Head, *, is_loopback: bool) -> bool:
         """Return True if a request's headers prove that it comes from a node.
 
         ``is_loopback`` specifies whether both ends of the connection have loopback addresses.
         """
-        if signing.DIGEST_HEADER not in head.headers:
+        envelope, secrets = head.envelope, self._node.peers.security.secrets
+        headers = envelope.headers
+        digest = headers.get(signing.DIGEST_HEADER)
+        if not digest or envelope.is_http_1_0:
             return False
-        if not self._node.peers.security.secret and (not is_loopback or not _FORWARDED_LOWER.isdisjoint(head.headers)):
+        if not secrets and (not is_loopback or any(map(headers.__contains__, FORWARDED))):
             return False
-        return self._has_signature(head)
-
-    def _has_signature(self, head: signing.SignedHead) -> bool:
-        digest = head.headers.get(signing.DIGEST_HEADER) or signing.EMPTY_DIGEST
-        secrets = self._node.peers.security.secrets
-        return signing.is_signed(head.headers, secrets, method=head.method, path_qs=head.path_qs, digest=digest)
+        return signing.is_signed(headers, secrets, method=envelope.method, path_qs=head.target, digest=digest)
 
     @contextlib.asynccontextmanager
     async def body_of(self, request: web.Request) -> AsyncIterator[bytes]:

@@ -5,47 +5,39 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from dsdbd.http.api.block_response import gzip_compressor
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.http.fast_path.request_head import QueryHead
 
 _INLINE_GZIP_BYTES = 64 << 10
 """The maximum size of a block that is compressed on the event loop. Larger blocks are compressed in a thread."""
 
 
-class QueryClient:
+class QueryClient(msgspec.Struct, eq=False):
     """Sends the response to one query directly on the connection, without aiohttp.
 
     This is the fast path's implementation of ``Client``. ``size_bytes`` counts the response body bytes sent so far.
     """
 
-    def __init__(
-        self,
-        transport: asyncio.Transport,
-        common_headers: Callable[[str], bytes],
-        head: QueryHead,
-        address: str,
-        user: str,
-        request_id: str,
-    ) -> None:
-        """Create the client. ``common_headers`` takes a request ID and returns the headers that all responses share."""
-        self.method = head.method
-        self.address = address
-        self.user = user
-        self.request_id = request_id
-        self.content_type = head.headers.response_type
-        self.accepts_gzip = head.headers.accepts_gzip
-        self.is_streaming = False
-        self.size_bytes = 0
-        self._transport = transport
-        self._common_headers = common_headers
-        self._compressor: Any = None
-        self._cancelled: Cancellation | None = None
-        self._resumed: asyncio.Event | None = None
+    _transport: asyncio.Transport
+    common_headers: Callable[[str], str]
+    """Takes a request ID, and returns the headers that all responses share."""
+    method: str
+    address: str
+    user: str
+    request_id: str
+    content_type: str
+    accepts_gzip: bool
+    is_streaming: bool = False
+    size_bytes: int = 0
+    _compressor: Any = None
+    _cancelled: Cancellation | None = None
+    _resumed: asyncio.Event | None = None
 
     def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> None:
         """Send a complete response."""
@@ -78,14 +70,9 @@ class QueryClient:
         """Reset the connection."""
         self._transport.abort()
 
-    def common_headers(self) -> bytes:
-        """Return the headers that all responses share, including the request ID."""
-        return self._common_headers(self.request_id)
-
     def _head(self, content_type: str, headers: Mapping[str, str], framing: str) -> bytes:
-        lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-        start = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\n{lines}{framing}\r\n"
-        return start.encode() + self.common_headers()
+        start, end = "HTTP/1.1 200 OK\r\nContent-Type: " + content_type, self.common_headers(self.request_id)
+        return "\r\n".join([start, *map(": ".join, headers.items()), framing, end]).encode()
 
     def _write_chunk(self, data: bytes) -> None:
         if data:  # An empty chunk would terminate the response.

@@ -21,6 +21,7 @@ from dsdbd.http.internal.keepalive import KEEPALIVE_S
 from dsdbd.http.server.incoming_body import IncomingBody
 from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.request_metrics import REQUESTS
+from dsdbd.http.server.request_parser import CHUNKED, Head, read_node_head
 from dsdbd.http.server.responses import JSON, error_body
 
 if TYPE_CHECKING:
@@ -68,10 +69,10 @@ class NodeConnections:
         """Limits all large responses together to one piece in an iteration of the event loop."""
         self._routes = routes
 
-    def route_of(self, head: signing.SignedHead) -> tuple[NodeRoute, re.Match[str]] | None:
+    def route_of(self, head: Head) -> tuple[NodeRoute, re.Match[str]] | None:
         """Return the route and the path match for a request, or None if aiohttp must handle the request."""
         for route in self._routes:
-            path = route.path.fullmatch(head.path_qs) if head.method == route.method else None
+            path = route.path.fullmatch(head.target) if head.envelope.method == route.method else None
             if path is not None:
                 return route, path
         return None
@@ -156,8 +157,8 @@ class NodeConnection(asyncio.Protocol):
     def _start_request(self, data: bytes) -> None:
         """Start a request, or hand the connection over to the regular HTTP server."""
         assert self._transport is not None, "a transport exists while data is received"
-        head = signing.read_head(data)
-        found = None if head is None else self._shared.route_of(head)
+        head = read_node_head(data)
+        found = None if head is None or head.envelope.body_bytes == CHUNKED else self._shared.route_of(head)
         if (
             head is None
             or found is None
@@ -171,15 +172,15 @@ class NodeConnection(asyncio.Protocol):
             return
         self._began_s = time.perf_counter()
         self._route, path = found
-        self._digest = head.headers[signing.DIGEST_HEADER]
+        self._digest = head.envelope.headers[signing.DIGEST_HEADER]
         refusal = None
         try:
-            if head.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
+            if head.envelope.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
                 raise MaxBodySizeExceeded(TOO_LARGE)
-            self._handle_body = self._route.begin(path, head.headers)
+            self._handle_body = self._route.begin(path, head.envelope.headers)
         except DSDBError as error:
             refusal = error
-        self._body.begin(head.body_bytes, refusal)
+        self._body.begin(head.envelope.body_bytes, refusal)
         self._read_body(data[head.size_bytes :])
 
     def _read_body(self, part: bytes) -> None:

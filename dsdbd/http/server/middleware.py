@@ -132,15 +132,15 @@ def _size(response: web.StreamResponse) -> int:
 def _line(request: web.Request, response: web.StreamResponse, took_s: float) -> str:
     return access_line(
         remote=request.remote or "-",
-        user=request.get(USER_NAME) or "-",
+        user=logged_text(request.get(USER_NAME) or "-"),
         method=request.method,
         path_qs=request.path_qs,
         version=f"{request.version.major}.{request.version.minor}",
         status=response.status,
         size=_size(response),
-        referer=request.headers.get("Referer", "-"),
-        agent=request.headers.get("User-Agent", "-"),
-        request_id=request_id(request),
+        referer=logged_text(request.headers.get("Referer", "-")),
+        agent=logged_text(request.headers.get("User-Agent", "-")),
+        request_id=logged_text(request_id(request)),
         took_s=took_s,
     )
 
@@ -161,17 +161,12 @@ def access_line(
 ) -> str:
     """Format a request in the combined log format, followed by its request ID and its duration in seconds.
 
-    All client-supplied strings are truncated, so that a client cannot fill the disk with long log lines.
+    Any user, referer, agent and request ID that the client has supplied must come from ``logged_text``.
     """
-    when = _time_text(int(time.time()))
-    path = redact(_cut(path_qs, MAX_LOGGED_PATH_CHARS if path_qs.startswith(_LONG_PATHS) else MAX_LOGGED_HEADER_CHARS))
-    user, referer, agent, request_id = [
-        text if text == "-" else redact(_cut(text, MAX_LOGGED_HEADER_CHARS))
-        for text in (user, referer, agent, request_id)
-    ]
-    request_line = f"{method} {path} HTTP/{version}"
+    max_chars = MAX_LOGGED_PATH_CHARS if path_qs.startswith(_LONG_PATHS) else MAX_LOGGED_HEADER_CHARS
     return RedactedText(
-        f"{remote} - {user} [{when}] {request_line} {status} {size} {referer} {agent} {request_id} {took_s:.6f}"
+        f"{remote} - {user} [{_time_text(int(time.time()))}] {method} {logged_text(path_qs, max_chars)} HTTP/{version} "
+        f"{status} {size} {referer} {agent} {request_id} {took_s:.6f}"
     )
 
 
@@ -180,5 +175,6 @@ def _time_text(second: int) -> str:
     return time.strftime("%d/%b/%Y:%H:%M:%S %z", time.localtime(second))
 
 
-def _cut(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else text[:max_chars] + "…"
+def logged_text(text: str, max_chars: int = MAX_LOGGED_HEADER_CHARS) -> str:
+    """Redact and truncate a client-supplied string, so that a client cannot fill the disk with long log lines."""
+    return redact(text if len(text) <= max_chars else text[:max_chars] + "…")

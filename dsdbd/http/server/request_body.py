@@ -21,6 +21,7 @@ _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"
 _HEADER_BYTES = 10
+_COMPRESSIONS = ("br", "compress", "deflate", "lz", "snappy", "xz", "zip", "zlib", "zstd")
 
 
 async def read_body(
@@ -52,6 +53,8 @@ async def read_body(
         return body
     unpacker = _DECOMPRESSORS.get(encoding)
     if unpacker is None:
+        if not any(name in encoding for name in _COMPRESSIONS):
+            return body  # Scripts send values such as "utf-8" and "none", which InfluxDB ignores.
         raise RequestError(f'Content-Encoding "{encoding}" is not supported; send the body uncompressed or with gzip')
     if len(body) <= _INLINE_BYTES:
         unpacked = unpacker(body, limit_bytes)

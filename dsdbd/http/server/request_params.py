@@ -11,7 +11,7 @@ from dsdbd.text.typed_text import plain_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_KEYWORD_PARAMS = frozenset(
+KEYWORD_PARAMS = frozenset(
     (
         *("async", "chunk_size", "chunked", "consistency", "epoch", "max_points", "partial", "precision", "pretty"),
         *("escape_formulas", "prune", "read_only"),
@@ -25,7 +25,7 @@ def normalize_params(params: Mapping[str, str]) -> dict[str, str]:
     meant = dict(params)  # This keeps the first value of a repeated parameter.
     for name in params:
         word = name.lower()
-        if word in _KEYWORD_PARAMS and (word == name or word not in params):
+        if word in KEYWORD_PARAMS and (word == name or word not in params):
             meant[word] = plain_text(meant[name]).strip().lower()
     return meant
 

@@ -59,7 +59,8 @@ class RequestStats:
 
     def __init__(self) -> None:
         self.values = dict.fromkeys(_NAMES, 0)
-        self._profiles: list[Profile] = []
+        self.profiles: list[Profile] = []
+        """The running ``/debug/requests`` measurements, which count requests per sender."""
 
     @contextlib.contextmanager
     def active(self, path: str) -> Iterator[None]:
@@ -78,7 +79,7 @@ class RequestStats:
         values, took_ns = self.values, int(took_s * 1e9)
         values["req"] += 1
         values["reqDurationNs"] += took_ns
-        kind = kind_of(path)
+        kind = _KINDS.get(path) or kind_of(path)
         if kind == "write":
             values["writeReq"] += 1
             values["writeReqDurationNs"] += took_ns
@@ -100,21 +101,16 @@ class RequestStats:
         values["pointsWrittenDropped"] += dropped
         values["pointsWrittenFail"] += failed
 
-    @property
-    def profiling(self) -> bool:
-        """Whether a ``/debug/requests`` measurement, which counts requests per sender, is running."""
-        return bool(self._profiles)
-
     def count_sender(self, path: str, user: str, address: str) -> None:
         """Count a request for its sender in every running ``/debug/requests`` measurement.
 
         ``user`` is ``-`` for an unauthenticated request.
         """
         kind = {"write": "writes", "query": "queries"}.get(kind_of(path) or "")
-        if not self._profiles or kind is None:
+        if not self.profiles or kind is None:
             return
         sender = f"{user}:{address}" if user != "-" else address
-        for profile in self._profiles:
+        for profile in self.profiles:
             counts = profile.get(sender)
             if counts is None:
                 if len(profile) >= MAX_REQUEST_SENDERS:
@@ -128,11 +124,11 @@ class RequestStats:
 
         Raises Overloaded if too many such measurements are running.
         """
-        if len(self._profiles) >= MAX_REQUEST_PROFILES:
+        if len(self.profiles) >= MAX_REQUEST_PROFILES:
             raise Overloaded("too many request profiles are already running; retry later")
         profile: Profile = {}
-        self._profiles.append(profile)
+        self.profiles.append(profile)
         try:
             yield profile
         finally:
-            self._profiles[:] = [other for other in self._profiles if other is not profile]
+            self.profiles[:] = [other for other in self.profiles if other is not profile]

@@ -157,7 +157,7 @@ def request_id(request: web.Request) -> str:
     """Return the request ID that the client sent, or generate one."""
     known = request.get(REQUEST_ID)
     if known is None:
-        known = request.headers.get("X-Request-Id") or request.headers.get("Request-Id") or _ids.next()
+        known = request.headers.get("X-Request-Id") or request.headers.get("Request-Id") or new_request_id()
         request[REQUEST_ID] = known
     return known
 
@@ -187,12 +187,8 @@ class _RequestIds:
         return f"{now & 0xFFFFFFFF:08x}{self._ending}"
 
 
-_ids = _RequestIds()
-
-
-def new_request_id() -> str:
-    """Generate a unique ID for a request that does not have one."""
-    return _ids.next()
+new_request_id = _RequestIds().next
+"""Generates a unique ID for a request that does not have one."""
 
 
 def header_text(text: str) -> str:

@@ -5,15 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
-from dsdbd.cluster.rpc.signing import SIGNATURE_HEADER
-
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     IsNode = Callable[[bytes, asyncio.Transport], bool]
     """A function that checks whether the first bytes of a connection prove that another node opened it."""
-
-_SIGNED = f"\r\n{SIGNATURE_HEADER.lower()}:".encode()
 
 
 def limited(
@@ -91,7 +87,7 @@ class _NewConnection(asyncio.Protocol):
         """Hand the connection over to the protocol that serves it, or close it if it exceeds the connection limit."""
         assert self._transport is not None, "a transport exists while data is received"
         self._limit.silent.discard(self)
-        is_node = _SIGNED in data.lower() and self._limit.is_node(data, self._transport)
+        is_node = self._limit.is_node(data, self._transport)
         if not self._is_within_limit and not is_node:
             self._transport.close()
             return

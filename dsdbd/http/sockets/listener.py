@@ -20,6 +20,7 @@ import uvloop
 
 from dsdbd import limits
 from dsdbd.errors import ConfigError
+from dsdbd.http.sockets.client_tls import ClientTls
 from dsdbd.system.network.idle_connections import IdleConnections, max_connection_files
 from dsdbd.system.tls.dialing import HANDSHAKE_TIMEOUT_S, PREAMBLE_BYTES, Purpose
 
@@ -211,8 +212,9 @@ class Listener(msgspec.Struct):
 
         async def adopt() -> None:
             factory = endpoint.factory_for(head)
-            tls = endpoint.tls.context if endpoint.tls and head[:1] == _TLS_HANDSHAKE else None
-            timeout_s = None
+            if endpoint.tls and head[:1] == _TLS_HANDSHAKE:
+                factory = functools.partial(ClientTls, endpoint.tls.context, factory)
+            tls = timeout_s = None
             try:
                 if security is not None:
                     contexts = await security.contexts()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-
 from dsdbd.cluster.rpc import signing
 
 
@@ -21,19 +19,3 @@ def test_signature_covers_whole_request_and_matches_first_release() -> None:
         signing.is_signed({}, [b"secret"], **asked, digest=digest),
     ):
         assert not wrong
-
-
-def test_fast_header_parser_matches_general_parser() -> None:
-    choice = random.Random(33)
-    signed = signing.signed_headers(b"k", method="POST", path_qs="/a?b=1", cluster_id="", sender="s", body=b"body")
-    lines = "".join(f"{name}: {value}\r\n" for name, value in signed.items())
-    usual = f"POST /a?b=1 HTTP/1.1\r\nHost: h:1\r\n{lines}Content-Length: 4\r\n\r\nbody".encode()
-    assert signing._USUAL_HEAD.match(usual)
-    for _ in range(3000):
-        at = choice.randrange(len(usual))
-        data = usual[:at] + choice.choice([b"", b" ", b"\r\n", b":", b"7", b"\xff"]) + usual[at + choice.randrange(2) :]
-        found, expected = signing.read_head(data), signing._read_any_head(data)
-        if found != expected:
-            assert found == expected._replace(
-                headers={name: expected.headers[name] for name in ("host", *signing.HEADERS)}
-            )

@@ -1,4 +1,4 @@
-"""Fast path parsing of request headers and body lengths."""
+"""The requests that the fast path recognizes, and their parameters."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from yarl import URL
 from dsdbd.auth.credentials import BearerToken, UserPassword
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.http.api.writes.formats import Target
-from dsdbd.http.fast_path.request_head import parse_head, parse_query
-from dsdbd.http.server.aiohttp_connection import body_bytes_after
+from dsdbd.http.fast_path import request_head
+from dsdbd.http.server.request_params import normalize_params
+from dsdbd.http.server.request_parser import read_head
 
 HOST = "Host: x"
 LENGTH = "Content-Length: 12"
@@ -22,8 +23,17 @@ def head(line: str, *lines: str) -> bytes:
     return ("\r\n".join((line, *lines)) + "\r\n\r\n").encode()
 
 
+def parse_head(data: bytes) -> request_head.RequestHead | None:
+    return request_head.parse_write(read_head(data))
+
+
+def parse_query(data: bytes) -> request_head.QueryHead | None:
+    found = read_head(data)
+    return request_head.parse_query(found, data[found.size_bytes :])
+
+
 def test_plain_write_request() -> None:
-    found, size = parse_head(
+    found = parse_head(
         head(
             "POST /write?db=a%20b&rp=r&precision=ms&consistency=ALL&db=later HTTP/1.1",
             HOST,
@@ -40,18 +50,17 @@ def test_plain_write_request() -> None:
     headers = found.headers
     assert (headers.size_bytes, headers.packed, headers.request_id, headers.agent) == (12, True, "abc", "u")
     assert headers.referer == "-"
-    assert size == 188
 
 
 def test_prometheus_remote_write_request() -> None:
     line, kind = "POST /api/v1/prom/write?db=d HTTP/1.1", "Content-Type: application/x-protobuf"
     lines = [HOST, LENGTH, "Content-Encoding: snappy", kind]
-    found, _ = parse_head(head(line, *lines))
+    found = parse_head(head(line, *lines))
     assert found is not None
     assert (found.line.target, found.headers.has_samples) == (Target("d", "", "ns", None), True)
-    assert parse_head(head(line, *lines[:-1], f"{kind};proto=io.prometheus.write.v2.Request"))[0] is None
-    assert parse_head(head(line, *lines[:2], kind))[0] is None
-    assert parse_head(head("POST /write?db=d HTTP/1.1", *lines))[0] is None
+    assert parse_head(head(line, *lines[:-1], f"{kind};proto=io.prometheus.write.v2.Request")) is None
+    assert parse_head(head(line, *lines[:2], kind)) is None
+    assert parse_head(head("POST /write?db=d HTTP/1.1", *lines)) is None
 
 
 @pytest.mark.parametrize(
@@ -63,26 +72,12 @@ def test_prometheus_remote_write_request() -> None:
         ("POST /write?db=d&precision=x HTTP/1.1", [LENGTH]),
         ("POST /write?db=d&consistency=x HTTP/1.1", [LENGTH]),
         ("POST /write?db=%ff HTTP/1.1", [LENGTH]),
-        ("POST /write?db=d HTTP/1.1 HTTP/1.1", [LENGTH]),
-        ("POST /write?db=d#x HTTP/1.1", [LENGTH]),
         ("GET /write?db=d HTTP/1.1", [LENGTH]),
-        ("POST /write?db=d HTTP/1.1", []),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, LENGTH]),
-        ("POST /write?db=d HTTP/1.1", ["Content-Length: +12"]),
-        ("POST /write?db=d HTTP/1.1", ["Content-Length: -1"]),
-        ("POST /write?db=d HTTP/1.1", ["Content-Length: 1_2"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "Transfer-Encoding: chunked"]),
+        ("POST /write?db=d HTTP/1.1", ["Transfer-Encoding: chunked"]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Expect: 100-continue"]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Connection: close"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "Upgrade: h2c"]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Origin: http://x"]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Content-Encoding: br"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "no colon"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "A : b"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, " folded: b"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "A: b\nContent-Length: 3"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "A: \x00"]),
-        ("POST /write?db=d HTTP/1.1", [LENGTH, "A: ü"]),
         ("POST /write?db=d&pretty=true HTTP/1.1", [LENGTH]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Accept: application/csv"]),
         ("POST /query?q=SELECT+v+FROM+m HTTP/1.1", [LENGTH]),
@@ -91,25 +86,7 @@ def test_prometheus_remote_write_request() -> None:
     ],
 )
 def test_other_requests_are_left_to_aiohttp(line: str, lines: list[str]) -> None:
-    assert parse_head(head(line, HOST, *lines)) == (None, 0)
-
-
-@pytest.mark.parametrize(
-    ("data", "left"),
-    [
-        (head("GET / HTTP/1.1"), 0),
-        (head("GET / HTTP/1.1") + b"G", -1),
-        (head("POST / HTTP/1.1", "content-length: 5"), 5),
-        (head("POST / HTTP/1.1", "Content-Length: 5") + b"abc", 2),
-        (head("POST / HTTP/1.1", "Content-Length: 5", "Content-Length: 5"), None),
-        (head("POST / HTTP/1.1", "Content-Length: x"), None),
-        (head("POST / HTTP/1.1", "Transfer-Encoding: chunked"), None),
-        (head("GET / HTTP/1.1", "Upgrade: x"), None),
-        (b"GET / HT", None),
-    ],
-)
-def test_remaining_body_bytes(data: bytes, left: int | None) -> None:
-    assert body_bytes_after(data) == left
+    assert parse_head(head(line, HOST, *lines)) is None
 
 
 def encoded(text: str) -> str:
@@ -119,13 +96,13 @@ def encoded(text: str) -> str:
 def test_credentials_are_extracted() -> None:
     head = "POST /write?db=d{} HTTP/1.1\r\nContent-Length: 1\r\n{}\r\n"
     for parameters, line, wanted, user in (
-        ("", "", None, "-"),
+        ("", "", None, ""),
         ("&u=ann&p=x", "", UserPassword("ann", "x"), "ann"),
         ("", f"Authorization: Basic {encoded('bob:y')}\r\n", UserPassword("bob", "y"), "bob"),
-        ("", "authorization: Bearer a.b.c\r\n", BearerToken("a.b.c"), "-"),
-        ("", "Authorization: Basic %%%\r\n", None, "-"),
+        ("", "authorization: Bearer a.b.c\r\n", BearerToken("a.b.c"), ""),
+        ("", "Authorization: Basic %%%\r\n", None, ""),
     ):
-        found, _ = parse_head(head.format(parameters, line).encode())
+        found = parse_head(head.format(parameters, line).encode())
         assert found is not None
         assert (found.credentials, found.user) == (wanted, user)
 
@@ -133,7 +110,7 @@ def test_credentials_are_extracted() -> None:
 def test_query_parameters_match_aiohttp() -> None:
     choice, accepted = random.Random(33), 0
     pieces = [
-        *"qdb=&+;/?'*",
+        *"qdbM=&+;/?'*{\\",
         "%20",
         "%2B",
         "%26",
@@ -149,20 +126,21 @@ def test_query_parameters_match_aiohttp() -> None:
         "4",
     ]
     for _ in range(5000):
-        query = "".join(choice.choices(pieces, k=choice.randrange(9)))
-        found, _ = parse_query(head(f"GET /query?{query} HTTP/1.1", HOST))
+        names = choice.choices(["q=", "db=", "epoch=", "Epoch=", "match%5B%5D=", "a%3D=", ""], k=choice.randrange(1, 4))
+        query = "&".join(name + "".join(choice.choices(pieces, k=choice.randrange(5))) for name in names)
+        found = parse_query(head(f"GET /query?{query} HTTP/1.1", HOST))
         if found is not None:
             accepted += 1
-            assert found.form == dict(URL(f"/query?{query}", encoded=True).query), query
+            assert found.form == normalize_params(URL(f"/query?{query}", encoded=True).query), query
     assert accepted > 500
 
 
 def test_form_encoded_query() -> None:
     form = "Content-Type: application/x-www-form-urlencoded"
     request = head("POST /query?db=d HTTP/1.1", HOST, LENGTH, form) + b"q=SHOW+USERS"
-    found, size = parse_query(request + b"GET /next")
+    found = parse_query(request + b"GET /next")
     assert found is not None
-    assert (found.form, size) == ({"db": "d", "q": "SHOW USERS"}, len(request))
+    assert found.form == {"db": "d", "q": "SHOW USERS"}
     for other in (
         request[:-1],
         request.replace(b"POST", b"GET"),
@@ -173,4 +151,4 @@ def test_form_encoded_query() -> None:
         request.replace(b"HTTP/1.1", b"HTTP/1.0"),
         request.replace(b"Host", b"Origin"),
     ):
-        assert parse_query(other) == (None, 0), other
+        assert parse_query(other) is None, other
