@@ -21,7 +21,6 @@ TEXT_EDGES = (
 """The modules that classify the messages of a program that offers nothing but text."""
 _PERMITTED = {
     # Each of these is the only place that interprets a message of another program.
-    "_HTTP_2 in message",  # aiohttp
     "' check' in str(error)",  # zlib
     "'utf-8' not in str(error).lower()",  # msgspec
     "'overflow' not in str(error)",  # Arrow

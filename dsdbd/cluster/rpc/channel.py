@@ -6,21 +6,23 @@ Lanes do not share connections, so that bulk transfers or a peer's slow disk can
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import enum
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Self
+
+import msgspec
 
 from dsdbd import limits
 from dsdbd.cluster.load.fair_slots import FairSlots
 from dsdbd.cluster.rpc.circuit_breaker import CircuitBreaker
 from dsdbd.cluster.rpc.connection import PeerConnection, ReadPacer, connect
 from dsdbd.errors import ShardUnavailable, WrongNode
-from dsdbd.system.process.query_job import current_job
+from dsdbd.system.process.query_job import Tenant, current_job
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Sequence
-    from types import TracebackType
+    from collections.abc import AsyncIterator
 
     from dsdbd.cluster.rpc.response_reader import PeerResponse
     from dsdbd.system.tls.link_security import LinkSecurity
@@ -52,9 +54,9 @@ Probes and control requests have none, so they can detect that a peer has recove
 _IDLE_S = 60.0
 """The maximum idle time of a reusable connection. Firewalls may have dropped a connection that was idle longer."""
 _PREFIXES = (
+    ("/internal/read", Lane.READ),
     ("/internal/shards/", Lane.WRITE),
     ("/internal/delete", Lane.DELETE),
-    ("/internal/read", Lane.READ),
     ("/internal/repair/complete", Lane.READ),
     ("/internal/queries", Lane.CONTROL),
     ("/internal/", Lane.BULK),
@@ -91,8 +93,8 @@ class Channel:
         self.address = address
         self.lane = lane
         self.breaker = CircuitBreaker()
-        self.busy = 0
-        """The number of requests that are in flight or queued."""
+        self.requests: set[Request] = set()
+        """The requests that are in flight or queued."""
         self.patience_s = 0.0
         """The additional time that a new connection may take on a slow link."""
         self._security = security
@@ -101,93 +103,100 @@ class Channel:
         if self._pacer is not None:
             self._slots.is_capped = self._pacer.is_capped
         self._waiting = 0
-        self._in_flight: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()
         self._idle: list[PeerConnection] = []
         """The idle connections, with the most recently used last."""
 
-    async def send(self, parts: Sequence[bytes], silence_s: float, *, may_repeat: bool) -> PeerResponse:
-        """Send a request over an idle or new connection; call this inside a ``request`` context.
+    async def send(
+        self, request: Request, head: bytes, body: bytes, silence_s: float, *, may_repeat: bool
+    ) -> PeerResponse:
+        """Send a request that has a slot over an idle or new connection.
 
         If ``may_repeat`` is set and the idle connection turns out to be closed, retry on a new connection. Raises the
         same errors as ``PeerConnection.request``.
         """
         connection = self._take_idle()
-        if connection is not None:
+        while True:
+            if connection is None:
+                connection = await connect(self.address, self._security, PeerConnection, self.patience_s)
+                connection.pacer, may_repeat = self._pacer, False
+                self._connections.add(connection)
             try:
-                return await self._send_over(connection, parts, silence_s)
-            except ConnectionError:
-                if not may_repeat:
+                answer = await connection.request(head, body, silence_s, request.tenant)
+                break
+            except BaseException as error:
+                self._discard(connection)
+                if not (may_repeat and isinstance(error, ConnectionError)):
                     raise
-        connection = await connect(self.address, self._security, PeerConnection, self.patience_s)
-        connection.pacer = self._pacer
-        self._connections.add(connection)
-        return await self._send_over(connection, parts, silence_s)
-
-    async def _send_over(self, connection: PeerConnection, parts: Sequence[bytes], silence_s: float) -> PeerResponse:
-        try:
-            answer = await connection.request(parts, silence_s)
-            if answer.status == WrongNode.http_status:
-                self._connections.discard(connection)  # the next connection resolves the name again
-        finally:
-            if connection.is_open and connection in self._connections:
-                self._idle.append(connection)
-            else:
-                connection.close()
-                self._connections.discard(connection)
+                connection = None
+        # After WrongNode, the next connection resolves the name again.
+        if answer.keeps_open and connection.is_open and answer.status != WrongNode.http_status:
+            self._idle.append(connection)
+        else:
+            self._discard(connection)
         return answer
+
+    def _discard(self, connection: PeerConnection) -> None:
+        connection.close()
+        self._connections.discard(connection)
 
     def _take_idle(self) -> PeerConnection | None:
         """Return the most recently used idle connection, closing any that have been idle too long."""
-        now_s = asyncio.get_running_loop().time()
-        while self._idle and (not self._idle[0].is_open or now_s - self._idle[0].used_s > _IDLE_S):
-            old = self._idle.pop(0)
-            old.close()
-            self._connections.discard(old)
-        while self._idle:
-            connection = self._idle.pop()
-            if connection.is_open:
+        idle = self._idle
+        while idle:
+            if time.monotonic() - idle[0].active_s > _IDLE_S:
+                self._discard(idle.pop(0))
+            elif (connection := idle.pop()).is_open:
                 return connection
-            self._connections.discard(connection)
+            else:
+                self._discard(connection)
         return None
 
     def sockets(self) -> list[socket.socket]:
         """Return the sockets of the open connections."""
         return [one.socket for one in self._connections if one.is_open]
 
-    def request(self, timeout_s: float, *, last_resort: bool = False) -> Request:
-        """Return a context that holds a connection slot for one request, and is cancelled when the peer goes down.
+    @contextlib.asynccontextmanager
+    async def slot(self, timeout_s: float, *, last_resort: bool = False) -> AsyncIterator[None]:
+        """Combine ``request`` and ``wait_for_slot``, for requests whose overhead does not matter."""
+        with self.request(last_resort=last_resort) as request:
+            if not request.has_slot:
+                await self.wait_for_slot(request, timeout_s)
+            yield
 
-        The context waits for a slot for at most ``timeout_s``, except behind working reads. The code inside raises
-        PeerUnreachable if the peer did not respond, which the circuit breaker counts; any other outcome is a response.
-        Raises PeerUnreachable immediately if the queue is full, or if the circuit is open and the request is not the
+    def request(self, *, last_resort: bool = False) -> Request:
+        """Take a connection slot if one is free, and return a context that is cancelled when the peer goes down.
+
+        The code inside raises PeerUnreachable if the peer did not respond, which the circuit breaker counts; any other
+        outcome is a response. Raises PeerUnreachable immediately if the circuit is open and the request is not the
         caller's ``last_resort``.
         """
-        if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()) and not last_resort:
+        if (
+            self.breaker.failures
+            and self.lane in _WITH_BREAKER
+            and not self.breaker.allows(time.monotonic())
+            and not last_resort
+        ):
             left_s = self.breaker.left_s(time.monotonic())
             raise PeerUnreachable(
                 f"the circuit breaker for {self.address} is open: the last {self.breaker.failures} requests "
                 f"failed; retrying in {left_s:.1f}s",
                 sent=False,
             )
-        return Request(self, timeout_s)
+        task: Any = asyncio.current_task()
+        tenant = current_job.get().tenant
+        request = Request(self, task, task.cancelling(), tenant, self._slots.try_acquire(tenant))
+        self.requests.add(request)
+        return request
 
-    async def begin(self, limit: asyncio.Timeout, timeout_s: float) -> None:
-        """Wait for a free connection slot for a request. Always call ``end`` later.
-
-        ``limit`` is the request's timeout, which is made to expire immediately if the peer goes down.
-        """
-        self.busy += 1
-        self._in_flight.add(limit)
-        await self._acquire_slot(timeout_s)
-
-    def end(self, limit: asyncio.Timeout, error: BaseException | None, *, has_slot: bool) -> None:
+    def end(self, request: Request, error: BaseException | None) -> None:
         """Release a request's connection slot, and report the request's outcome to the circuit breaker."""
-        self.busy -= 1
-        self._in_flight.discard(limit)
-        if has_slot:
-            self._slots.release(current_job.get().tenant)
-        if not has_slot or not (error is None or isinstance(error, Exception)):
+        self.requests.remove(request)
+        if request.has_slot:
+            self._slots.release(request.tenant)
+        if error is None and not self.breaker.failures:
+            return
+        if not request.has_slot or not (error is None or isinstance(error, Exception)):
             self.breaker.gave_up()
         elif not isinstance(error, PeerUnreachable):
             self.breaker.succeeded()
@@ -198,9 +207,8 @@ class Channel:
         else:
             self.breaker.failed(time.monotonic())
 
-    async def _acquire_slot(self, timeout_s: float) -> None:
-        if self._slots.try_acquire(tenant := current_job.get().tenant):
-            return
+    async def wait_for_slot(self, request: Request, timeout_s: float) -> None:
+        """Wait for at most ``timeout_s``, except behind working reads. Raises PeerUnreachable."""
         if self._waiting >= limits.MAX_PEER_REQUESTS_WAITING:
             raise PeerUnreachable(
                 f"{self._waiting} requests are already queued for {self.address}; the node is responding too slowly",
@@ -208,9 +216,10 @@ class Channel:
             )
         self._waiting += 1
         try:
-            await self._slots.acquire(tenant, lambda turn: self._wait_for_turn(turn, timeout_s))
+            await self._slots.acquire(request.tenant, lambda turn: self._wait_for_turn(turn, timeout_s))
         finally:
             self._waiting -= 1
+        request.has_slot = True
 
     async def _wait_for_turn(self, turn: asyncio.Future[None], timeout_s: float) -> None:
         """Wait in the queue. Reads can take any time, so a read only gives up if the reads before it are failing."""
@@ -226,10 +235,8 @@ class Channel:
 
     def went_down(self) -> None:
         """Cancel all requests and close the connections, which may be dead when the peer is up again."""
-        now_s = asyncio.get_running_loop().time()
-        for limit in list(self._in_flight):
-            if limit.when() is None:
-                limit.reschedule(now_s)
+        for request in self.requests:
+            asyncio.get_running_loop().call_soon(request.interrupt)
         self.close()
 
     def close(self) -> None:
@@ -239,31 +246,30 @@ class Channel:
             connection.close()
 
 
-class Request:
-    """The context of ``Channel.request``. Generator-based contexts would double the CPU time of a small request."""
+class Request(msgspec.Struct, eq=False):
+    """The context of ``Channel.request``. It interrupts its task as ``asyncio.Timeout`` does, at a lower cost."""
 
-    __slots__ = ("_channel", "_has_slot", "_limit", "_timeout_s")
+    _channel: Channel
+    _task: asyncio.Task[Any]
+    _earlier_cancellations: int
+    tenant: Tenant
+    has_slot: bool
+    _is_interrupted: bool = False
 
-    def __init__(self, channel: Channel, timeout_s: float) -> None:
-        self._channel = channel
-        self._timeout_s = timeout_s
-        self._limit = asyncio.Timeout(None)
-        self._has_slot = False
+    def interrupt(self) -> None:
+        """Make the request fail with PeerUnreachable, unless it has ended."""
+        if self in self._channel.requests and not self._is_interrupted:
+            self._is_interrupted = True
+            self._task.cancel()
 
-    async def __aenter__(self) -> None:
-        await self._limit.__aenter__()
-        try:
-            await self._channel.begin(self._limit, self._timeout_s)
-        except BaseException as error:
-            await self.__aexit__(type(error), error, None)
-            raise
-        self._has_slot = True
+    def __enter__(self) -> Self:
+        return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        self._channel.end(self._limit, error, has_slot=self._has_slot)
-        try:
-            await self._limit.__aexit__(kind, error, traceback)
-        except TimeoutError:
-            raise PeerUnreachable(f"{self._channel.address} is unreachable", sent=self._has_slot) from None
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
+        self._channel.end(self, error)
+        if (
+            self._is_interrupted
+            and self._task.uncancel() <= self._earlier_cancellations
+            and kind is asyncio.CancelledError
+        ):
+            raise PeerUnreachable(f"{self._channel.address} is unreachable", sent=self.has_slot) from None

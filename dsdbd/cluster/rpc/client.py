@@ -86,6 +86,11 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
     return found(decoded.error)
 
 
+_HEAD = (
+    f"%s %s HTTP/1.1\r\nHost: %s\r\n{signing.CLUSTER_HEADER}: %s\r\n{signing.SENDER_HEADER}: %s\r\n"
+    f"{signing.SIGNATURE_HEADER}: %s\r\n{signing.DIGEST_HEADER}: %s\r\nContent-Length: %d\r\n\r\n"
+)
+_READ = Lane.READ
 _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
 """The kinds of traffic whose requests to a peer that is down fail immediately, unless they are a last resort."""
 _PROBE_TIMEOUT_S = 1.0
@@ -157,7 +162,7 @@ class PeerClient:
         line = self._channels.get((address, Lane.READ))
         # Treat a peer that is due for a trial request as up; if it were tried last, no request would detect its
         # recovery.
-        return line is not None and line.breaker.refuses(time.monotonic())
+        return line is not None and line.breaker.failures > 0 and line.breaker.refuses(time.monotonic())
 
     def set_delay(self, address: str, delay_s: float) -> None:
         """Record the round-trip time of a slow link, or 0 for a normal link."""
@@ -228,7 +233,7 @@ class PeerClient:
         if line is None:
             if len(self._channels) >= limits.MAX_PEER_POOLS:
                 for key, idle in list(self._channels.items()):
-                    if not idle.busy:
+                    if not idle.requests:
                         self._channels.pop(key).close()
             connections = self._write_connections if lane is Lane.WRITE else limits.MAX_PEER_CONNECTIONS
             line = self._channels[address, lane] = Channel(address, lane, connections, self.security)
@@ -257,24 +262,26 @@ class PeerClient:
 
         Raises the error that the peer returned, or PeerUnreachable (immediately if the peer is known to be down).
         """
-        address = self.current(address)
-        lane = lane_of(path_qs) if lane is None else lane
-        last_resort = last_resort or lane is Lane.READ
-        if address in self._down and (last_resort or lane in _HELD_BACK):
-            await self._require_return(address, probe=last_resort)
-        own_cluster, uuid = self._sender()
-        cluster = own_cluster if cluster_id is None else cluster_id
-        secrets = self.security.secrets
-        headers = self._signed(method, path_qs, cluster, uuid, body, digest)
-        signed = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-        head = f"{method} {path_qs} HTTP/1.1\r\nHost: {address}\r\n{signed}Content-Length: {len(body)}\r\n\r\n".encode(
-            "ascii"
-        )
+        if self._moved:
+            address = self.current(address)
+        if lane is None:
+            lane = lane_of(path_qs)
+        is_read = lane is _READ
+        if address in self._down and (last_resort or is_read or lane in _HELD_BACK):
+            await self._require_return(address, probe=last_resort or is_read)
+        cluster, uuid = self._sender()
+        if cluster_id is not None:
+            cluster = cluster_id
+        secrets, digest = self.security.secrets, digest or signing.digest_of(body)
+        secret = secrets[0] if secrets else b""
+        signature = signing.sign(secret, method=method, path_qs=path_qs, cluster_id=cluster, sender=uuid, digest=digest)
+        head = (_HEAD % (method, path_qs, address, cluster, uuid, signature, digest, len(body))).encode("ascii")
         line = self._channel(address, lane)
-        async with line.request(timeout_s, last_resort=last_resort):
-            may_repeat = method == "GET" or lane is Lane.READ
+        with line.request(last_resort=last_resort or is_read) as request:
+            if not request.has_slot:
+                await line.wait_for_slot(request, timeout_s)
             try:
-                answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
+                answer = await line.send(request, head, body, timeout_s, may_repeat=is_read or method == "GET")
             except errors.SecretRejected:
                 if not self.security.has_certificate_files:
                     self._note_verdict(address, secrets, accepted=False)
@@ -283,10 +290,11 @@ class PeerClient:
                 raise self._error_of(address, failure) from failure
             self._away_since_s.pop(address, None)
             self.answered_s[address] = time.monotonic()
-            error = error_from_body(answer.status, answer.body, address) if answer.status >= 300 else None
-            self._note_verdict(address, secrets, accepted=not isinstance(error, errors.SecretRejected))
-            if error is not None:
+            if answer.status >= 300:
+                error = error_from_body(answer.status, answer.body, address)
+                self._note_verdict(address, secrets, accepted=not isinstance(error, errors.SecretRejected))
                 raise error
+            self._note_verdict(address, secrets, accepted=True)
             if answer.content_type == KEPT_ALIVE:
                 raise error_from_body(500, answer.body[1:], address)
             return answer.body
@@ -354,11 +362,13 @@ class PeerClient:
         if address in self._down:
             await self._require_return(address, probe=last_resort)
         cluster, uuid = self._sender()
-        headers = self._signed(method, path_qs, cluster, uuid, body)
+        headers = signing.signed_headers(
+            self.security.secret, method=method, path_qs=path_qs, cluster_id=cluster, sender=uuid, body=body
+        )
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=limits.PEER_CONNECT_TIMEOUT_S, sock_read=timeout_s)
         connector = _NodeConnector(address, self.security)
         async with (
-            self._channel(address, Lane.BULK).request(timeout_s, last_resort=last_resort),
+            self._channel(address, Lane.BULK).slot(timeout_s, last_resort=last_resort),
             self._explained(address),
             aiohttp.ClientSession(connector=connector, auto_decompress=False, read_bufsize=piece_bytes) as session,
             session.request(
@@ -368,19 +378,6 @@ class PeerClient:
             if response.status >= 300:
                 raise error_from_body(response.status, await self._read(response, address), address)
             yield BodyChunks(response)
-
-    def _signed(
-        self, method: str, path_qs: str, cluster: str, uuid: str, body: bytes, digest: str = ""
-    ) -> dict[str, str]:
-        return signing.signed_headers(
-            self.security.secret,
-            method=method,
-            path_qs=path_qs,
-            cluster_id=cluster,
-            sender=uuid,
-            body=body,
-            digest=digest,
-        )
 
     @staticmethod
     async def _read(response: aiohttp.ClientResponse, address: str) -> bytes:

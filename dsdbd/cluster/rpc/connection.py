@@ -7,6 +7,9 @@ than twice the CPU time for small requests and copies large batches several time
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import math
+import time
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from dsdbd import limits
@@ -14,12 +17,12 @@ from dsdbd.cluster.load.fair_slots import FairQueue
 from dsdbd.cluster.rpc.response_reader import MalformedResponse, PeerResponse, ResponseReader, ResponseTooLarge
 from dsdbd.config import split_address
 from dsdbd.system.process.control_group import cpu_count
-from dsdbd.system.process.query_job import Tenant, current_job
+from dsdbd.system.process.query_job import Tenant
 from dsdbd.system.tls.dialing import Purpose, dial
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
     from dsdbd.system.tls.link_security import LinkSecurity
 
@@ -68,7 +71,7 @@ class ReadPacer:
             if self._last_tenant is not None:
                 self._shared_until_s = now_s + _REMEMBERED_S
             self._last_tenant = tenant
-        if not self._queue or tenant not in self._queue.tenants():
+        if not self._paused or tenant not in self._queue.tenants():
             self._requested = tenant, now_s
 
     def note_large_response(self, tenant: Tenant) -> None:
@@ -107,52 +110,43 @@ class PeerConnection(asyncio.Protocol):
     """An HTTP connection to a peer, created by ``connect``.
 
     ``socket`` is exposed for reading TCP statistics. ``is_open`` is True if the connection can accept a request.
-    ``used_s`` is the time of the last response.
+    ``active_s`` is the monotonic time at which bytes were last sent or received.
     """
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
         self.is_open = False
-        self.used_s = 0.0
+        self.active_s = 0.0
         self.pacer: ReadPacer | None = None
         self._transport: asyncio.Transport | None = None
         self._reader = ResponseReader(limits.MAX_INTERNAL_BODY_BYTES)
         self._answered: asyncio.Future[PeerResponse] | None = None
         self._tenant, self._received_bytes = Tenant(), 0
-        self._active_s = 0.0
+        self._loop = asyncio.get_running_loop()
         self._unsent_bytes = 0
+        self._silence_s = math.inf
+        """The timeout of the latest request, or infinity if no timer is running."""
         self._timer: asyncio.TimerHandle | None = None
 
-    async def request(self, parts: Sequence[bytes], silence_s: float) -> PeerResponse:
+    def request(self, head: bytes, body: bytes, silence_s: float, tenant: Tenant) -> asyncio.Future[PeerResponse]:
         """Send a request and return the response.
 
         Raises TimeoutError after ``silence_s`` of inactivity, OSError if the connection breaks, MalformedResponse or
-        ResponseTooLarge. The connection is closed on any error and on cancellation.
+        ResponseTooLarge. The caller must close the connection on any error and on cancellation.
         """
-        loop = asyncio.get_running_loop()
-        if self._transport is None:
+        transport = self._transport
+        if transport is None or transport.is_closing():
             raise ConnectionResetError("the connection was closed")
-        self._tenant, self._received_bytes = current_job.get().tenant, 0
+        self._tenant, self._received_bytes = tenant, 0
         if self.pacer is not None:
-            self.pacer.note_request(self._tenant)
-        self._answered = loop.create_future()
-        self._transport.writelines(parts)
-        self._active_s, self._unsent_bytes = loop.time(), self._transport.get_write_buffer_size()
-        self._timer = loop.call_later(silence_s, self._check_silence, silence_s)
-        try:
-            answer = await self._answered
-        except BaseException:
-            self.close()
-            raise
-        finally:
-            self._timer.cancel()
-            self._answered = None  # An idle connection must not keep its last response in memory.
-        self.used_s = loop.time()
-        if self._received_bytes > _UNPACED_BYTES and self.pacer is not None:
-            self.pacer.note_large_response(self._tenant)
-        if not answer.keeps_open:
-            self.close()
-        return answer
+            self.pacer.note_request(tenant)
+        transport.writelines((head, body) if body else (head,))
+        self.active_s, self._unsent_bytes = time.monotonic(), transport.get_write_buffer_size()
+        if silence_s < self._silence_s:  # Otherwise, the timer of an earlier request expires soon enough.
+            self._check_after(silence_s)
+        self._silence_s = silence_s
+        answered = self._answered = self._loop.create_future()
+        return answered
 
     def close(self) -> None:
         """Close the connection immediately, failing any request in flight."""
@@ -160,21 +154,30 @@ class PeerConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _check_silence(self, silence_s: float) -> None:
-        """Fail the request if no byte has been sent or received for ``silence_s``."""
-        loop = asyncio.get_running_loop()
-        unsent_bytes = 0 if self._transport is None else self._transport.get_write_buffer_size()
+    def _check_after(self, delay_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        # The timer outlives the request, so it must not keep the request's context alive.
+        self._timer = self._loop.call_later(delay_s, self._check_silence, context=contextvars.Context())
+
+    def _check_silence(self) -> None:
+        """Fail the request if no byte has been sent or received within its timeout."""
+        if self._answered is None or self._transport is None:
+            self._silence_s = math.inf
+            return
+        unsent_bytes = self._transport.get_write_buffer_size()
         if unsent_bytes < self._unsent_bytes:
-            self._active_s, self._unsent_bytes = loop.time(), unsent_bytes
-        left_s = self._active_s + silence_s - loop.time()
+            self.active_s, self._unsent_bytes = time.monotonic(), unsent_bytes
+        left_s = self.active_s + self._silence_s - time.monotonic()
         if left_s > 0:
-            self._timer = loop.call_later(left_s, self._check_silence, silence_s)
+            self._check_after(left_s)
         else:
             self._fail(TimeoutError())
 
     def _fail(self, error: BaseException) -> None:
-        if self._answered is not None and not self._answered.done():
-            self._answered.set_exception(error)
+        answered, self._answered = self._answered, None
+        if answered is not None and not answered.done():
+            answered.set_exception(error)
 
     # --- called by the event loop
 
@@ -188,7 +191,7 @@ class PeerConnection(asyncio.Protocol):
         if self._answered is None or self._answered.done():
             self.close()  # no request is in flight
             return
-        self._active_s = asyncio.get_running_loop().time()
+        self.active_s = time.monotonic()
         self._received_bytes += len(data)
         try:
             answer = self._reader.feed(data)
@@ -197,14 +200,20 @@ class PeerConnection(asyncio.Protocol):
             return
         if answer is not None:
             self._answered.set_result(answer)
-        elif self._received_bytes > _UNPACED_BYTES and self.pacer is not None and self._transport is not None:
-            self.pacer.note_piece(self._transport, self._tenant)
+            self._answered = None  # An idle connection must not keep its last response in memory.
+        if self._received_bytes > _UNPACED_BYTES and self.pacer is not None and self._transport is not None:
+            if answer is None:
+                self.pacer.note_piece(self._transport, self._tenant)
+            else:
+                self.pacer.note_large_response(self._tenant)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Mark the connection as closed and fail any request in flight."""
         self.is_open = False
         self._transport = None
         self._reader.discard()
+        if self._timer is not None:
+            self._timer.cancel()
         self._fail(exc if isinstance(exc, OSError) else ConnectionResetError("the connection was closed"))
 
 

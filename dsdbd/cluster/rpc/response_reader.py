@@ -25,13 +25,17 @@ class ResponseTooLarge(Exception):
     """The response body exceeds the size limit."""
 
 
-class PeerResponse(msgspec.Struct):
+class PeerResponse(msgspec.Struct, frozen=True):
     """An HTTP response; ``keeps_open`` is True if the connection can be reused."""
 
     status: int
     content_type: str
     body: bytes
     keeps_open: bool
+
+
+_STORED = PeerResponse(204, "", b"", keeps_open=True)
+"""The usual response to a write."""
 
 
 class ResponseReader:
@@ -50,6 +54,8 @@ class ResponseReader:
 
     def feed(self, data: bytes) -> PeerResponse | None:
         """Parse ``data`` and return the response, or None if incomplete. Raises MalformedResponse, ResponseTooLarge."""
+        if data == NO_CONTENT and not self._head_bytes and self._body is None:
+            return _STORED
         try:
             self._parser.feed_data(data)
         except (HttpParserError, HttpParserUpgrade) as error:

@@ -9,8 +9,8 @@ metadata commands carry a request ID, and joins carry the node's UUID.
 from __future__ import annotations
 
 import functools
-import hashlib
 import hmac
+from hashlib import sha256
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ DIGEST_HEADER = "X-DSDB-Body-Digest"
 
 def digest_of(body: bytes) -> str:
     """Return the SHA-256 digest of ``body`` in hexadecimal."""
-    return hashlib.sha256(body).hexdigest()
+    return sha256(body).hexdigest()
 
 
 EMPTY_DIGEST = digest_of(b"")
@@ -35,15 +35,17 @@ def sign(
     secret: bytes, *, method: str, path_qs: str, cluster_id: str, sender: str, body: bytes = b"", digest: str = ""
 ) -> str:
     """Return the hexadecimal signature of a request; ``path_qs`` is the raw path with its query string."""
-    text = "\n".join(("dsdb-node-1", method, path_qs, cluster_id, sender, digest or digest_of(body)))
-    keyed = _keyed(secret).copy()
-    keyed.update(text.encode(errors="replace"))
-    return keyed.hexdigest()
+    text = f"dsdb-node-1\n{method}\n{path_qs}\n{cluster_id}\n{sender}\n{digest or digest_of(body)}"
+    inner, outer = _padded_keys(secret)
+    return sha256(outer + sha256(inner + text.encode("utf-8", "replace")).digest()).hexdigest()
 
 
 @functools.lru_cache(maxsize=4)
-def _keyed(secret: bytes) -> hmac.HMAC:
-    return hmac.new(secret, digestmod=hashlib.sha256)
+def _padded_keys(secret: bytes) -> tuple[bytes, bytes]:
+    """Return the two keys of RFC 2104. ``hmac.HMAC`` is slow, and ``hmac.digest`` gives the GIL to busy threads."""
+    size = sha256().block_size
+    key = (secret if len(secret) <= size else sha256(secret).digest()).ljust(size, b"\0")
+    return key.translate(hmac.trans_36), key.translate(hmac.trans_5C)
 
 
 def signed_headers(

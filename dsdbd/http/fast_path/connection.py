@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import time
-from email.utils import formatdate
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import structlog
-from aiohttp.http import SERVER_SOFTWARE
 
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError
@@ -24,24 +21,23 @@ from dsdbd.http.fast_path.request_head import (
     parse_query,
     parse_write,
 )
+from dsdbd.http.fast_path.response_head import closing_headers, common_headers, send_error
 from dsdbd.http.server.connection import HttpConnection, HttpServer
 from dsdbd.http.server.incoming_body import IncomingBody
-from dsdbd.http.server.middleware import CLIENT_GONE, INTERNAL_ERROR, access_line, logged_text
+from dsdbd.http.server.middleware import CLIENT_GONE, INTERNAL_ERROR, access_line
 from dsdbd.http.server.request_body import decompress_gzip
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.request_parser import MAX_CACHED_BYTES, Head
 from dsdbd.http.server.responses import formatted_error, new_request_id
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.text.redaction import redact
-from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:
-    from aiohttp import web
-
     from dsdbd.http.api.influxql.handler import Query, QueryHandler
     from dsdbd.http.api.prometheus.query_api import QueryApi
     from dsdbd.http.api.writes.formats import BodyFormat
     from dsdbd.http.api.writes.handler import WriteHandler
+    from dsdbd.http.server.aiohttp_connection import Application
     from dsdbd.http.server.request_stats import RequestStats
 
 log = structlog.get_logger("http")
@@ -55,7 +51,7 @@ class FastPath(HttpServer):
 
     def __init__(
         self,
-        application: web.Server,
+        application: Application,
         handler: WriteHandler,
         queries: QueryHandler,
         promql: QueryApi,
@@ -77,25 +73,6 @@ class FastPath(HttpServer):
     def __call__(self) -> FastPathConnection:
         """Return the protocol object for a new connection."""
         return FastPathConnection(self)
-
-
-def _common_headers(request_id: str) -> str:
-    """Return the headers that all responses share, including the blank line that follows them."""
-    return request_id.join(_common_parts(time.time() // 1))
-
-
-def _closing_headers(request_id: str) -> str:
-    return "Connection: close\r\n" + _common_headers(request_id)
-
-
-@functools.lru_cache(maxsize=1)
-def _common_parts(now_s: float) -> tuple[str, str, str]:
-    """Return the text before, between and after the two request IDs."""
-    end = (
-        f"\r\nX-Influxdb-Build: OSS\r\nX-Influxdb-Version: {INFLUXDB_VERSION}\r\nX-DSDB-Version: {VERSION}\r\n"
-        f"Date: {formatdate(now_s, usegmt=True)}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n"
-    )
-    return "Request-Id: ", "\r\nX-Request-Id: ", end
 
 
 class FastPathConnection(HttpConnection):
@@ -153,14 +130,6 @@ class FastPathConnection(HttpConnection):
         if self._must_use_tls or head.size_bytes > MAX_CACHED_BYTES or not start(head, rest):
             super()._begin(head, rest)
 
-    def _send_error(self, response: web.Response, common_headers: str) -> tuple[int, int]:
-        """Send an error response, and return its status and the size of its body."""
-        body = cast("bytes", response.body)
-        response.headers["Content-Length"] = str(len(body))
-        headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
-        self.link.write(f"HTTP/1.1 {response.status} {response.reason}\r\n{headers}{common_headers}".encode() + body)
-        return response.status, len(body)
-
     # --- queries
 
     def _start_query(self, request: Head, rest: bytes) -> bool:
@@ -181,7 +150,7 @@ class FastPathConnection(HttpConnection):
         headers = head.headers
         client = self._query = QueryClient(
             self.link,
-            _common_headers if self._keeps_open else _closing_headers,
+            common_headers if self._keeps_open else closing_headers,
             head.method,
             self._address,
             query.user or "",
@@ -217,7 +186,7 @@ class FastPathConnection(HttpConnection):
                     if is_influxql
                     else api_error(reported)
                 )
-                status, client.size_bytes = self._send_error(failure, client.common_headers(client.request_id))
+                status, client.size_bytes = send_error(self.link, failure, client.common_headers(client.request_id))
         finally:
             counters["reqActive"] -= 1
             self.task = self._query = None
@@ -285,12 +254,12 @@ class FastPathConnection(HttpConnection):
         elif error is not None:
             log.error("internal error in a request", method="POST", path=head.line.path_qs, exc_info=error)
         request_id = head.headers.request_id or new_request_id()
-        common = _common_headers(request_id)
+        common = common_headers(request_id)
         if error is None:
             self.link.write(f"HTTP/1.1 204 No Content\r\nContent-Type: application/json\r\n{common}".encode())
             status, size_bytes = 204, 0
         else:
-            status, size_bytes = self._send_error(formatted_error(client_error(error)), common)
+            status, size_bytes = send_error(self.link, formatted_error(client_error(error)), common)
         self._body.release()
         self._finish()
         user = head.user if self._path.log_enabled or self._path.stats.profiles else ""
@@ -311,14 +280,14 @@ class FastPathConnection(HttpConnection):
         if self._path.log_enabled:
             text = access_line(
                 remote=self._address or NO_ADDRESS,
-                user=logged_text(user) if user else "-",
+                user=user or "-",
                 method=self._head.envelope.method,
                 path_qs=path_qs,
                 status=status,
                 size=size,
                 referer=headers.referer,
                 agent=headers.agent,
-                request_id=logged_text(request_id) if headers.request_id else request_id,
+                request_id=request_id,
                 took_s=took_s,
             )
             log.info(text)

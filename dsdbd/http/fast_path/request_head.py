@@ -17,7 +17,6 @@ import msgspec
 from dsdbd.auth.credentials import Credentials, UserPassword, credentials_of
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
-from dsdbd.http.server.middleware import logged_text
 from dsdbd.http.server.request_params import KEYWORD_PARAMS, normalize_params
 from dsdbd.http.server.request_parser import CHUNKED, MAX_CACHED, MAX_CACHED_BYTES
 from dsdbd.http.server.responses import JSON, content_type_for, header_text
@@ -33,9 +32,9 @@ WRITE_STARTS = ("/write?", f"{REMOTE_WRITE}?")
 _PROMQL_ENDPOINT = r"query|query_range|series|labels|label/[A-Za-z0-9_]+/values"
 _PROMQL_PATH = re.compile(rf"/prometheus(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*){{1,2}}/api/v1/(?:{_PROMQL_ENDPOINT})")
 _VALUE = r"[!-%'-\[\]-~]*+"
-_PAIRS = re.compile(rf"(?:(?:\w++|match\[\]|match%5B%5D)={_VALUE}(?:&|\Z))*+", re.ASCII)
+_PAIRS = re.compile(rf"(?>(?:\w++|match\[\]|match%5B%5D)={_VALUE}(?:&|\Z))*", re.ASCII)
 _NORMAL_PAIRS = re.compile(
-    rf"(?:(?:(?!(?:{'|'.join(KEYWORD_PARAMS)})=)[a-z_]++={_VALUE}|[a-z_]++=[a-z0-9]*+)(?:&|\Z))*+"
+    rf"(?>(?:(?!(?:{'|'.join(KEYWORD_PARAMS)})=)[a-z_]++={_VALUE}|[a-z_]++=[a-z0-9]*+)(?:&|\Z))*"
 )
 """Matches the parameters that ``normalize_params`` would not change."""
 _SEPARATORS = bytes.maketrans(b"+&", b" \0")
@@ -195,8 +194,8 @@ def _headers_of(envelope: Envelope) -> RequestHeaders | None:
         packed=encoding == "gzip",
         has_samples=has_samples,
         request_id=header_text(headers.get("X-Request-Id") or headers.get("Request-Id") or ""),
-        referer=logged_text(headers.get("Referer", "-")),
-        agent=logged_text(headers.get("User-Agent", "-")),
+        referer=headers.get("Referer", "-"),
+        agent=headers.get("User-Agent", "-"),
         authorization=headers.get("Authorization", ""),
         has_form=is_plain and envelope.method == "POST" and content_type.lower() in _FORM_TYPES,
         response_type=content_type_for(headers.get("Accept", "")),

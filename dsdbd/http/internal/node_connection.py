@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
+_HEAD = f"HTTP/1.1 %d %b\r\nContent-Type: {JSON}\r\nContent-Length: %d\r\n\r\n".encode()
 _MAX_COPIED_BYTES = 256 << 10
 _MAX_EARLY_BYTES = 64 << 10
 """The maximum number of bytes that a node may send ahead while its previous request is still being served.
@@ -72,8 +73,7 @@ class NodeConnections:
     def route_of(self, head: Head) -> tuple[NodeRoute, re.Match[str]] | None:
         """Return the route and the path match for a request, or None if aiohttp must handle the request."""
         for route in self._routes:
-            path = route.path.fullmatch(head.target) if head.envelope.method == route.method else None
-            if path is not None:
+            if (path := route.path.fullmatch(head.target)) and head.envelope.method == route.method:
                 return route, path
         return None
 
@@ -105,6 +105,9 @@ class NodeConnection(asyncio.Protocol):
         self._began_s = 0.0
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._loop = asyncio.get_running_loop()
+        self._is_reading = False
+        """Whether a read is being computed, so that keep-alive bytes may be sent."""
         self._is_kept_alive = self._is_loopback = False
         self._writable = asyncio.Event()
         self._writable.set()
@@ -122,8 +125,8 @@ class NodeConnection(asyncio.Protocol):
         self._shared.open.discard(self)
         if self._task is None:
             self._body.release()
-        elif self._timer is not None:
-            self._task.cancel()
+        elif self._route is not None and self._route.is_read:
+            self._loop.call_soon(self._task.cancel)  # A task must start before it can clean up.
 
     def pause_writing(self) -> None:
         """Hold back the next piece of a large response."""
@@ -150,7 +153,7 @@ class NodeConnection(asyncio.Protocol):
             if len(self._early) > _MAX_EARLY_BYTES:
                 self.close()
         elif self._route is not None:
-            self._read_body(data)
+            self._read_body(self._route, data)
         else:
             self._start_request(data)
 
@@ -170,53 +173,62 @@ class NodeConnection(asyncio.Protocol):
             ordinary.connection_made(self._transport)
             ordinary.data_received(data)
             return
-        self._began_s = time.perf_counter()
-        self._route, path = found
-        self._digest = head.envelope.headers[signing.DIGEST_HEADER]
-        refusal = None
+        self._began_s = time.monotonic()
+        route, path = found
+        self._route, envelope = route, head.envelope
+        self._digest = envelope.headers[signing.DIGEST_HEADER]
+        self._body.begin(envelope.body_bytes)
         try:
-            if head.envelope.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
+            if envelope.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
                 raise MaxBodySizeExceeded(TOO_LARGE)
-            self._handle_body = self._route.begin(path, head.envelope.headers)
+            self._handle_body = route.begin(path, envelope.headers)
         except DSDBError as error:
-            refusal = error
-        self._body.begin(head.envelope.body_bytes, refusal)
-        self._read_body(data[head.size_bytes :])
+            self._body.begin(envelope.body_bytes, error)
+        self._read_body(route, data[head.size_bytes :])
 
-    def _read_body(self, part: bytes) -> None:
+    def _read_body(self, route: NodeRoute, part: bytes) -> None:
         self._early = self._body.add(part)
         if not self._body.missing_bytes:
-            self._task = asyncio.get_running_loop().create_task(self._serve())
+            self._task = self._loop.create_task(self._serve(route))
+            self._is_reading = route.is_read
+            if self._timer is None and route.is_read:  # Quick reads share one timer.
+                self._timer = self._loop.call_later(KEEPALIVE_S, self._keep_alive)
 
-    async def _serve(self) -> None:
+    async def _serve(self, route: NodeRoute) -> None:
         """Process the current request, send its response, and start the next request."""
-        assert self._route is not None, "a request is in progress"
-        status, response, is_probe = 500, [b""], self._route.is_probe
-        if self._route.is_read:
-            self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
+        status, response = 500, [b""]
         try:
-            status, content = await self._response()
+            try:
+                body = self._body.take()
+                if signing.digest_of(body) != self._digest:
+                    raise self._shared.signatures.refusal(is_local=self._is_loopback)
+                assert self._handle_body is not None, "an accepted request has a handler"
+                content = await self._handle_body(body)
+                status = 200 if content else 204
+            except DSDBError as error:
+                status, content = error.http_status, error_body(error)
+            except Exception:
+                log.exception("internal error in a request of another node", route=route.name)
+                content = error_body(DSDBError(INTERNAL_ERROR))
+            self._is_reading = False
             parts = _late_response(status, content) if self._is_kept_alive else _response(status, content)
-            if len(parts) > 1 and self._timer is not None:
-                self._timer.cancel()
-                parts = await self._encrypt_in_pieces(parts)
-            response = parts
+            if len(content) <= _MAX_COPIED_BYTES:  # Copying more would stall the event loop.
+                response = [b"".join(parts)]
+            else:
+                response = await self._encrypt_in_pieces(parts) if route.is_read else parts
         finally:
-            if self._timer is not None:
-                self._timer.cancel()
-                self._timer, self._is_kept_alive = None, False
-            REQUESTS.observe(self._route.name, status, time.perf_counter() - self._began_s)
+            REQUESTS.observe(route.name, status, time.monotonic() - self._began_s)
             self._body.release()
             self._task = self._route = self._handle_body = None
-            early, self._early = self._early, b""
-            if self._transport is not None and not self._transport.is_closing():
-                self._transport.writelines(response)
-                if is_probe:
-                    tcp_info.acknowledge_promptly(self._transport.get_extra_info("socket"))
+            self._is_kept_alive = self._is_reading = False
+            if (transport := self._transport) is not None and not transport.is_closing():
+                transport.writelines(response)
+                if route.is_probe:
+                    tcp_info.acknowledge_promptly(transport.get_extra_info("socket"))
                 if self._shared.stopping:
                     self.close()
-                elif early:
-                    self.data_received(early)
+                elif self._early:
+                    self.data_received(self._early)
 
     async def _encrypt_in_pieces(self, parts: list[bytes]) -> list[bytes]:
         """Send most of a large response if the link is encrypted, and return the unsent parts.
@@ -238,44 +250,23 @@ class NodeConnection(asyncio.Protocol):
 
     def _keep_alive(self) -> None:
         """Send a keep-alive byte while the response is not ready, as ``keepalive.keep_alive`` does."""
-        if self._transport is not None:
+        self._timer = None
+        if self._transport is None or self._transport.is_closing() or not self._is_reading:
+            return
+        left_s = self._began_s + KEEPALIVE_S - time.monotonic()
+        if left_s <= 0:
             self._transport.write((b"" if self._is_kept_alive else _KEPT_ALIVE_HEAD) + b"1\r\n" + TAG_ALIVE + b"\r\n")
-            self._is_kept_alive = True
-            self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
-        elif self._task is not None:
-            self._task.cancel()
-
-    async def _response(self) -> tuple[int, bytes]:
-        """Return the status and the body of the response."""
-        try:
-            body = self._body.take()
-            if signing.digest_of(body) != self._digest:
-                raise self._shared.signatures.refusal(is_local=self._is_loopback)
-            assert self._handle_body is not None, "an accepted request has a handler"
-            content = await self._handle_body(body)
-        except DSDBError as error:
-            return error.http_status, error_body(error)
-        except Exception:
-            log.exception("internal error in a request of another node", route=self._route.name if self._route else "")
-            return 500, error_body(DSDBError(INTERNAL_ERROR))
-        return 200 if content else 204, content
+            self._is_kept_alive, left_s = True, KEEPALIVE_S
+        self._timer = self._loop.call_later(left_s, self._keep_alive)
 
 
 def _response(status: int, body: bytes) -> list[bytes]:
     if status == 204:
         return [NO_CONTENT]
-    reason = "OK" if status == 200 else "Error"
-    head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n"
-    return _buffers(head.encode(), body)
+    return [_HEAD % (status, b"OK" if status == 200 else b"Error", len(body)), body]
 
 
 def _late_response(status: int, body: bytes) -> list[bytes]:
     """Return the final chunks of a response for which keep-alive bytes have already been sent."""
     tag = TAG_ANSWER if status < 300 else TAG_ERROR
-    return _buffers(b"%x\r\n" % (len(tag) + len(body)) + tag, body, b"\r\n0\r\n\r\n")
-
-
-def _buffers(head: bytes, body: bytes, *rest: bytes) -> list[bytes]:
-    """Join the parts of a response, unless copying its body would stall the event loop."""
-    parts = [head, body, *rest]
-    return parts if len(body) > _MAX_COPIED_BYTES else [b"".join(parts)]
+    return [b"%x\r\n" % (len(tag) + len(body)) + tag, body, b"\r\n0\r\n\r\n"]

@@ -6,7 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import HttpVersion10, HttpVersion11, StreamReader, web
-from aiohttp.base_protocol import BaseProtocol
 from aiohttp.http import RawRequestMessage, StreamWriter
 from multidict import CIMultiDictProxy
 from yarl import URL
@@ -17,6 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dsdbd.http.server.request_parser import Head
+
+Application = web.Server
+_BUFFER_BYTES = 256 << 10
 
 
 def message_of(head: Head) -> RawRequestMessage:
@@ -66,16 +68,21 @@ class AiohttpConnection(web.RequestHandler):
 
     def new_payload(self) -> StreamReader:
         """Return an empty buffer for a request body."""
-        return StreamReader(self, self._read_bufsize, loop=self._loop)
+        return StreamReader(self, _BUFFER_BYTES, loop=asyncio.get_running_loop())
 
     async def serve(self, message: RawRequestMessage, payload: StreamReader) -> bool:
         """Handle a request, and return True if the response allows further requests."""
         task: Any = asyncio.current_task()
-        request = self._server.request_factory(message, payload, self, StreamWriter(self, self._loop), task)
+        request = self._server.request_factory(message, payload, self, StreamWriter(self, task.get_loop()), task)
         try:
-            response, is_reset = await self._handle_request(request, None, self._server.request_handler)
+            response = await self._server.request_handler(request)
+        except web.HTTPException as error:
+            response = error
         except ConnectionError:
             return False
+        except Exception as error:
+            response = self.handle_error(request, 500, error)
+        response, is_reset = await self.finish_response(request, response, None)
         return not message.should_close if is_reset else bool(response.keep_alive)
 
     def pause_reading(self) -> None:
@@ -88,9 +95,3 @@ class AiohttpConnection(web.RequestHandler):
         if self.is_full:
             self.is_full = False
             self._on_flow()
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        """Wake a handler that is waiting to write. Requests that have arrived can still be served."""
-        transport = self.transport
-        BaseProtocol.connection_lost(self, exc)
-        self.transport, self._paused = transport, False

@@ -157,12 +157,13 @@ class HttpConnection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the connection. Complete writes are still stored, and their responses are discarded."""
+        del exc
         self._is_lost = self._has_eof = self.link.is_shut = True
         self._is_stalled = False
         if self._timer is not None:
             self._timer.cancel()
-        if self._aiohttp is not None:
-            self._aiohttp.connection_lost(exc)
+        if self._aiohttp is not None and self._aiohttp.writing_paused:
+            self._aiohttp.resume_writing()  # its next write fails
         self._advance()
 
     def pause_writing(self) -> None:

@@ -53,7 +53,7 @@ class IncomingBody:
         if self._rejection is not None:
             raise self._rejection
         parts, self._parts = self._parts, []
-        return parts[0] if len(parts) == 1 else b"".join(parts)
+        return b"".join(parts)
 
     def release(self) -> None:
         """Discard the body and release its share of the memory budget."""

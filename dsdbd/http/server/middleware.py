@@ -132,15 +132,15 @@ def _size(response: web.StreamResponse) -> int:
 def _line(request: web.Request, response: web.StreamResponse, took_s: float) -> str:
     return access_line(
         remote=request.remote or "-",
-        user=logged_text(request.get(USER_NAME) or "-"),
+        user=request.get(USER_NAME) or "-",
         method=request.method,
         path_qs=request.path_qs,
         version=f"{request.version.major}.{request.version.minor}",
         status=response.status,
         size=_size(response),
-        referer=logged_text(request.headers.get("Referer", "-")),
-        agent=logged_text(request.headers.get("User-Agent", "-")),
-        request_id=logged_text(request_id(request)),
+        referer=request.headers.get("Referer", "-"),
+        agent=request.headers.get("User-Agent", "-"),
+        request_id=request_id(request),
         took_s=took_s,
     )
 
@@ -161,12 +161,13 @@ def access_line(
 ) -> str:
     """Format a request in the combined log format, followed by its request ID and its duration in seconds.
 
-    Any user, referer, agent and request ID that the client has supplied must come from ``logged_text``.
+    All client-supplied strings are truncated, so that a client cannot fill the disk with long log lines.
     """
-    max_chars = MAX_LOGGED_PATH_CHARS if path_qs.startswith(_LONG_PATHS) else MAX_LOGGED_HEADER_CHARS
+    path = _logged(path_qs, MAX_LOGGED_PATH_CHARS if path_qs.startswith(_LONG_PATHS) else MAX_LOGGED_HEADER_CHARS)
+    logged = _logged_again if len(user + referer + agent) <= MAX_LOGGED_PATH_CHARS else _logged
     return RedactedText(
-        f"{remote} - {user} [{_time_text(int(time.time()))}] {method} {logged_text(path_qs, max_chars)} HTTP/{version} "
-        f"{status} {size} {referer} {agent} {request_id} {took_s:.6f}"
+        f"{remote} - {logged(user)} [{_time_text(int(time.time()))}] {method} {path} HTTP/{version} {status} {size} "
+        f"{logged(referer)} {logged(agent)} {_logged(request_id)} {took_s:.6f}"
     )
 
 
@@ -175,6 +176,8 @@ def _time_text(second: int) -> str:
     return time.strftime("%d/%b/%Y:%H:%M:%S %z", time.localtime(second))
 
 
-def logged_text(text: str, max_chars: int = MAX_LOGGED_HEADER_CHARS) -> str:
-    """Redact and truncate a client-supplied string, so that a client cannot fill the disk with long log lines."""
+def _logged(text: str, max_chars: int = MAX_LOGGED_HEADER_CHARS) -> str:
     return redact(text if len(text) <= max_chars else text[:max_chars] + "…")
+
+
+_logged_again = functools.lru_cache(maxsize=256)(_logged)

@@ -16,6 +16,13 @@ _BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0,
 _BOUND_TEXTS = (*(str(float(bound)) for bound in _BOUNDS), "+Inf")
 
 
+class _Route:
+    def __init__(self) -> None:
+        self.statuses: dict[int, int] = defaultdict(int)
+        self.durations = [0] * len(_BOUND_TEXTS)
+        self.sum_s = 0.0
+
+
 class RequestMetrics:
     """Request counters and duration histograms, which need no lock because only the event loop updates them.
 
@@ -23,18 +30,14 @@ class RequestMetrics:
     """
 
     def __init__(self) -> None:
-        self._statuses: dict[tuple[str, int], int] = defaultdict(int)
-        self._durations: dict[str, list[int]] = {}
-        self._sums_s: dict[str, float] = defaultdict(float)
+        self._routes: dict[str, _Route] = defaultdict(_Route)
 
     def observe(self, route: str, status: int, took_s: float) -> None:
         """Record the status and duration of a completed request."""
-        counts = self._durations.get(route)
-        if counts is None:
-            counts = self._durations[route] = [0] * len(_BOUND_TEXTS)
-        counts[bisect_left(_BOUNDS, took_s)] += 1
-        self._sums_s[route] += took_s
-        self._statuses[route, status] += 1
+        counts = self._routes[route]
+        counts.durations[bisect_left(_BOUNDS, took_s)] += 1
+        counts.sum_s += took_s
+        counts.statuses[status] += 1
 
     def collect(self) -> Iterator[Metric]:
         """Yield the current request metrics."""
@@ -46,15 +49,16 @@ class RequestMetrics:
             "Duration of HTTP requests from clients and from other nodes.",
             labels=["route"],
         )
-        for route, counts in self._durations.items():
-            buckets = list(zip(_BOUND_TEXTS, itertools.accumulate(counts), strict=True))
-            durations.add_metric([route], buckets, self._sums_s[route])
+        for route, counts in self._routes.items():
+            buckets = list(zip(_BOUND_TEXTS, itertools.accumulate(counts.durations), strict=True))
+            durations.add_metric([route], buckets, counts.sum_s)
         yield durations
         requests = CounterMetricFamily(
             "dsdb_http_requests_total", "HTTP requests by route and response status.", labels=["route", "code"]
         )
-        for (route, status), count in self._statuses.items():
-            requests.add_metric([route, str(status)], count)
+        for route, counts in self._routes.items():
+            for status, count in counts.statuses.items():
+                requests.add_metric([route, str(status)], count)
         yield requests
 
 

@@ -27,7 +27,7 @@ MAX_CACHED, MAX_CACHED_BYTES = 1024, 4096
 """The number of entries in each cache of parsed headers, and the size of the largest entry."""
 HEAD_END = re.compile(rb"\n\r?\n")
 _Callbacks: Any = SimpleNamespace
-_TARGET = re.compile(rb"[\r\n]*+([A-Z_-]++) ++([^\0- \x7f]++)")
+_TARGET = re.compile(rb"[\r\n]*+([A-Z_-]++) +([^\0- \x7f]++)")
 _UNESCAPED = re.compile(rb"[#\x80-\xff]+")
 _FOLD = re.compile(rb"\n[ \t]+")
 _HEADER_NAME = re.compile(rb"[A-Za-z0-9-]{1,40}(?=:)")

@@ -130,12 +130,12 @@ def test_a_read_outwaits_its_timeout_behind_working_reads() -> None:
         channel = Channel("peer:8088", Lane.READ, 1, LinkSecurity())
 
         async def read() -> None:
-            async with channel.request(0.001):
+            async with channel.slot(0.001):
                 pass
 
-        async with channel.request(DEADLINE_S):
+        async with channel.slot(DEADLINE_S):
             queued = asyncio.create_task(read())
-            await until(lambda: channel.busy == 2 or queued.done())
+            await until(lambda: len(channel.requests) == 2 or queued.done())
             await asyncio.sleep(0.05)
             assert not queued.done()
         await queued

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hmac
+
 from dsdbd.cluster.rpc import signing
 
 
@@ -19,3 +21,9 @@ def test_signature_covers_whole_request_and_matches_first_release() -> None:
         signing.is_signed({}, [b"secret"], **asked, digest=digest),
     ):
         assert not wrong
+
+
+def test_signature_is_an_hmac_for_every_key_length() -> None:
+    for secret in (bytes(range(length)) for length in range(130)):
+        signature = signing.sign(secret, method="GET", path_qs="/", cluster_id="c", sender="s", digest="d")
+        assert signature == hmac.digest(secret, b"dsdb-node-1\nGET\n/\nc\ns\nd", "sha256").hex()
