@@ -11,30 +11,35 @@ from dsdbd.meta.recovery import Survey, recovered, utc
 from dsdbd.meta.state import Shard, lookups
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.meta.state import Database, DataNode, MetaNode, MetaState
 
 
-def missing_shards(state: MetaState, data_id: int) -> dict[int, str]:
-    """Return a description of each live shard that a data node does not own, by shard ID."""
+def missing_shards(state: MetaState, data_ids: set[int]) -> dict[int, str]:
+    """Return a description of each live shard that none of the data nodes owns, by shard ID."""
     return {
         one.shard.id: (
             f"shard {one.shard.id} of {one.database.name}.{one.policy.name}, {utc(one.group.start_ns)} to "
             f"{utc(one.group.end_ns)} (data nodes: {', '.join(map(str, one.shard.owners)) or 'none'})"
         )
         for one in lookups.all_shards(state)
-        if data_id not in one.shard.owners
+        if data_ids.isdisjoint(one.shard.owners)
     }
 
 
 def detached(
-    state: MetaState, last_index: int, cluster_id: str, meta: MetaNode, data: DataNode, now_ns: int
+    state: MetaState, last_index: int, cluster_id: str, meta: MetaNode, processes: Sequence[DataNode], now_ns: int
 ) -> MetaState:
-    """Return ``state`` as a new cluster of one node, which owns every live shard and has no subscriptions."""
+    """Return ``state`` as a new cluster of one host, which owns every live shard and has no subscriptions."""
+    data = processes[0]
+
+    def owned(shard: Shard, *, is_live: bool) -> Shard:
+        owners = tuple(one.id for one in processes if one.id in shard.owners)
+        return Shard(shard.id, owners or ((data.id,) if is_live else ()))
 
     def alone(database: Database, *, is_live: bool) -> Database:
-        database = with_shards(
-            database, lambda shard, _: Shard(shard.id, (data.id,) if is_live or data.id in shard.owners else ())
-        )
+        database = with_shards(database, lambda shard, _: owned(shard, is_live=is_live))
         policies = {
             name: replace(one, subscriptions=(), replica_n=1, pending_end=None)
             for name, one in database.policies.items()
@@ -45,7 +50,7 @@ def detached(
         state,
         cluster_id=cluster_id,
         meta_nodes=(meta,),
-        data_nodes=(data,),
+        data_nodes=tuple(processes),
         query_nodes=(),
         tombstones=(),
         databases={name: alone(one, is_live=True) for name, one in state.databases.items()},

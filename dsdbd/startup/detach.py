@@ -7,10 +7,11 @@ repeating the command completes the change.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import secrets
 import socket
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,12 +20,13 @@ from dsdbd.cluster.disks.marks import DiskMarks
 from dsdbd.cluster.membership.advertised_addresses import advertise
 from dsdbd.cluster.membership.renaming.start import read_stopped
 from dsdbd.cluster.rpc import secret
-from dsdbd.config import load_config
+from dsdbd.config import HostProcess, load_config
+from dsdbd.config.processes import process_config, stored_processes
 from dsdbd.errors import ConfigError, IdentityError, StorageFailed
 from dsdbd.meta.detachment import detached, missing_shards
 from dsdbd.meta.identity import FILE_NAME, Phase, load_identity, save_identity
 from dsdbd.meta.raft.log.offline import back_up_log, force_sole_voter, locked
-from dsdbd.meta.state import DataNode, MetaNode, encode_state, lookups
+from dsdbd.meta.state import DataNode, MetaNode, encode_state, hosts, lookups
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from dsdbd.startup.origin import Origin, load_origin, save_origin
 from dsdbd.startup.recover import is_confirmed, survey_cluster
@@ -42,6 +44,18 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.stored_metadata import StoredMetadata
     from dsdbd.startup.command_line import Invocation
+
+
+class _Sibling(NamedTuple):
+    """An additional process of the copied service, with its entry in the copied metadata."""
+
+    config: Config
+    identity: Identity
+    entry: DataNode
+
+    def new_uuid(self, origin: Origin) -> str:
+        """Return the UUID in the new cluster, which is the same if the command is repeated."""
+        return hashlib.sha256(f"{origin.new_uuid} {self.entry.process}".encode()).hexdigest()[:32]
 
 
 def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
@@ -67,7 +81,10 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
     become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
         stored = read_stopped(meta_dir)
-        origin = origin or _origin_of(identity, stored.state)
+        siblings = _siblings(config, identity, stored.state)
+        origin = origin or _origin_of(identity, stored.state, siblings)
+        for one in siblings:
+            DiskMarks(one.config, frozenset()).require_directories_of({one.entry.uuid, one.new_uuid(origin)})
         marks.require_directories_of({identity.uuid, origin.new_uuid})
         write_output(_plan(config, identity, addresses, origin))
         if not invocation.yes and not is_confirmed("Detach these directories from their cluster?"):
@@ -89,12 +106,26 @@ def _reject_member(config: Config, identity: Identity) -> None:
         )
 
 
-def _origin_of(identity: Identity, state: MetaState) -> Origin:
+def _siblings(config: Config, identity: Identity, state: MetaState) -> list[_Sibling]:
+    entries = {one.process: one for one in hosts.processes(state, identity.data_id)}
+    found = []
+    for number in stored_processes(config):
+        own = process_config(config, HostProcess(number, number))
+        if (stored := load_identity(own.meta.dir)) is None or number not in entries:
+            raise IdentityError(
+                f"process {number} is not a member in this copy, or {own.meta.dir} is missing: copy all directories "
+                "while the number of processes is not changing, or load the points with dsdb import instead"
+            )
+        found.append(_Sibling(own, stored, entries[number]))
+    return found
+
+
+def _origin_of(identity: Identity, state: MetaState, siblings: list[_Sibling]) -> Origin:
     assert identity.data_id is not None
     if lookups.data_node(state, identity.data_id) is None:
         raise IdentityError("the copy's metadata does not list this node: load its points with dsdb import instead")
     addresses = frozenset(address for one in state.nodes for address in (one.tcp_addr, one.http_addr))
-    missing = missing_shards(state, identity.data_id)
+    missing = missing_shards(state, {identity.data_id, *(one.entry.id for one in siblings)})
     return Origin(identity.cluster_id, addresses, secrets.token_hex(16), secrets.token_hex(16), missing)
 
 
@@ -120,7 +151,12 @@ def _detach(
     assert identity.data_id is not None
     meta_dir, uuid = config.meta.dir, origin.new_uuid
     meta = MetaNode(identity.meta_id or stored.state.max_node_id + 1, uuid, addresses.meta_http, addresses.tcp)
-    data = DataNode(identity.data_id, uuid, addresses.data_http, addresses.tcp)
+    siblings = _siblings(config, identity, stored.state)
+    count = max((one.entry.process for one in siblings), default=1)
+    data = [DataNode(identity.data_id, uuid, addresses.data_http, addresses.tcp, processes=count)]
+    for one in siblings:
+        entry = replace(data[0], id=one.entry.id, uuid=one.new_uuid(origin), first_uuid=uuid, process=one.entry.process)
+        data.append(replace(entry, tcp_addr=advertise(one.config, socket.gethostname())[0].tcp))
     state = detached(stored.state, stored.last_index, origin.new_cluster_id, meta, data, time.time_ns())
     renewed = replace(
         identity,
@@ -138,11 +174,24 @@ def _detach(
         secret.store_secrets(meta_dir, [secrets.token_hex(32).encode()])
     _move_hints_aside(config.hinted_handoff.dir, origin)
     Losses(meta_dir).add(incomplete=origin.missing)
+    for one, entry in zip(siblings, data[1:], strict=True):
+        own = replace(renewed, uuid=entry.uuid, tcp_addr=entry.tcp_addr, meta_id=None, data_id=entry.id)
+        _reassign_sibling(one, own, origin)
     marks.reassign(identity, renewed)
     back_up_log(meta_dir / "raft", meta_dir / f"raft.before-{state.recovered_ns}")
     force_sole_voter(meta_dir / "raft", addresses.tcp, state.index, encode_state(state))
     (meta_dir / CACHE_NAME).unlink(missing_ok=True)
     save_identity(meta_dir, renewed)
+
+
+def _reassign_sibling(sibling: _Sibling, renewed: Identity, origin: Origin) -> None:
+    """Make an additional process a member of the new cluster. It inherits the new secret when it starts."""
+    config = sibling.config
+    _move_hints_aside(config.hinted_handoff.dir, origin)
+    DiskMarks(config, frozenset()).reassign(sibling.identity, renewed)
+    for name in (CACHE_NAME, secret.FILE_NAME):
+        (config.meta.dir / name).unlink(missing_ok=True)
+    save_identity(config.meta.dir, renewed)
 
 
 def _move_hints_aside(directory: Path, origin: Origin) -> None:

@@ -62,7 +62,9 @@ async def report_state(services: Services, link: SupervisorLink) -> None:
         status = f"member of cluster {node.cluster_id}" if node.is_member else f"waiting: {node.progress.waiting}"
         admits = node.is_member and node.metadata.state.feature_level >= hosts.LEVEL
         if not node.fatal.done():
-            link.send(Report(stage, node.addresses.tcp, node.addresses.http, status, admits))
+            link.send(
+                Report(stage, node.addresses.tcp, node.addresses.http, status, admits, bool(node.peers.security.secret))
+            )
         await asyncio.sleep(_REPORT_S if stage is Stage.WRITES else _POLL_S)
 
 

@@ -84,7 +84,7 @@ class _Supervisor:
         self._first = Report()
         """The last report of the first process, which outlasts that process."""
         self._removed: set[int] = set()
-        self._has_held = False
+        self._has_held = self._has_started = False
         self._exit: tuple[int, str] | None = None
         """The exit code and error message of the service, once it is stopping."""
 
@@ -146,6 +146,9 @@ class _Supervisor:
         before, self._first = self._first, report
         if before.stage is Stage.DOWN:
             service_manager.notify(service_manager.READY, os.environ)
+        elif (before.tcp_address, before.has_secret) != (report.tcp_address, report.has_secret):
+            # The first process has restarted with a new host name or secret, which the others inherit when they start.
+            self._signal(signal.SIGTERM, lowest=2)
         if report.status != before.status:
             service_manager.notify(service_manager.status(report.status), os.environ)
         wanted = set(stored_processes(self._config) if before.stage is Stage.DOWN else ())
@@ -194,10 +197,11 @@ class _Supervisor:
         processes = self._processes.values()
         # Without a leader, no process becomes ready for writes, but the service can still answer queries.
         goal = max(Stage.QUERIES, *(one.best for one in processes))
-        roster = Roster(
-            {one.number: one.report.tcp_address for one in processes if not one.is_retired},
-            tuple(one.number for one in processes if one.best < goal and not one.is_retired),
-        )
+        starting = tuple(one.number for one in processes if one.best < goal and not one.is_retired)
+        # Processes that are added when an upgrade completes must not make all hosts unready at once.
+        self._has_started |= goal is Stage.WRITES and not starting
+        addresses = {one.number: one.report.tcp_address for one in processes if not one.is_retired}
+        roster = Roster(addresses, () if self._has_started else starting)
         if not roster.starting:
             self._ports.hold_until_s = 0.0
         elif not self._has_held and any(one.best >= Stage.QUERIES for one in processes):
@@ -223,9 +227,9 @@ class _Supervisor:
             process.missed_reload = process.report.stage is Stage.DOWN
         self._signal(signal.SIGHUP)
 
-    def _signal(self, number: int) -> None:
+    def _signal(self, number: int, lowest: int = 1) -> None:
         for process in self._processes.values():
-            if process.pid:
+            if process.pid and process.number >= lowest:
                 os.kill(process.pid, number)
 
     # --- stopping

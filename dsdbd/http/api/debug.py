@@ -43,6 +43,7 @@ class DebugPages:
         self._stats = stats
         self._siblings = services.node.siblings
         self._siblings.serve("memory", _memory)
+        self._siblings.serve("configuration", self._configuration_files)
         self._siblings.serve("log", _recent_log)
         self._siblings.serve("requests", self._count_requests)
 
@@ -80,6 +81,7 @@ class DebugPages:
         others = (await self._siblings.ask("log", list[str])).values()
         lines = list(heapq.merge(RECENT.lines(), *others))  # Each line starts with its time.
         files = await asyncio.to_thread(_node_files, self._services.node.config, lines)
+        files |= (await self._siblings.ask("configuration", dict[str, str])).get(1, {})
         return web.Response(body=msgspec.json.encode(files), headers=_CONTENT_TYPE)
 
     async def _requests(self, request: web.Request) -> web.StreamResponse:
@@ -94,6 +96,12 @@ class DebugPages:
         lines = [f"{_text(sender)}: {_text(profile[sender])}" for sender in sorted(profile)]
         body = "{\n" + ",\n".join(lines) + "\n}\n"
         return web.Response(text=body, headers={**_CONTENT_TYPE, "Connection": "close"})
+
+    async def _configuration_files(self) -> dict[str, str]:
+        """Return the report without the log. Only the first process has the configured addresses and directories."""
+        config = self._services.node.config
+        files = await asyncio.to_thread(_node_files, config, []) if config.host_process.is_first else {}
+        return {name: text for name, text in files.items() if text}
 
     async def _count_requests(self, wait_s: int) -> Profile:
         with self._stats.profile() as profile:

@@ -48,7 +48,7 @@ class SharedPort(socket.socket):
         """Return the next connection and its peer's address. Raises OSError, as for a listening socket."""
         tag, descriptors, _, _ = socket.recv_fds(self, 1, 1)
         if not tag:
-            raise ConnectionResetError(errno.ECONNRESET, "the supervisor has exited")
+            raise ConnectionAbortedError  # The supervisor has exited, so the kernel is about to end this process.
         if not descriptors:
             self._report_end(tag)
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))

@@ -45,6 +45,7 @@ class Report(msgspec.Struct, frozen=True, tag=True):
     status: str = ""
     admits_processes: bool = False
     """Whether the process is a member of a cluster that further processes can join."""
+    has_secret: bool = False
 
 
 class Failure(msgspec.Struct, frozen=True, tag=True):

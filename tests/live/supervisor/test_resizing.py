@@ -58,8 +58,10 @@ class Agent(threading.Thread):
         expected = set(self.acknowledged)
 
         def read() -> list[int]:
-            result = self.service.query("SELECT v FROM m", db="d", timeout_s=TIMEOUT_S).get("results", [{}])[0]
-            return [value for series in result.get("series", ()) for _, value in series["values"]]
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                result = self.service.query("SELECT v FROM m", db="d", timeout_s=TIMEOUT_S).get("results", [{}])[0]
+                return [value for series in result.get("series", ()) for _, value in series["values"]]
+            return []
 
         stored = wait_until(read, "the query succeeds", TIMEOUT_S)
         assert not expected - set(stored)
@@ -68,7 +70,9 @@ class Agent(threading.Thread):
 
 
 def crash(service: Daemon, rng: random.Random, *, whole: bool) -> None:
-    time.sleep(rng.random() * KILLS / 3)
+    if rng.random() < 0.9:  # Otherwise, most crashes would precede the start of the additional processes.
+        wait_until(lambda: sum(map(is_running, service.process_ids().values())) > 1, "several processes run", TIMEOUT_S)
+    time.sleep(rng.random() * 2)
     if whole:
         kill_service(service)
         service.start(wait=False)
@@ -112,6 +116,8 @@ def test_nothing_acknowledged_is_lost(cluster: Cluster) -> None:
                 crash(service, rng, whole=kill % 3 == 1)
             wait_settled(service)
             agent.week += 1
+            agent.verify()
+            crash(service, rng, whole=False)
             agent.verify()
         resize(service, 1)
         service.wait_ready()
