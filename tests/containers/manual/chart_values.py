@@ -44,3 +44,9 @@ def test_zero_replicas_leave_no_empty_join_list():
 )
 def test_readiness_always_waits_for_lost_replicas(path, query):
     assert container(f"readinessPath={path}")["readinessProbe"]["httpGet"]["path"] == f"/ready?{query}restored=true"
+
+
+@pytest.mark.parametrize(("value", "expected"), [("1", []), ("4", ["4"]), ("auto", ["auto"])])
+def test_processes(value, expected):
+    variables = container(f"processes={value}")["env"]
+    assert [one["value"] for one in variables if one["name"] == "DSDB_PROCESSES"] == expected

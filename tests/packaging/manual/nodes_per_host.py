@@ -85,6 +85,17 @@ def test_upgrade_restarts_node_unless_configuration_is_invalid(hosts: list[Host]
     host.wait_for(HEALTHY)
 
 
+def test_one_unit_runs_several_processes(hosts: list[Host]) -> None:
+    host, supervisor = hosts[0], "$(systemctl show --value -p MainPID dsdb)"
+    host.run("echo DSDB_PROCESSES=2 >>/etc/default/dsdb; systemctl restart dsdb")
+    hosts[1].wait_for("dsdb -execute 'SHOW SERVERS'", "influx1:8102")
+    for action in ("systemctl reload dsdb", f"kill -9 $(pgrep -n -P {supervisor})", f"kill -9 {supervisor}", REINSTALL):
+        host.run(action)
+        host.wait_for("curl -sf localhost:8088/metrics", *(f'dsdb_process_up{{process="{n}"}} 1' for n in (1, 2)))
+        hosts[1].wait_for(HEALTHY)
+    procedures.assert_service_owns(host)
+
+
 def test_the_log_is_rotated_while_any_node_runs(hosts: list[Host]) -> None:
     hosts[2].run("systemctl stop dsdb; systemctl is-active dsdb@1 && systemctl is-active dsdb-logrotate.timer")
 
