@@ -25,6 +25,7 @@ nav:
       - concepts/schema-design.md
       - concepts/partitioning.md
       - concepts/balancing.md
+      - concepts/hosts.md
       - concepts/replication.md
       - concepts/guarantees.md
       - concepts/background-jobs.md

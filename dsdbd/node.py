@@ -83,6 +83,7 @@ from dsdbd.services.placement.unknown_shards import UnknownShards
 from dsdbd.services.placement.votes import Votes
 from dsdbd.services.precreation import Precreation
 from dsdbd.services.retention import Retention
+from dsdbd.services.saturation import Saturation
 from dsdbd.services.subscriptions import Subscriptions
 from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process, supervised
@@ -312,6 +313,7 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
         services.transfer.run(),
         services.lost_replicas.run(),
         ProcessCount(services).run(),
+        Saturation(services.node).run(),
         Scrub(services.node, services.storage).run(),
         time_disk(services.node, lambda: services.storage.opened, services.detector),
     ]

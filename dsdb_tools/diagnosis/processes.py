@@ -36,6 +36,7 @@ class Process(NamedTuple):
     name: str
     sockets: frozenset[int]
     files: frozenset[str]
+    parent: int = 0
 
 
 def listening_sockets(proc: Path = _PROC) -> list[ListeningSocket]:
@@ -75,7 +76,8 @@ def visible_processes(proc: Path = _PROC) -> list[Process]:
                     targets.add(str(link.readlink()))
             sockets = frozenset(int(match[1]) for target in targets if (match := _SOCKET.fullmatch(target)))
             name = (directory / "comm").read_text().strip()
-            found.append(Process(int(directory.name), name, sockets, frozenset(targets)))
+            parent = int((directory / "stat").read_bytes().rpartition(b")")[2].split()[1])
+            found.append(Process(int(directory.name), name, sockets, frozenset(targets), parent))
     return found
 
 
@@ -104,3 +106,11 @@ def node_process(processes: Collection[Process], directories: Collection[Path]) 
     roots = tuple(f"{directory.resolve()}{os.sep}" for directory in directories)
     others = (one for one in processes if one.sockets and one.pid != os.getpid())
     return next((one for one in others if any(file.startswith(roots) for file in one.files)), None)
+
+
+def with_service_sockets(node: Process, processes: Collection[Process]) -> Process:
+    """Return a process of a supervised service with the sockets of the supervisor and of all its children."""
+    is_supervised = any(one.pid == node.parent and one.name == node.name for one in processes)
+    supervisor = node.parent if is_supervised else node.pid
+    family = (one.sockets for one in processes if supervisor in (one.pid, one.parent))
+    return node._replace(sockets=node.sockets.union(*family))

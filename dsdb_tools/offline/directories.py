@@ -21,6 +21,7 @@ from dsdb_cli.importing.node_directories import (
     subdirectories,
 )
 from dsdbd.cluster.disks.identity import MARK_FILE, Kind, Mark
+from dsdbd.config.processes import PROCESSES_DIR, process_directory
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 from dsdbd.meta.identity import load_identity
@@ -32,6 +33,8 @@ from dsdbd.system.disk.directories import is_locked
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from dsdb_tools.offline.findings import Findings
     from dsdbd.meta.state import MetaState
 
@@ -79,7 +82,25 @@ def find_nodes(locations: tuple[str, ...], wal_flag: str, meta_flag: str, findin
     roots = {_data_directory(path, depth) for path, (depth, _) in places.items()}
     if len(roots) > 1 and wal_flag not in ("", NONE):
         raise UsageError("-wal-dir applies to one data directory; put each WAL next to its data directory instead")
-    return [_node_files(path, depth, wal, meta_flag, findings) for path, (depth, wal) in places.items()]
+    nodes = [_node_files(path, depth, wal, meta_flag, findings) for path, (depth, wal) in places.items()]
+    return nodes + [one for node in nodes for one in _further_processes(node, findings) if one.selected not in places]
+
+
+def _further_processes(first: NodeFiles, findings: Findings) -> Iterator[NodeFiles]:
+    """Yield the files of the service's other processes, which are inside the directories of the first process."""
+    roots = [root / PROCESSES_DIR for root in (first.data, first.wal) if root is not None and first.depth]
+    names = {one.name for root in roots if is_directory(root) for one in root.iterdir()}
+    for number in sorted(int(name) for name in names if name.isdecimal()):
+        data = process_directory(first.data, Kind.DATA, number)
+        wal = first.wal and process_directory(first.wal, Kind.WAL, number)
+        has_wal = wal is not None and _is_wal(wal)
+        if not has_wal and shard_depth(data) is None:
+            continue
+        if wal is not None and is_directory(first.data) and not (has_wal and is_directory(data)):
+            findings.problem(f"{data if has_wal else wal} was not found, so points of process {number} may be missing")
+        selected = data / first.selected.relative_to(first.data)
+        found = _node_files(selected, first.depth, str(wal) if has_wal else NONE, NONE, findings)
+        yield msgspec.structs.replace(found, metadata=first.metadata if found.cluster_id == first.cluster_id else None)
 
 
 def _data_directory(path: Path, depth: int) -> Path:
@@ -171,6 +192,10 @@ def _sibling(path: Path, mark: Mark | None, kind: Kind, wanted: Kind) -> Path | 
         return other == by_name and is_kind and (mark is not None or found is None) and not is_locked(other)
 
     by_name = path.parent / path.name.replace(kind, wanted) if kind in path.name else None
+    if path.parent.parent.name == PROCESSES_DIR and (
+        first := _sibling(path.parents[2], _read_mark(path.parents[2]), kind, wanted)
+    ):
+        by_name = first / PROCESSES_DIR / path.parent.name / wanted
     if by_name is not None and matches(by_name):
         return by_name
     others = [other for other in subdirectories(path.parent) if matches(other)]

@@ -102,7 +102,7 @@ def port_findings(
             advice = f"{one.setting} = {one.address} has no effect yet: restart the node"
             yield judged(subject, measured, needed, advice, urgency=Urgency.WARN if node is not None else None)
         elif holder is not None:
-            is_ours = node is not None and holder.pid == node.pid
+            is_ours = node is not None and not inodes.isdisjoint(node.sockets)
             measured = f"{'this node' if is_ours else holder.name}, process {holder.pid}"
             yield judged(subject, measured, needed, change, urgency=None if is_ours else urgency)
         elif answers:

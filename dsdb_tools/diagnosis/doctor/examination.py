@@ -11,16 +11,29 @@ from typing import TYPE_CHECKING
 from dsdb_cli.errors import ConnectionFailed
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
-from dsdb_tools.diagnosis.doctor.address_checks import WILDCARDS, bind_addresses, name_findings, port_findings
+from dsdb_tools.diagnosis.doctor.address_checks import (
+    WILDCARDS,
+    BindAddress,
+    bind_addresses,
+    name_findings,
+    port_findings,
+)
 from dsdb_tools.diagnosis.doctor.directory_checks import directory_findings
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
 from dsdb_tools.diagnosis.doctor.host_checks import host_findings
 from dsdb_tools.diagnosis.doctor.peer_checks import known_peers, peer_findings
 from dsdb_tools.diagnosis.local_config import is_of_service, machine_config
-from dsdb_tools.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
+from dsdb_tools.diagnosis.processes import (
+    account_of,
+    listening_sockets,
+    node_process,
+    visible_processes,
+    with_service_sockets,
+)
 from dsdbd.cluster.disks.marks import DiskMarks
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
-from dsdbd.config import directories_of, readable_secret_warnings, split_address
+from dsdbd.config import HostProcess, directories_of, readable_secret_warnings, split_address
+from dsdbd.config.processes import PROCESSES_DIR, process_config, process_count, stored_processes
 from dsdbd.errors import ConfigError, SecretError, StartError
 from dsdbd.meta.identity import load_identity
 from dsdbd.system.installation.config_discovery import ACCOUNT, find_service
@@ -49,18 +62,31 @@ def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Fi
         return [hidden, *host_findings(None, None)], True
     try:
         config = machine_config(options.config, options.flags, environ)
+        further = _further_processes(config)
     except ConfigError as error:
         mistakes = [
             Finding(Urgency.FAIL, "configuration", "an error", _NEEDED, line) for line in error.message.splitlines()
         ]
         return [*mistakes, *host_findings(None, None)], False
-    return list(_findings(config)), True
+    return list(_findings(config, further)), True
 
 
-def _findings(config: Config) -> Iterator[Finding]:
+def _further_processes(config: Config) -> list[Config]:
+    """Return the configurations of the processes after the first, including surplus ones. Raises ConfigError."""
+    count = process_count(config)
+    numbers = sorted({*range(2, count + 1), *stored_processes(config)})
+    return [process_config(config, HostProcess(number, count)) for number in numbers]
+
+
+def _findings(config: Config, further: list[Config]) -> Iterator[Finding]:
     directories = directories_of(config)
     processes = visible_processes()
     node = node_process(processes, directories.values())
+    if node is not None and (further or (config.meta.dir / PROCESSES_DIR).exists()):
+        node = with_service_sockets(node, processes)
+    addresses = bind_addresses(config) + [
+        BindAddress(f"process-base-port + {one.host_process.number}", one.bind_address, is_udp=False) for one in further
+    ]
     sockets = listening_sockets()
     answers = config.http.enabled and _node_responds(config)
     peers = known_peers(config)
@@ -76,8 +102,8 @@ def _findings(config: Config) -> Iterator[Finding]:
     for subject, findings in (
         ("configuration", _settings(config, peers)),
         ("directories", directory_findings(directories, config.data.reserve_bytes, account)),
-        ("stored points", _stored_points(config)),
-        ("ports", port_findings(bind_addresses(config), sockets, processes, node, answers=answers)),
+        *(("stored points", _stored_points(one)) for one in (config, *further)),
+        ("ports", port_findings(addresses, sockets, processes, node, answers=answers)),
         ("names", name_findings(config, peers)),
         ("machine", host_findings(config, None if node is None else node.pid)),
         ("other nodes", peer_findings(peers)),

@@ -334,7 +334,8 @@ class Bootstrap:
             raise removal_error(error.message) from error
         if isinstance(error, SecretRejected):
             raise self._secret_error(error) from error
-        if isinstance(error, MembershipRejected):
+        # A process that has lost its directories waits, because dropping its predecessor needs a running service.
+        if isinstance(error, MembershipRejected) and (self._process.is_first or not isinstance(error, AddressTaken)):
             raise IdentityError(f"{address} rejected this node: {error.message}") from error
 
 

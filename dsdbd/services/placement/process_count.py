@@ -90,5 +90,13 @@ class ProcessCount:
         if process.is_surplus and (remainder := self._remainder()):
             message = f"process {process.number} will stop when the other processes have its data: {remainder}"
             yield Check("processes", NOTICE, message)
-        if process.is_first and process.count > 1 and state.index and state.feature_level < hosts.LEVEL:
+        if not process.is_first or process.count == 1 or not (members := hosts.processes(state, self._node.data_id)):
+            return
+        if state.feature_level < hosts.LEVEL:
             yield Check("processes", NOTICE, f"processes = {process.count}, but {AWAITS_UPGRADE}")
+        elif absent := sorted(set(range(1, process.count + 1)) - {one.process for one in members}):
+            message = (
+                f"processes = {process.count}, but these processes are not members of the cluster: "
+                f"{', '.join(map(str, absent))}; check the log, and that other hosts can reach their ports"
+            )
+            yield Check("processes", NOTICE, message)

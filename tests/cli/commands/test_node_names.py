@@ -33,3 +33,8 @@ def test_unknown_name_lists_all_nodes(name: str) -> None:
 def test_host_name_that_is_also_a_first_label_is_ambiguous() -> None:
     with pytest.raises(ShellError, match=r"ambiguous.*\n  4  db:8088  up\n  5  db.west:8188  down$"):
         resolve_node("db", NODES)
+
+
+def test_first_process_represents_its_host() -> None:
+    nodes = [*NODES, {"data_id": 8, "tcp_addr": "10.0.0.1:8102", "state": "up", "process": "2"}]
+    assert [resolve_node(name, nodes) for name in ("10.0.0.1", "10.0.0.1:8102")] == [7, 8]

@@ -253,3 +253,31 @@ def test_host_with_lost_volume_is_replaced(cluster):
     wait_healthy(a.first)
     assert [one.process for one in state_of(a.first).data_nodes] == [1, 1, 1, 2]
     assert count(c.processes[1]) == SERIES
+
+
+def test_process_with_lost_directories_waits_until_it_is_dropped(cluster):
+    (host,) = start_hosts(cluster, 2)
+    second = host.processes[1]
+    second.kill()
+    second.root = second.root.with_suffix(".new")
+    second.start(wait=False)
+    wait_until(lambda: "DROP DATA SERVER 3" in second.log, "the process explains its wait")
+    with second.frozen():
+        host.first.rows("DROP DATA SERVER 3")
+        assert "not members of the cluster: 2" in str(host.first.status()["notices"])
+    second.wait_ready()
+    assert host.ids == [2, 4]
+
+
+def test_summaries_and_dropped_data_survive_lowering(cluster):
+    (host,) = start_hosts(cluster, 3)
+    fill(host.first, "WITH REPLICATION 2")
+    host.first.rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
+    cluster.shift_wall_clocks(7200)
+    host.start(2)
+    wait_until(lambda: host.first.status()["downsampling"][0]["downsampled"], "the group is downsampled", 200, 1)
+    host.wait_retired()
+    host.first.rows("DROP DATABASE d")
+    host.start(1).wait_retired()
+    host.first.rows("UNDROP DATABASE d")
+    assert count(host.first) == SERIES

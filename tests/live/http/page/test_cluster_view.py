@@ -98,3 +98,13 @@ def test_only_administrators_see_the_cluster(cluster: Cluster, page: Page) -> No
     page.write("g")
     page.press("Enter")
     page.wait_text("Only administrators can view the cluster status. Log out guest and")
+
+
+def test_processes_of_one_host_need_only_one_replica(cluster: Cluster, page: Page) -> None:
+    service = cluster.add(processes=2).start()
+    service.query("CREATE DATABASE home WITH REPLICATION 2")
+    assert service.write("air celsius=21 1", db="home").status == 204
+    page.open(service.url("/") + "#cluster")
+    page.wait_text("process 2 of node 2")
+    page.wait_text("home · autogen")
+    assert "under-replicated" not in page.text()
