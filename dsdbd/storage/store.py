@@ -226,6 +226,11 @@ class Store:
             self._trim_wanted = True
             self._flusher.wake()
 
+    @property
+    def is_warm(self) -> bool:
+        """Whether the newest shards have been indexed and the read cache has been filled since startup."""
+        return self._warmup.is_done
+
     def _join_memory_budget(self) -> None:
         memory = self._memory
         memory.track(Share.ROWS, lambda: self._flusher.head_bytes + self._commits.queue_bytes)

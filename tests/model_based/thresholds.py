@@ -109,7 +109,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "reading.value_cache": {"_MAX_SYNCHRONOUS_JOIN_BYTES": 1024, "_MERGE_THRESHOLD_TABLES": 2},
     "recovery": {"_PREFETCHED_RECORDS": 2, "_MAX_KEYS_DECODED_EAGERLY": 1},
     "residency": {"_MAX_SMALL_SHARD_FILES": 1, "_MAX_SMALL_SHARD_SERIES": 4, "_MAX_GROWTH_BYTES": 16_384},
-    "scan.block_reader": {"DEFAULT_BATCH_ROWS": 32},
+    "scan.block_reader": {"DEFAULT_BATCH_ROWS": 32, "_LONG_RUN_ROWS": 2},
     "scan.live_content": {"_DELETION_CHECK_BATCH_ROWS": 16, "_FIELD_CHECK_BATCH_ROWS": 8, "_SAMPLED_SERIES": 2},
     "scan.run_selection": {"_MIN_ROWS_PER_SPLIT": 8},
     "scan.scan": {"_MAX_ROWS_FOR_FULL_EDGE_READ": 4, "_EDGE_WINDOW_GROWTH_FACTOR": 2, "_MAX_EDGE_WINDOW_ATTEMPTS": 2},

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,8 @@ _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 _MAX_WAIT_S = 3600.0
 _SIBLING_TIMEOUT_S = 2.0
 _POLL_S = 0.02
+_MAX_WARMUP_WAIT_S = 0.3
+"""How long the first readiness checks wait for the storage to warm up. Probes usually time out after a second."""
 _FLUX_DISABLED = (
     "Flux query service disabled: DSDB does not support Flux. Use InfluxQL at /query; in Grafana, select "
     "InfluxQL as the query language of the data source"
@@ -42,6 +45,7 @@ class HealthPages:
         self._node = services.node
         self._auth = auth
         self._page: MetricsPage | None = None
+        self._warmup_deadline_s = math.inf
         self._node.siblings.serve("health", self._own_checks)
         self._node.siblings.serve("restored", self._why_not_restored)
         self._node.siblings.serve("metrics", self._export_metrics)
@@ -139,6 +143,7 @@ class HealthPages:
         restored = request.query.get("restored", "false")
         if restored not in ("true", "false"):
             raise RequestError('parameter "restored" must be "true" or "false"')
+        await self._wait_for_warmup()
         reason = self._services.health.why_not_ready(wanted)
         siblings = self._node.siblings
         if not reason and siblings.roster.starting:
@@ -149,6 +154,13 @@ class HealthPages:
             reason = await self._why_not_restored() or next(filter(None, others), "")
         page = {"status": "not ready" if reason else "ready", "message": reason}
         return json_response(page, status=503 if reason else 200)
+
+    async def _wait_for_warmup(self) -> None:
+        """Hold back load balancers briefly after startup, because a query would have to wait for the same work."""
+        store, loop = self._services.storage.opened, asyncio.get_running_loop()
+        while store is not None and not store.is_warm and loop.time() < self._warmup_deadline_s:
+            self._warmup_deadline_s = min(self._warmup_deadline_s, loop.time() + _MAX_WARMUP_WAIT_S)
+            await asyncio.sleep(_POLL_S)
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
         """Serve the metrics to any client, but show database and user names only to administrators."""

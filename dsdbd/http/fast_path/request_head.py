@@ -6,6 +6,7 @@ are left to aiohttp.
 
 from __future__ import annotations
 
+import codecs
 import functools
 import operator
 import re
@@ -38,6 +39,7 @@ _NORMAL_PAIRS = re.compile(
 )
 """Matches the parameters that ``normalize_params`` would not change."""
 _SEPARATORS = bytes.maketrans(b"+&", b" \0")
+_unescape = codecs.getdecoder("unicode_escape")
 _split_pair = operator.methodcaller("split", "=", 1)
 _FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
 _UNSUPPORTED = ("Expect", "Origin", "TE", "Sec-Fetch-Site")
@@ -145,7 +147,7 @@ def _parameters(query: str) -> dict[str, str] | None:
     try:
         # This is many times as fast as urllib.
         escaped = query.encode().translate(_SEPARATORS).replace(b"%", b"\\x")
-        pairs = escaped.decode("unicode_escape").encode("latin-1").decode().split("\0") if query else ()
+        pairs = _unescape(escaped)[0].encode("latin-1").decode().split("\0") if query else ()
         params = dict(map(_split_pair, pairs))
     except ValueError:
         return None

@@ -23,6 +23,8 @@ DEFAULT_BATCH_ROWS = 327_680
 
 Sixteen row groups are decoded together, and the margin allows for groups that extend to the next series boundary.
 """
+_LONG_RUN_ROWS = 32_768
+"""For a series with more rows in a block, only the row groups near the time range are decoded."""
 
 
 class Limits(msgspec.Struct, frozen=True):
@@ -122,8 +124,13 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             return None
         if first >= low and last <= high:
             return part
-        start = int(part.starts[0])
-        times = self.times(part.source, part.starts, part.stops) if part.times is None else part.times
+        start, times = int(part.starts[0]), part.times
+        if times is None:
+            starts, stops = part.starts, part.stops
+            if stops.item() - start > _LONG_RUN_ROWS:
+                start, stop = self._row_groups_between(part.source, start, stops.item(), low, high)
+                starts, stops = np.array([[start], [stop]])
+            times = self.times(part.source, starts, stops)
         bounds = (
             start + (int(times.searchsorted(low)) if first < low else 0),
             start + (int(times.searchsorted(high, side="right")) if last > high else len(times)),
@@ -136,6 +143,12 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         read = times[bounds[0] - start : bounds[1] - start]
         return RunSelection(part.source, part.position, starts, stops, firsts, lasts, read)
 
+    def _row_groups_between(self, source: int, start: int, stop: int, low: int, high: int) -> tuple[int, int]:
+        """Trim the row range of one series to the row groups that may have rows in an inclusive time range."""
+        first, end = self.sources[source].block.narrow(start, stop, low, high)
+        # Adjacent series are read without a copy, which is better than skipping a few rows.
+        return (first, end) if 2 * (end - first) <= stop - start else (start, stop)
+
     def _narrow_part(self, part: RunSelection, low: Int64s, high: Int64s) -> RunSelection:
         inside = (part.first_ns <= high) & (part.last_ns >= low)
         if not inside.all():
@@ -145,6 +158,11 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         if not cut.any():
             return part
         starts, stops = part.starts[cut], part.stops[cut]
+        if len(long_runs := (stops - starts > _LONG_RUN_ROWS).nonzero()[0]):
+            runs = np.stack([starts, stops, low[cut], high[cut]], axis=1)[long_runs].tolist()
+            starts[long_runs], stops[long_runs] = np.array(
+                [self._row_groups_between(part.source, *run) for run in runs]
+            ).T
         ends = np.cumsum(stops - starts)
         offsets = ends - (stops - starts)
         times = self.times(part.source, starts, stops)

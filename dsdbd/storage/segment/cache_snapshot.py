@@ -16,7 +16,9 @@ import pyarrow.parquet as pq
 
 from dsdbd.decoding import decode_json
 from dsdbd.storage.segment.column_cache import ColumnCache
+from dsdbd.storage.segment.columns import SPAN_GROUPS
 from dsdbd.storage.segment.encodings import COMPRESSION
+from dsdbd.storage.segment.format import TIME
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.system.disk import durable_files
 
@@ -80,4 +82,19 @@ def load_column_list(data_dir: Path) -> CachedColumnList:
         listed = decode_json((data_dir / LIST_FILE).read_bytes(), _CacheFile)
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
         return {}
-    return {data_dir / name: extents for name, extents in listed.files.items()} if listed.format == _FORMAT else {}
+    if listed.format != _FORMAT:
+        return {}
+    return {data_dir / name: _joined(extents) for name, extents in listed.files.items()}
+
+
+def _joined(extents: Sequence[tuple[str, int, int]]) -> list[tuple[str, int, int]]:
+    """Join adjacent row groups, because each decoding step competes with the first queries for the GIL.
+
+    The timestamps come first, because every query needs them. The other columns keep their order.
+    """
+    ranks = {name: at for at, name in enumerate(dict.fromkeys([TIME, *(name for name, _, _ in extents)]))}
+    joined: list[tuple[str, int, int]] = []
+    for name, first, stop in sorted(extents, key=lambda extent: (ranks[extent[0]], extent[1])):
+        is_adjacent = joined and (joined[-1][0], joined[-1][2]) == (name, first) and first % SPAN_GROUPS
+        joined.append((name, joined.pop()[1] if is_adjacent else first, stop))
+    return joined

@@ -85,7 +85,7 @@ class ColumnReader:
         # Only the inner row groups are known to contain no other series, so only their time bounds are usable.
         ends, group_first_ns = self._last_ns[first + 1 : last], self._first_ns[first + 1 : last]
         low, high = int(ends.searchsorted(min_ns)), int(group_first_ns.searchsorted(max_ns, side="right"))
-        if group_first_ns[0] <= min_ns:
+        if group_first_ns[0] < min_ns:  # The previous group may end with other versions of the same timestamp.
             start = self.bounds[first + 1 + low]
         if high < len(group_first_ns):
             stop = self.bounds[first + 1 + high]

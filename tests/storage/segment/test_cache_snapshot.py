@@ -34,7 +34,7 @@ def kept(store: Store) -> int:
 
 
 def wait_until_warm(store: Store) -> None:
-    eventually(lambda: store._warmup.is_done, 60)
+    eventually(lambda: store.is_warm, 60)
 
 
 def test_columns_cached_at_shutdown_are_decoded_at_startup(written: tuple[Path, Model]) -> None:
@@ -124,6 +124,13 @@ def test_interrupted_warmup_preserves_the_column_list(written: tuple[Path, Model
         assert load_column_list(path.parent)
     finally:
         store.close()
+
+
+def test_adjacent_row_groups_are_preloaded_together(tmp_path: Path) -> None:
+    extents = [["f", 3, 4], ["g", 4, 5], ["f", 0, 1], ["time", 16, 17], ["f", 2, 3], ["time", 1, 16], ["time", 0, 1]]
+    (tmp_path / LIST_FILE).write_bytes(listed_as(Path("a"), extents))
+    joined = [("time", 0, 16), ("time", 16, 17), ("f", 0, 1), ("f", 2, 4), ("g", 4, 5)]
+    assert load_column_list(tmp_path) == {tmp_path / "a": joined}
 
 
 def test_load_libraries_is_idempotent() -> None:
