@@ -42,7 +42,7 @@ _SEPARATORS = bytes.maketrans(b"+&", b" \0")
 _unescape = codecs.getdecoder("unicode_escape")
 _split_pair = operator.methodcaller("split", "=", 1)
 _FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
-_UNSUPPORTED = ("Expect", "Origin", "TE", "Sec-Fetch-Site")
+_UNSUPPORTED = ("expect", "origin", "te", "sec-fetch-site")
 """The headers that make a request bypass the fast path and go to aiohttp."""
 
 
@@ -186,20 +186,21 @@ def _headers_of(envelope: Envelope) -> RequestHeaders | None:
     headers = envelope.headers
     if envelope.is_http_1_0 or envelope.body_bytes == CHUNKED or any(map(headers.__contains__, _UNSUPPORTED)):
         return None
-    encoding, content_type = headers.get("Content-Encoding", "").lower(), headers.get("Content-Type", "")
+    encoding, content_type = headers.get("content-encoding", "").lower(), headers.get("content-type", "")
     is_plain = encoding in ("", "identity")
     has_samples = (encoding, content_type) == ("snappy", "application/x-protobuf")
     if not (is_plain or has_samples or encoding == "gzip") or envelope.method not in ("GET", "POST"):
         return None
+    request_id = headers.get("x-request-id") or headers.get("request-id")
     return RequestHeaders(
         size_bytes=envelope.body_bytes,
         packed=encoding == "gzip",
         has_samples=has_samples,
-        request_id=header_text(headers.get("X-Request-Id") or headers.get("Request-Id") or ""),
-        referer=headers.get("Referer", "-"),
-        agent=headers.get("User-Agent", "-"),
-        authorization=headers.get("Authorization", ""),
+        request_id=header_text(request_id) if request_id else "",
+        referer=headers.get("referer", "-"),
+        agent=headers.get("user-agent", "-"),
+        authorization=headers.get("authorization", ""),
         has_form=is_plain and envelope.method == "POST" and content_type.lower() in _FORM_TYPES,
-        response_type=content_type_for(headers.get("Accept", "")),
-        accepts_gzip="gzip" in headers.get("Accept-Encoding", ""),
+        response_type=content_type_for(headers.get("accept", "")),
+        accepts_gzip="gzip" in headers.get("accept-encoding", ""),
     )

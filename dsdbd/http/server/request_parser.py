@@ -7,8 +7,8 @@ message ends. This module therefore gives it one header section or chunk at a ti
 from __future__ import annotations
 
 import functools
+import operator
 import re
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote_from_bytes
 
@@ -26,9 +26,10 @@ CHUNKED = -1
 MAX_CACHED, MAX_CACHED_BYTES = 1024, 4096
 """The number of entries in each cache of parsed headers, and the size of the largest entry."""
 HEAD_END = re.compile(rb"\n\r?\n")
-_Callbacks: Any = SimpleNamespace
-_TARGET = re.compile(rb"[\r\n]*+([A-Z_-]++) +([^\0- \x7f]++)")
+_TARGET = re.compile(rb"[\r\n]*+([A-Z_-]++) +([!\"$-~]*+)([^\0- \x7f]*+)")
+"""Matches the method, the URL up to the first byte that must be escaped, and the rest of the URL."""
 _UNESCAPED = re.compile(rb"[#\x80-\xff]+")
+_decode_value = operator.methodcaller("decode", "utf-8", "replace")
 _FOLD = re.compile(rb"\n[ \t]+")
 _HEADER_NAME = re.compile(rb"[A-Za-z0-9-]{1,40}(?=:)")
 _BARE_CHUNK_LINE = re.compile(rb"[0-9A-Fa-f]* *\n")
@@ -44,6 +45,16 @@ _BAD_LINE = 'the request must start with a line such as "GET /ping HTTP/1.1"; wr
 
 class MalformedRequest(Exception):
     """A request is not valid HTTP. The message never quotes the request, which may contain a password."""
+
+
+class _Callbacks(msgspec.Struct):
+    """The callbacks of a parser. It looks up all of them, and a missing attribute costs an exception."""
+
+    on_header: Any = None
+    on_body: Any = None
+    on_chunk_header: Any = None
+    on_message_complete: Any = None
+    on_message_begin = on_url = on_headers_complete = on_chunk_complete = None
 
 
 class Envelope(msgspec.Struct, frozen=True, eq=False):
@@ -101,8 +112,10 @@ def _parse_head(parse_envelope: Callable[[bytes, bytes], Envelope], text: bytes)
     start = _TARGET.match(text)
     if start is None:
         raise MalformedRequest(_BAD_LINE)
-    method, target = start.groups()
-    return Head(_UNESCAPED.sub(_escape, target).decode(), parse_envelope(method, text[start.end() :]), len(text))
+    method, target, unescaped = start.groups()
+    if unescaped:
+        target += _UNESCAPED.sub(_escape, unescaped)
+    return Head(target.decode(), parse_envelope(method, text[start.end() :]), len(text))
 
 
 def _escape(found: re.Match[bytes]) -> bytes:
@@ -122,17 +135,17 @@ def _parse_envelope(method: bytes, rest: bytes) -> Envelope:
     version = parser.get_http_version()
     if version[0] != "1":
         raise MalformedRequest(_HTTP_2 if version[0] == "2" else _BAD_LINE)
-    values = b"\n".join(map(bytes.rstrip, fields.values())).decode("utf-8", "replace").split("\n")
-    headers = CIMultiDict(zip(map(bytes.decode, fields), values, strict=False))
-    body_bytes = int(headers.get("Content-Length", "").lstrip("0") or 0)
-    if "Transfer-Encoding" in headers:
-        if headers["Transfer-Encoding"].lower() != "chunked" or version == "1.0":
+    values = map(_decode_value, map(bytes.rstrip, fields.values()))
+    headers = CIMultiDict(list(zip(map(bytes.decode, fields), values)))  # noqa: B905 - both come from one dictionary
+    body_bytes = int(headers.get("content-length", "").lstrip("0") or 0)
+    if "transfer-encoding" in headers:
+        if headers["transfer-encoding"].lower() != "chunked" or version == "1.0":
             raise MalformedRequest(
                 'Transfer-Encoding must be "chunked" and needs HTTP/1.1; send Content-Length instead'
             )
         body_bytes = CHUNKED
     # httptools has already forgotten the Connection header if the request has no body.
-    connection = headers.get("Connection", "").lower()
+    connection = headers.get("connection", "").lower()
     keeps_open = "close" not in connection and (version != "1.0" or "keep-alive" in connection)
     return Envelope(method.decode(), version == "1.0", headers, body_bytes, keeps_open)
 
