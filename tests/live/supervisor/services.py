@@ -9,6 +9,7 @@ import urllib.parse
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from benchmarks.tsbs.processes import process_family
 from tests.live.daemons import START_TIMEOUT_S, wait_until
 
 if TYPE_CHECKING:
@@ -26,10 +27,16 @@ def is_running(pid: int) -> bool:
         return Path(f"/proc/{pid}").exists()
 
 
+def children(daemon: Daemon) -> list[int]:
+    """Return the running descendants of the supervisor. The log also has old PIDs, which may have been reused."""
+    assert daemon.process is not None
+    return list(filter(is_running, process_family(daemon.process.pid)[1:]))
+
+
 def kill_service(daemon: Daemon) -> None:
     """Kill only the supervisor, and wait until the kernel has ended its processes."""
+    pids = children(daemon)
     daemon.kill()
-    pids = daemon.process_ids().values()
     wait_until(lambda: not any(map(is_running, pids)), "no process survives the supervisor", START_TIMEOUT_S)
 
 

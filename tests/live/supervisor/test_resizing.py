@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.live.daemons import wait_until
-from tests.live.supervisor.services import is_running, kill_service
+from tests.live.supervisor.services import children, kill_service
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster, Daemon
@@ -71,13 +71,13 @@ class Agent(threading.Thread):
 
 def crash(service: Daemon, rng: random.Random, *, whole: bool) -> None:
     if rng.random() < 0.9:  # Otherwise, most crashes would precede the start of the additional processes.
-        wait_until(lambda: sum(map(is_running, service.process_ids().values())) > 1, "several processes run", TIMEOUT_S)
+        wait_until(lambda: len(children(service)) > 1, "several processes run", TIMEOUT_S)
     time.sleep(rng.random() * 2)
     if whole:
         kill_service(service)
         service.start(wait=False)
         return
-    pids = wait_until(lambda: list(filter(is_running, service.process_ids().values())), "a process runs", TIMEOUT_S)
+    pids = wait_until(lambda: children(service), "a process runs", TIMEOUT_S)
     with contextlib.suppress(ProcessLookupError):
         os.kill(rng.choice(pids), signal.SIGKILL)
 
