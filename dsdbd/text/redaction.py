@@ -17,7 +17,7 @@ from urllib.parse import unquote, unquote_plus
 from dsdbd.text.typed_text import plain_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
 REDACTED = "[REDACTED]"
 _MAX_DECODINGS = 3
@@ -86,6 +86,11 @@ class RedactedText(str):
     """A string from which ``redact`` has removed the passwords, so that it need not be searched again."""
 
     __slots__ = ()
+
+
+def are_free_of_secrets(texts: Collection[str]) -> bool:
+    """Return True if a quick test shows that ``redact`` would change none of the strings."""
+    return all(map(str.isascii, texts)) and not any(map(_CLUES.search, map(str.lower, texts)))
 
 
 def redact(text: str) -> str:

@@ -23,7 +23,7 @@ from dsdbd.errors import ConfigError
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
 from dsdbd.system.log.legacy_events import LEGACY_EVENTS
 from dsdbd.system.log.recent_log import RecentLog
-from dsdbd.text.redaction import redact
+from dsdbd.text.redaction import are_free_of_secrets, redact
 from dsdbd.text.typed_text import unquoted
 
 MAX_TEXT_CHARACTERS = 8_192
@@ -53,6 +53,7 @@ _FORMATS = ("human", "json")
 _INTERNAL = ("_record", "_from_structlog")
 """The keys of a log event that are internal to structlog."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_ITEM = ', "{}": {}'.format
 _quote = json.encoder.encode_basestring
 _dump = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -109,13 +110,25 @@ def get_logger(name: str) -> FilteringBoundLogger:
 class _Logger(structlog.make_filtering_bound_logger(logging.DEBUG)):  # type: ignore[misc]  # a class made at run time
     """The daemon's logger class. ``set_level`` replaces the methods for disabled levels with no-ops."""
 
+    def _proxy_to_logger(self, method_name: str, event: Any = None, **values: Any) -> None:
+        sink = self._logger
+        if self._processors[-1] is _json_line and (sink.name, method_name) in _REQUEST_LOGGERS and not self._context:
+            merged = structlog.contextvars.merge_contextvars(sink, method_name, values)
+            if line := _plain_line(sink.name, event, merged):
+                sink.info(line)
+                return
+        super()._proxy_to_logger(method_name, event, **values)
+
 
 class _LogHandler(logging.StreamHandler[TextIO]):
     def write_line(self, line: str) -> None:
         """Write an already formatted log line, ignoring errors, without creating a ``logging`` record."""
-        with contextlib.suppress(Exception), self.lock or contextlib.nullcontext():
-            self.stream.write(line + self.terminator)
-            self.stream.flush()
+        try:
+            with self.lock or contextlib.nullcontext():
+                self.stream.write(line + self.terminator)
+                self.stream.flush()
+        except Exception:
+            return
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 -- the name logging calls
         """Drop a line that cannot be written, so that a full log disk does not stop or flood the daemon."""
@@ -159,11 +172,28 @@ def _json_line(logger: Any, method: str, event_dict: EventDict) -> str:
     return f"{{{', '.join(items)}}}"
 
 
+def _plain_line(name: str, event: str, values: EventDict) -> str:
+    """Render a per-request event whose values are strings that need no cleaning. Otherwise, return an empty string."""
+    texts = values.values()
+    try:
+        joined = event + "".join(texts)
+    except TypeError:
+        return ""
+    if len(joined) > MAX_TEXT_CHARACTERS or not joined.isprintable() or event in LEGACY_EVENTS:
+        return ""
+    if redact(event) is not event or (values and not are_free_of_secrets(texts)):
+        return ""
+    rest = "".join(map(_ITEM, CONSTANT_VALUES, map(_dump, CONSTANT_VALUES.values()))) if CONSTANT_VALUES else ""
+    if values:
+        rest += "".join(map(_ITEM, values, map(_quote, map(str.rstrip, texts))))
+    now = _time_text(time.time_ns())
+    return f'{{"time": "{now}", "level": "info", "logger": "{name}", "event": {_quote(event.rstrip())}{rest}}}'
+
+
 def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
     """Add the time, level and logger, then redact, escape and truncate all strings in an event.
 
-    The result is also added to ``RECENT``. These steps share one function for speed, because each request logs two
-    lines.
+    The result is also added to ``RECENT``.
     """
     if event_dict.get("exc_info"):
         event_dict = structlog.processors.format_exc_info(logger, method, event_dict)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import logging
+import random
 import re
 import warnings
 from collections.abc import Iterator
@@ -203,3 +204,15 @@ def test_a_long_traceback_keeps_its_last_error() -> None:
     text = str(lines_of(stream)[0]["exception"])
     assert "ValueError: the last error" in text and "secret" not in text
     assert len(text) < MAX_TEXT_CHARACTERS + 100
+
+
+def test_request_lines_equal_the_lines_of_other_loggers() -> None:
+    stream, rng = io.StringIO(), random.Random(56)
+    set_up_logging({}, stream)
+    texts = ["a", "", "-", 'q"\\', "b ", "é", "x\ny", "WITH PASSWORD 's'", "?p=s", "x" * (MAX_TEXT_CHARACTERS + 1)]
+    for _ in range(300):
+        event, values = rng.choice(texts), {key: rng.choice([*texts, 1]) for key in "ab"[: rng.randrange(3)]}
+        for name in ("query", "other"):
+            get_logger(name).info(event, **values)
+    lines = [line.partition('"event"')[2] for line in stream.getvalue().splitlines()]
+    assert len(lines) == 600 and lines[::2] == lines[1::2]
