@@ -166,9 +166,10 @@ inline char* write_value(char* at, double value) {
         }
     }
     // The fixed format would print all digits of a large number instead of the fewest.
-    std::string text = std::isnan(value) ? "NaN" : std::isinf(value) ? (value > 0 ? "+Inf" : "-Inf") : "";
-    if (text.empty()) json_rows::write_float(text, value);
-    return std::copy(text.begin(), text.end(), at);
+    json_rows::Output text;
+    if (std::isfinite(value)) json_rows::write_float(text, value);
+    else text += std::isnan(value) ? "NaN" : value > 0 ? "+Inf" : "-Inf";
+    return std::copy_n(text.data(), text.size(), at);
 }
 
 constexpr int64_t MAX_POINT_BYTES = 80;

@@ -29,11 +29,12 @@ def buffers_of(data: Sequence[Column], time_column: int | None, unit_ns: int | N
     """
     found: list[Buffers] = []
     for position, column in enumerate(data):
-        valid = None if column.valid is None else np.ascontiguousarray(column.valid)
         if position == time_column:
             found.append(("time", np.ascontiguousarray(column.values), None, None, None, 0, unit_ns or 0))
-        elif column.type is not FieldType.STRING:
-            found.append((column.type.value, np.ascontiguousarray(column.values), valid, None, None, 0, 0))
+            continue
+        valid = None if column.valid is None else np.ascontiguousarray(column.valid)
+        if column.type is not FieldType.STRING:
+            found.append((column.type._value_, np.ascontiguousarray(column.values), valid, None, None, 0, 0))
         else:
             texts = _text_buffers(column, valid)
             if texts is None:

@@ -20,3 +20,9 @@ class RowWriter:
         ``starts`` (int64) holds the first row of every series among ``size`` rows. ``heads`` holds the JSON before each
         series that starts in the range, and ``tail`` is the JSON after a series.
         """
+
+def series_heads(block: Any, first: int, last: int) -> list[bytes] | None:
+    """Return the opening JSON of a non-empty range of a ``SeriesBlock``'s series, or None for large strings."""
+
+def write_numbers(block: Any, unit_ns: int, max_rows: int, most_bytes: int) -> bytes | None:
+    """Encode a whole ``SeriesBlock``. Return None if it has strings or a time zone, or exceeds a limit."""

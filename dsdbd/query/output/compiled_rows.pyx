@@ -7,6 +7,9 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 from libcpp.string cimport string
 from libcpp.vector cimport vector
 
+import numpy as np
+import pyarrow as pa
+
 cdef extern from "row_writer.hpp" namespace "json_rows" nogil:
     cdef enum Kind:
         FLOAT
@@ -30,9 +33,15 @@ cdef extern from "row_writer.hpp" namespace "json_rows" nogil:
         vector[string] heads
         string tail
         char separator
-    int64_t write_rows(string&, vector[Column]&, Series&, int64_t, int64_t, size_t) except +
+    cdef cppclass Output:
+        const char* data()
+        size_t size()
+        void reserve(size_t) except +
+    void write_quoted(string&, const char*, size_t) except +
+    int64_t write_rows(Output&, vector[Column]&, Series&, int64_t, int64_t, size_t) except +
 
-cdef int64_t CELLS_WITH_GIL = 4_096
+cdef int64_t CELLS_WITH_GIL = 16_384
+cdef object STRING_ID = pa.string().id, INT64 = np.dtype(np.int64), contiguous = np.ascontiguousarray
 
 _KINDS = {"float": FLOAT, "integer": INTEGER, "boolean": BOOLEAN, "string": TEXT, "time": TIME}
 
@@ -78,7 +87,7 @@ cdef class RowWriter:
         self, starts, list heads, bytes tail, int64_t start, int64_t stop, int64_t size, size_t most_bytes,
         bytes separator=b",",
     ):
-        cdef string out
+        cdef Output out
         cdef Series series
         cdef int64_t row
         series.starts, series.count, series.rows, series.tail = <const int64_t*> self.address(starts), len(starts), size, tail
@@ -92,3 +101,73 @@ cdef class RowWriter:
         else:
             row = write_rows(out, self.columns, series, start, stop, most_bytes)
         return PyBytes_FromStringAndSize(out.data(), out.size()), row
+
+
+cdef quote(string& out, str text):
+    cdef bytes encoded = text.encode()
+    write_quoted(out, encoded, len(encoded))
+
+
+cdef add_strings(vector[string]& heads, string& before, object strings, list codes):
+    """Append ``before`` and a quoted entry of an Arrow string array to each head."""
+    cdef Py_buffer offsets, letters
+    cdef int64_t code, first = strings.offset, count = len(strings)
+    cdef const int32_t* bounds
+    cdef size_t at
+    buffers = strings.buffers()
+    PyObject_GetBuffer(buffers[1], &offsets, PyBUF_SIMPLE)
+    PyBuffer_Release(&offsets)
+    PyObject_GetBuffer(buffers[2] or b"", &letters, PyBUF_SIMPLE)
+    PyBuffer_Release(&letters)
+    for at in range(heads.size()):
+        code = codes[at]
+        if not 0 <= code < count:
+            raise IndexError("a group refers to a missing string")
+        bounds = <const int32_t*> offsets.buf + first + code
+        heads[at].append(before)
+        write_quoted(heads[at], <const char*> letters.buf + bounds[0], bounds[1] - bounds[0])
+
+
+def series_heads(object block, int64_t first, int64_t last):
+    cdef string text = b'{"name":'
+    cdef size_t at
+    groups, chosen = block.groups, block.group[first:last]
+    for strings in (groups.names, *groups.texts):
+        if strings.type.id != STRING_ID:
+            return None
+    cdef vector[string] heads = vector[string](len(chosen))
+    add_strings(heads, text, groups.names, [0] * len(chosen) if len(groups.names) == 1 else groups.name_codes.take(chosen).tolist())
+    text = b',"tags":{'
+    for key, place in sorted({key: place for place, key in enumerate(block.dimensions)}.items()):
+        quote(text, key)
+        text.push_back(b":")
+        add_strings(heads, text, groups.texts[place], groups.codes[place].take(chosen).tolist())
+        text = b","
+    text = b',"columns":['
+    if block.dimensions:
+        text = b'},"columns":['
+    for at, name in enumerate(block.columns):
+        if at:
+            text.push_back(b",")
+        quote(text, name)
+    text.append(b'],"values":[')
+    for at in range(heads.size()):
+        heads[at].append(text)
+    return heads
+
+
+def write_numbers(object block, int64_t unit_ns, int64_t max_rows, size_t most_bytes):
+    size, columns = len(block.data[0].values), []
+    if not 0 < size <= max_rows or block.timezone or block.time_column != 0:
+        return None
+    for column in block.data:
+        kind = column.type._value_ if columns else "time"
+        if kind == "string":
+            return None
+        valid = None if column.valid is None or not columns else contiguous(column.valid)
+        columns.append((kind, contiguous(column.values), valid, None, None, 0, unit_ns))
+    heads = series_heads(block, 0, len(block.starts))
+    if heads is None:
+        return None
+    text, row = RowWriter(columns).write(contiguous(block.starts, INT64), heads, b"]}", 0, size, size, most_bytes)
+    return text if row == size else None

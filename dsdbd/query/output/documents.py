@@ -17,6 +17,7 @@ from dsdbd.model.timestamps import PRECISION_NS
 from dsdbd.query.output.cells import json_string
 from dsdbd.query.output.csv_encoder import CsvWriter
 from dsdbd.query.output.json_encoder import StatementResult, encode_interleaved, encode_series, series_header
+from dsdbd.query.output.json_indent import Indenter
 from dsdbd.query.tables.column_ops import concat
 from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, SeriesRows, in_any_order, iterate_series
 from dsdbd.query.tables.sorting import run_lengths
@@ -84,17 +85,17 @@ class JsonDocument:
         if type(part.series) is InterleavedSeries and not part.continues and not _has_long_series(part.series):
             yield from self._add_series(encode_interleaved(part.series, self._unit_ns), part.series[-1])
             return
-        series = list(part.series)
+        series = part.series
         if part.continues and self._held and series:
             yield from self._continue_series(next(iterate_series(series[:1])))
             series = [*_without_first_series(series[0]), *series[1:]]
-        for rows in _split_after_long_series(series):
-            if isinstance(rows, SeriesBlock) and len(rows) == 0:
-                continue
-            yield from self._add_series(encode_series(rows, self._unit_ns), rows)
+        for block in series:
+            if (size := len(block)) or type(block) is SeriesRows:
+                for rows in _split_after_long_series(block) if size > PARTIAL_MARK_ROWS else (block,):
+                    yield from self._add_series(encode_series(rows, self._unit_ns), rows)
 
     def _add_series(self, pieces: Iterator[bytes], last: SeriesRows | SeriesBlock) -> Iterator[bytes]:
-        separator = self._take_series_end() + (b"," if self._series else b',"series":[')
+        separator = self._take_series_end() + b"," if self._series else b',"series":['
         self._series, self._rows = True, _rows_of_last_series(last)
         return self._hold_back_end(separator, pieces)
 
@@ -143,19 +144,50 @@ class JsonDocument:
         yield self.close()
 
 
+class IndentedJsonDocument(JsonDocument):
+    """Writes a JSON document for ``pretty=true``."""
+
+    def __init__(self, *, epoch: str | None) -> None:
+        super().__init__(epoch=epoch)
+        self._indenter = Indenter()
+
+    def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
+        """Start the result of a statement and return its opening JSON."""
+        return self._indenter.text(super().begin(statement_id, messages))
+
+    def mark(self) -> None:
+        """Save the indentation."""
+        self._indenter.mark()
+
+    def back(self) -> None:
+        """Roll the encoder and the indentation back to the position saved by ``mark``."""
+        super().back()
+        self._indenter.back()
+
+    def part(self, part: ResultPart) -> Iterator[bytes]:
+        """Encode the next part of the result."""
+        return map(self._indenter.text, super().part(part))
+
+    def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
+        """Finish the result of a statement and return its closing JSON."""
+        return self._indenter.text(super().end(error, partial=partial))
+
+    def close(self) -> bytes:
+        """Finish the document and return its closing JSON."""
+        return self._indenter.text(super().close())
+
+
 def _has_long_series(series: InterleavedSeries) -> bool:
     return any(run_lengths(one.starts, len(one)).max() > PARTIAL_MARK_ROWS for one in series.blocks.values())
 
 
-def _split_after_long_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows | SeriesBlock]:
-    """Split multi-series result blocks after each series that is long enough to be marked ``partial`` in JSON."""
-    for rows in series:
-        if isinstance(rows, SeriesRows) or rows.time_column is None or len(rows) <= PARTIAL_MARK_ROWS:
-            yield rows
-            continue
-        long = np.flatnonzero(run_lengths(rows.starts, len(rows)) > PARTIAL_MARK_ROWS)
-        cuts = [0, *(long + 1).tolist(), len(rows.starts)]
-        yield from (rows.series(first, last) for first, last in pairwise(cuts) if first < last)
+def _split_after_long_series(rows: SeriesRows | SeriesBlock) -> Iterable[SeriesRows | SeriesBlock]:
+    """Split a multi-series result block after each series that is long enough to be marked ``partial`` in JSON."""
+    if isinstance(rows, SeriesRows) or rows.time_column is None:
+        return [rows]
+    long = np.flatnonzero(run_lengths(rows.starts, len(rows)) > PARTIAL_MARK_ROWS)
+    cuts = [0, *(long + 1).tolist(), len(rows.starts)]
+    return (rows.series(first, last) for first, last in pairwise(cuts) if first < last)
 
 
 def _without_first_series(rows: SeriesRows | SeriesBlock) -> list[SeriesBlock]:
@@ -169,7 +201,7 @@ def _rows_of_last_series(rows: SeriesRows | SeriesBlock) -> int:
     """Return the row count of the last series, which determines whether that series is marked ``partial``."""
     if isinstance(rows, SeriesRows) or rows.time_column is None:
         return _NEVER_PARTIAL
-    return len(rows) - int(rows.starts[-1])
+    return len(rows.data[0].values) - int(rows.starts[-1])
 
 
 class CsvDocument:

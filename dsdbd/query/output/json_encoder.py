@@ -6,6 +6,7 @@ Columns are formatted a few thousand rows at a time, so that no step holds the G
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -22,7 +23,7 @@ from dsdbd.query.output.text_matrix import Part, join_rows
 from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, SeriesRows
 
 try:
-    from dsdbd.query.output.compiled_rows import RowWriter
+    from dsdbd.query.output.compiled_rows import RowWriter, series_heads, write_numbers
 
     _compiled: type[RowWriter] | None = RowWriter
 except ImportError:
@@ -113,17 +114,16 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
         tail = b',"partial":true}' if rows.partial else b"}"
         head = series_header(rows.name, rows.tags, rows.columns)
         if len(rows) == 0:
-            yield head + (b"" if rows.omits_empty_values else b',"values":[]') + tail
-            return
+            return iter([head + (b"" if rows.omits_empty_values else b',"values":[]') + tail])
         tail = b"]" + tail
         heads = [head + b',"values":[']
         starts = np.zeros(1, np.int64)
         series = _SeriesOfRows(starts, lambda *_: heads, rows.data, rows.time_column, tail, rows.timezone)
-        yield from _encode_columns(series, unit_ns)
+    elif _compiled is not None and (text := write_numbers(rows, unit_ns or 0, ENCODE_ROWS, _CHUNK_BYTES)):
+        return iter([text])
     else:
-        yield from _encode_columns(
-            _SeriesOfRows(rows.starts, _block_headers(rows), rows.data, rows.time_column, b"]}", rows.timezone), unit_ns
-        )
+        series = _SeriesOfRows(rows.starts, partial(_heads, rows), rows.data, rows.time_column, b"]}", rows.timezone)
+    return _encode_columns(series, unit_ns)
 
 
 def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterator[bytes]:
@@ -175,22 +175,19 @@ def series_header(name: str, tags: Mapping[str, str] | None, columns: Sequence[s
     return ("{" + ",".join(head)).encode()
 
 
-def _block_headers(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
-    """Return a function that builds the opening JSON (name, tags and columns) for a range of a block's series."""
-    groups = block.groups
+def _heads(block: SeriesBlock, first: int, last: int) -> list[bytes]:
+    """Return the opening JSON (name, tags and columns) for a non-empty range of a block's series."""
+    if _compiled is not None and (heads := series_heads(block, first, last)) is not None:
+        return heads
+    groups, chosen = block.groups, block.group[first:last]
     end = f'"columns":[{",".join(json_strings_of_list(list(block.columns)))}],"values":['
-
-    def heads(first: int, last: int) -> list[bytes]:
-        chosen = block.group[first:last]
-        texts = [f'{{"name":{name},' for name in _quoted(groups.names, groups.name_codes[chosen])]
-        before, after = '"tags":{', ""
-        for key, place in sorted({key: place for place, key in enumerate(block.dimensions)}.items()):
-            start, values = f"{before}{json_string(key)}:", _quoted(groups.texts[place], groups.codes[place][chosen])
-            texts = [f"{text}{start}{value}" for text, value in zip(texts, values, strict=True)]
-            before, after = ",", "},"
-        return [f"{text}{after}{end}".encode() for text in texts]
-
-    return heads
+    texts = [f'{{"name":{name},' for name in _quoted(groups.names, groups.name_codes[chosen])]
+    before, after = '"tags":{', ""
+    for key, place in sorted({key: place for place, key in enumerate(block.dimensions)}.items()):
+        start, values = f"{before}{json_string(key)}:", _quoted(groups.texts[place], groups.codes[place][chosen])
+        texts = [f"{text}{start}{value}" for text, value in zip(texts, values, strict=True)]
+        before, after = ",", "},"
+    return [f"{text}{after}{end}".encode() for text in texts]
 
 
 def _quoted(texts: Any, codes: Int32s) -> Iterator[str]:
@@ -206,15 +203,16 @@ def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]
     if columns is None or _compiled is None:
         yield from _encode_with_numpy(rows, unit_ns)
         return
-    writer, starts, size, start = _compiled(columns), np.ascontiguousarray(rows.starts, np.int64), len(rows), 0
-    step = ENCODE_ROWS
+    writer, starts, size = _compiled(columns), np.ascontiguousarray(rows.starts, np.int64), len(rows.data[0].values)
+    start, stop = 0, min(ENCODE_ROWS, size)
     while start < size:
-        stop = min(start + step, size)
         first, last = (0, len(starts)) if stop - start == size else starts.searchsorted((start, stop)).tolist()
         heads = rows.heads(first, last) if last > first else []
         text, stop = writer.write(starts, heads, rows.tail, start, stop, size, _CHUNK_BYTES)
         yield text
-        start, step = stop, min(2 * (stop - start), ENCODE_ROWS)
+        if stop == size:
+            return
+        start, stop = stop, min(stop + min(2 * (stop - start), ENCODE_ROWS), size)
 
 
 def _encode_with_numpy(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:

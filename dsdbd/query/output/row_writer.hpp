@@ -3,10 +3,12 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 #include <cmath>
 #include <cstdint>
 #include <cstring>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -16,13 +18,72 @@ namespace json_rows {
 
 enum Kind { FLOAT, INTEGER, BOOLEAN, TEXT, TIME };
 
-inline void write_integer(std::string& out, int64_t value) {
-    char digits[24];
-    out.append(digits, std::to_chars(digits, digits + sizeof digits, value).ptr - digits);
+// A growing buffer whose appends are inlined, unlike those of std::string.
+class Output {
+public:
+    const char* data() const { return bytes_.get(); }
+    size_t size() const { return size_; }
+    void reserve(size_t capacity) {
+        std::unique_ptr<char[]> larger(new char[capacity_ = std::max(capacity, size_)]);
+        if (size_) std::memcpy(larger.get(), bytes_.get(), size_);
+        bytes_ = std::move(larger);
+    }
+    // Returns space for `count` bytes. Pass the end of the bytes written to `advance_to`.
+    char* room(size_t count) {
+        if (size_ + count >= capacity_) reserve(2 * size_ + count + 1);
+        return bytes_.get() + size_;
+    }
+    void advance_to(const char* end) { size_ = size_t(end - bytes_.get()); }
+    void append(const char* text, size_t count) { std::memcpy(room(count), text, count), size_ += count; }
+    void append(size_t count, char letter) { std::memset(room(count), letter, count), size_ += count; }
+    void operator+=(char letter) { *room(1) = letter, ++size_; }
+    void operator+=(std::string_view text) { append(text.data(), text.size()); }
+
+private:
+    std::unique_ptr<char[]> bytes_;
+    size_t size_ = 0, capacity_ = 0;
+};
+
+// The numbers 0 to 9999 with leading zeros.
+inline constexpr auto FOUR_DIGITS = [] {
+    std::array<char, 40'000> digits{};
+    for (int number = 0; number < 10'000; ++number)
+        for (int at = 3, rest = number; at >= 0; --at, rest /= 10) digits[4 * number + at] = char('0' + rest % 10);
+    return digits;
+}();
+
+// Writes a number and returns its end. It may overwrite up to 20 bytes.
+inline char* write_digits(char* at, uint64_t number) {
+    unsigned groups[4], count = 0;
+    for (; number >= 10'000; number /= 10'000) groups[count++] = unsigned(number % 10'000);
+    const int zeros = (number < 1000) + (number < 100) + (number < 10);
+    std::memcpy(at, &FOUR_DIGITS[4 * number + zeros], 4);
+    for (at += 4 - zeros; count; at += 4) std::memcpy(at, &FOUR_DIGITS[4 * groups[--count]], 4);
+    return at;
+}
+
+inline void write_integer(Output& out, int64_t value) {
+    char* at = out.room(24);
+    if (value < 0) *at++ = '-';
+    out.advance_to(write_digits(at, value < 0 ? 0 - uint64_t(value) : uint64_t(value)));
 }
 
 // Writes the shortest decimal that round-trips. Magnitudes in [1e-6, 1e21) are written without an exponent.
-inline void write_float(std::string& out, double value) {
+inline void write_float(Output& out, double value) {
+    const double size = std::fabs(value);
+    // Two decimals of at most 15 digits never round to the same double, so such a decimal is the shortest.
+    if (const int64_t scaled = size < 1e11 ? int64_t(size * 1e4 + 0.5) : 0; double(scaled) / 1e4 == size) {
+        char* at = out.room(32);
+        if (std::signbit(value)) *at++ = '-';
+        at = write_digits(at, uint64_t(scaled / 10'000));
+        if (const int64_t fraction = scaled % 10'000) {
+            *at = '.';
+            std::memcpy(at + 1, &FOUR_DIGITS[4 * fraction], 4);
+            at += 5 - (fraction % 10 == 0) - (fraction % 100 == 0) - (fraction % 1000 == 0);
+        }
+        out.advance_to(at);
+        return;
+    }
     if (!std::isfinite(value)) {
         out += "null";
         return;
@@ -31,8 +92,7 @@ inline void write_float(std::string& out, double value) {
     const char* const end = std::to_chars(text, text + sizeof text, value, std::chars_format::scientific).ptr;
     const char* at = text;
     if (*at == '-') out += *at++;
-    const char* mark = at;
-    while (*mark != 'e') ++mark;
+    const char* mark = end[-4] == 'e' ? end - 4 : end - 5;
     int exponent = 0;
     std::from_chars(mark + (mark[1] == '+' ? 2 : 1), end, exponent);
     const int rest = mark - at > 2 ? int(mark - at - 2) : 0;
@@ -58,7 +118,8 @@ inline void write_float(std::string& out, double value) {
     }
 }
 
-inline void write_text(std::string& out, std::string_view text) {
+template <typename Out>
+void write_text(Out& out, std::string_view text) {
     static const char hex[] = "0123456789abcdef";
     out += '"';
     size_t written = 0;
@@ -78,12 +139,12 @@ inline void write_text(std::string& out, std::string_view text) {
         } else {
             continue;
         }
-        out.append(text, written, at - written);
+        out += text.substr(written, at - written);
         out += escaped;
         at += width - 1;
         written = at + 1;
     }
-    out.append(text, written);
+    out += text.substr(written);
     out += '"';
 }
 
@@ -92,7 +153,7 @@ inline void write_two(char* at, int value) { at[0] = char('0' + value / 10), at[
 // Writes timestamps as RFC 3339 in UTC, without trailing zeros in the fraction.
 class TimeWriter {
 public:
-    void write(std::string& out, int64_t time_ns) {
+    void write(Output& out, int64_t time_ns) {
         int64_t second = time_ns / 1'000'000'000, fraction = time_ns % 1'000'000'000;
         if (fraction < 0) fraction += 1'000'000'000, --second;
         int64_t day = second / 86'400, clock = second % 86'400;
@@ -144,7 +205,7 @@ struct Column {
     int64_t unit_ns = 0;              // timestamp unit; 0 for RFC 3339
     std::vector<std::string> cells{}; // cached JSON for each dictionary entry
 
-    void write(std::string& out, int64_t row, TimeWriter& times) {
+    void write(Output& out, int64_t row, TimeWriter& times) {
         if (valid && !valid[row]) {
             out += "null";
             return;
@@ -156,14 +217,16 @@ struct Column {
             case TEXT: write_text_of(out, row); break;
             case TIME: {
                 const int64_t time_ns = static_cast<const int64_t*>(values)[row];
-                if (unit_ns) write_integer(out, time_ns / unit_ns);
+                // Dividing by a constant is much faster, and Grafana always requests milliseconds.
+                if (unit_ns == 1'000'000) write_integer(out, time_ns / 1'000'000);
+                else if (unit_ns) write_integer(out, time_ns / unit_ns);
                 else times.write(out, time_ns);
             }
         }
     }
 
 private:
-    void write_text_of(std::string& out, int64_t row) {
+    void write_text_of(Output& out, int64_t row) {
         const auto* codes = static_cast<const int32_t*>(values);
         const int64_t at = codes ? codes[row] : row;
         const std::string_view text(texts + offsets[at], size_t(offsets[at + 1] - offsets[at]));
@@ -178,6 +241,8 @@ private:
     }
 };
 
+inline void write_quoted(std::string& out, const char* text, size_t size) { write_text(out, {text, size}); }
+
 // The series boundaries within `rows` rows. `heads` holds the JSON before each series that starts in the written range.
 struct Series {
     const int64_t* starts = nullptr;
@@ -189,7 +254,7 @@ struct Series {
 };
 
 // Appends the rows from `start` to `stop`, or until the output reaches `most_bytes`. Returns the next row.
-inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const Series& series, int64_t start,
+inline int64_t write_rows(Output& out, std::vector<Column>& columns, const Series& series, int64_t start,
                           int64_t stop, size_t most_bytes) {
     TimeWriter times;
     int64_t row = start, next = std::lower_bound(series.starts, series.starts + series.count, start) - series.starts;

@@ -50,6 +50,15 @@ def test_float_format_matches_go(values: list[float]) -> None:
     assert encode_rows((column,), None, None).decode() == ",".join(f"[{format_float(value)}]" for value in values)
 
 
+def test_short_decimals_and_their_neighbours_match_go() -> None:
+    rng = np.random.default_rng(56)
+    whole = rng.integers(-(10**16), 10**16, 5000) // 10 ** rng.integers(0, 16, 5000)
+    short = whole / 10.0 ** rng.integers(0, 6, 5000)
+    values = np.concatenate([short, np.nextafter(short, np.inf), np.nextafter(short, -np.inf)])
+    wanted = ",".join(f"[{format_float(value)}]" for value in values.tolist())
+    assert encode_rows((Column(FieldType.FLOAT, values),), None, None).decode() == wanted
+
+
 @given(st.lists(st.one_of(_TEXTS, st.none()), max_size=8))
 @example(["<&>", "\u2028\u2029", '"\\', "\x08\x0c\x1f\x7f", "é\U0001f600", None, ""])
 def test_string_escapes_match_go(texts: list[str | None]) -> None:
@@ -106,7 +115,8 @@ def _blocks(draw: st.DrawFn) -> SeriesBlock:
         dictionary_column(pa.array(["a", "b<"], pa.string()), np.array(codes, dtype=np.int32)),
     )
     starts = np.cumsum([0, *lengths[:-1]])
-    return SeriesBlock(groups, numbers, starts, dimensions, ("time", "f", "b", "s"), data)
+    width = draw(st.sampled_from([3, 4]))
+    return SeriesBlock(groups, numbers, starts, dimensions, ("time", 'f"', "b", "s")[:width], data[:width])
 
 
 @given(_blocks(), st.sampled_from([None, 1, 1000, 60_000_000_000]))
