@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 from weakref import WeakValueDictionary
 
 _Key = TypeVar("_Key", bound=Hashable)
@@ -24,7 +24,7 @@ class MemoLimit:
     def __init__(self, max_bytes: int = _DEFAULT_BYTES) -> None:
         self.max_bytes = max_bytes
         self.size_bytes = 0
-        self.memos: WeakValueDictionary[int, Memo[Hashable, object]] = WeakValueDictionary()
+        self.memos: WeakValueDictionary[int, LimitedDict[Any, Any]] = WeakValueDictionary()
 
     def add(self, size_bytes: int) -> None:
         """Charge a new cache entry to the shared memory budget, first clearing all caches if it would not fit."""
@@ -43,7 +43,20 @@ class MemoLimit:
 SERIES_MEMOS = MemoLimit()
 
 
-class Memo(dict[_Key, _Value]):
+class LimitedDict(dict[_Key, _Value]):
+    """A thread-safe cache that is cleared when a shared limit is reached. Lookups cost as little as in any ``dict``."""
+
+    def __init__(self, limit: MemoLimit) -> None:
+        self._limit = limit
+        limit.memos[id(self)] = self
+
+    def put(self, key: _Key, value: _Value, size_bytes: int) -> None:
+        """Add an entry, given the size of its key and value without object headers."""
+        self._limit.add(_ENTRY_BYTES + size_bytes)
+        self[key] = value
+
+
+class Memo(LimitedDict[_Key, _Value]):
     """A thread-safe cache in which ``memo[key]`` returns ``compute(key)``. Exceptions are not cached.
 
     Clients control the length of names, so a limit on the number of entries would not bound memory usage. ``size_of``
@@ -55,8 +68,7 @@ class Memo(dict[_Key, _Value]):
     ) -> None:
         self._compute = compute
         self._size_of = size_of
-        self._limit = limit
-        limit.memos[id(self)] = self  # type: ignore[assignment]
+        super().__init__(limit)
 
     def __missing__(self, key: _Key) -> _Value:
         value = self._compute(key)
@@ -77,8 +89,7 @@ class BoundedCache(Generic[_Key, _Value]):
     def get(self, key: _Key) -> _Value | None:
         """Return the cached value for a key and mark it as recently used, or return None on a miss."""
         with self._lock:
-            entry = self._entries.get(key)
-            if entry is None:
+            if (entry := self._entries.get(key)) is None:
                 return None
             self._entries.move_to_end(key)
             return entry[0]

@@ -118,6 +118,8 @@ class SeriesSet(msgspec.Struct, frozen=True):
     numbers: Int64s
     tags: Mapping[str, TagColumn]
     of_many: tuple[list[str], Int32s] | None = None
+    groupings: dict[tuple[str, ...], Any] | None = None
+    """If many queries share the set, the place where they keep its GROUP BY groups by tag keys."""
 
     def __len__(self) -> int:
         return len(self.numbers)

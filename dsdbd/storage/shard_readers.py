@@ -34,10 +34,16 @@ class ShardReaders:
         self._sets: list[ShardSet] | None = None
         """The readers, once the series of all shards are in the index."""
 
+    def version(self) -> list[tuple[int, ...]] | None:
+        """Return a token that changes with the rows, or None if a shard is cold or the store has a corrupt file."""
+        if self._sets is None or self._store.quarantine.unrepaired:
+            return None
+        return list(map(ShardSet.changes, self._sets))
+
     def open(self) -> list[StoredReader]:
         """Return new readers that together cover the shards. Raises OSError or WouldBlock."""
         if self._sets is not None:
-            return [one.renewed() for one in self._sets]
+            return list(map(ShardSet.renewed, self._sets))
         store, shared = self._store, SharedParts()
         indexed, cold = [], []
         # If the index has room for only some small shards, prefer the newest.

@@ -53,6 +53,8 @@ class SeriesColumns:
         self.table_of = GrowingArray(np.int32)
         self.row_of = GrowingArray(np.int32)
         self.verbatim: dict[int, bytes] = {}
+        self.version = 0
+        """Increases after new series have become visible to readers."""
 
     def __len__(self) -> int:
         return self.row_of.count
@@ -92,6 +94,7 @@ class SeriesColumns:
         self.table_of.extend(np.full(count, table_id, dtype=np.int32))
         self.row_of.extend(rows)
         table.numbers.extend(np.arange(first, first + count, dtype=np.int32))
+        self.version += 1
         return np.arange(first, first + count, dtype=np.int64)
 
     def append_one(self, table_id: int, codes: Sequence[int], key: bytes) -> int:
@@ -107,6 +110,7 @@ class SeriesColumns:
         self.table_of.append(table_id)
         self.row_of.append(row)
         table.numbers.append(number)
+        self.version += 1
         return number
 
     def names(self) -> list[str]:

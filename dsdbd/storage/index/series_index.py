@@ -17,6 +17,7 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.digest import UInt64s, series_hashes
+from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import AllOf, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
@@ -30,6 +31,10 @@ from dsdbd.storage.index.select import select_rows
 
 Numbers = Int64s
 
+_SELECTIONS = MemoLimit(6 << 20)
+_MAX_CACHED_SERIES = 256
+_SELECTION_BYTES, _BYTES_PER_NAME = 1_500, 100
+"""The memory used by a cached selection with its groups, and additionally for each series and tag key."""
 _EMPTY_BYTES = 2_500
 """Memory used by an empty index."""
 _MAX_SERIES_FOR_SCALAR_PATH = 16
@@ -60,6 +65,7 @@ class SeriesIndex:
         self._cache: dict[bytes, int] = {}
         self._key_caches = key_caches or KeyCaches()
         self._hashes: UInt64s = np.empty(0, dtype=np.uint64)
+        self._selections: tuple[int, LimitedDict[tuple[str, TagPredicate], SeriesSet] | None] = 0, None
         self._adding = threading.RLock()
         self.keys = Keys(self._columns)
         self.series: Sequence[Series] = ParsedSeries(self.keys)
@@ -278,6 +284,26 @@ class SeriesIndex:
     def subset(self, measurement: str, numbers: Numbers) -> SeriesSet:
         """Return a ``SeriesSet`` of the given series IDs, whose tag columns are materialized lazily."""
         return SeriesSet(measurement, self.keys, numbers, Tags(self._columns, numbers))
+
+    def selection(
+        self, measurement: str, predicate: TagPredicate, select: Callable[[TagPredicate], Numbers]
+    ) -> SeriesSet:
+        """Return the series that match a predicate. Callers share the result, and must not modify it.
+
+        The panels of a dashboard repeat their predicates, so ``select`` is called for a small result only once until
+        the index grows.
+        """
+        version, known = self._selections
+        if version != self._columns.version or known is None:
+            self._selections = self._columns.version, (known := LimitedDict(_SELECTIONS))
+        if (found := known.get((measurement, predicate))) is not None:
+            return found
+        if len(numbers := select(predicate)) > _MAX_CACHED_SERIES:
+            return self.subset(measurement, numbers)
+        found = SeriesSet(measurement, self.keys, numbers, Tags(self._columns, numbers), None, {})
+        size_bytes = _SELECTION_BYTES + _BYTES_PER_NAME * (len(numbers) + len(self._columns.dictionaries))
+        known.put((measurement, predicate), found, size_bytes + 2 * len(repr(predicate)))
+        return found
 
     def tag_keys(self, numbers: Numbers) -> set[str]:
         """Return the union of the tag keys of the given series."""

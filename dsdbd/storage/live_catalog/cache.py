@@ -15,6 +15,7 @@ from dsdbd.storage.inventory.live import LiveInventory
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.live_catalog.contents import MeasurementContents
 from dsdbd.storage.nonblocking import check_may_read
+from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.shard.schema import ShardSchema
 
 _SHARD_BYTES, _NAME_BYTES = 500, 80
@@ -55,17 +56,15 @@ class LiveCatalogs:
         self._inventories: OrderedDict[tuple[int, ...], LiveInventory] = OrderedDict()
         self._size_bytes = 0
 
-    def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
+    def current(self, reader: ShardSet) -> LiveCatalog:
         """Return the up-to-date metadata for SHOW statements over shards that share a series catalog.
 
         Raises OSError, Overloaded or WouldBlock.
         """
-        for shard in shards:
-            if shard.changes.reported != shard.state.changes:
-                shard.changes.report()
+        key, shards = reader.report_changes(), reader.schemas
         series_catalog = shards[0].state.catalog
         # Read the schema version before the contents, so that a concurrent change invalidates the contents.
-        key, version = tuple([shard.id for shard in shards]), series_catalog.schema_version
+        version = series_catalog.schema_version
         with self._lock:
             previous = self._catalogs.get(key)
             if previous is not None and previous.version >= version:

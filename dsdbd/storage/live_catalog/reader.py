@@ -42,7 +42,7 @@ class CatalogReader:
     def __init__(self, shards: ShardSet, catalogs: LiveCatalogs) -> None:
         self._shards = shards
         self._catalogs = catalogs
-        self._schemas = [span.schema for span in shards.spans]
+        self._schemas = shards.schemas
         self._series_catalog = self._schemas[0].state.catalog
         self._current: LiveCatalog | None = None
 
@@ -50,7 +50,7 @@ class CatalogReader:
     def _catalog(self) -> LiveCatalog:
         # Not a cached_property, whose lock in Python 3.11 would make the event loop wait for other readers.
         if self._current is None:
-            self._current = self._catalogs.current(self._schemas)
+            self._current = self._catalogs.current(self._shards)
         return self._current
 
     def between(self, min_ns: int, max_ns: int) -> CatalogReader | None:

@@ -57,8 +57,8 @@ class Head:
         self._numbers = numbers
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
         """For each measurement, a table with a copy of its values from ``values``, and the position copied up to."""
-        self._backlogs: dict[str, tuple[int, Extent | None]] = {}
-        """For each measurement, the position in ``values`` that ``backlog`` has reached, and its result."""
+        self._backlogs: dict[str, tuple[int, Extent | None, bytes]] = {}
+        """For each measurement, the position in ``values`` that ``backlog`` has reached, and what it has found."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
         """Append points to their measurement's own in-memory table; see ``HeadTable.add``."""
@@ -92,30 +92,27 @@ class Head:
         if known is not None and known[0] == total:
             return known[1]
         copied = self._copies.get(measurement, (None, 0))[1]
-        checked, extent = known or (copied, None)
+        checked, extent, values = known or (copied, None, b"")
         if checked == total:
+            self._backlogs[measurement] = total, extent, values
             return extent
         found = None
         if IS_COMPILED and total - copied <= _MAX_BACKLOG_VALUES:
-            found = compiled_scan.extent(self.values.newest(checked), self._numbers.of(measurement), series.mask())
+            found = compiled_scan.backlog_of(self.values.newest(checked), self._numbers.of(measurement), series.mask())
         if found is None:
             self._copy(measurement, series)
             return None
-        rows, low, high = found
+        rows, low, high, new = found
         if extent is not None:
             extent = Extent(rows + extent.rows, min(low, extent.min_ns), max(high, extent.max_ns))
         elif rows:
             extent = Extent(rows, low, high)
-        self._backlogs[measurement] = total, extent
+        self._backlogs[measurement] = total, extent, values + new
         return extent
 
-    def uncopied(self, measurement: str) -> list[ValueTable]:
-        """Return the newest values of the shard's shared in-memory store, which this measurement's table lacks.
-
-        These are the values of all measurements that were written since the measurement's values were last copied to
-        its table.
-        """
-        return self.values.newest(self._copies.get(measurement, (None, 0))[1])
+    def uncopied(self, measurement: str) -> bytes:
+        """Return the values that the last call of ``backlog`` has described, for the compiled scan."""
+        return self._backlogs[measurement][2] if measurement in self._backlogs else b""
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:
         """Return a measurement's in-memory tables without first copying new values from the shard's shared store.

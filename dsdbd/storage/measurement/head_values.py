@@ -21,12 +21,6 @@ This keeps both the amount of copying and the number of tables low.
 """
 _MAX_LINEAR_SEARCH_VALUES = 16_384
 """The maximum number of unsorted in-memory values that a query searches linearly. More are sorted first."""
-_MAX_CONCATENATED_VALUES, _MAX_SMALL_PARTS = 2_048, 8
-"""Limits for combining the newest small tables of written values when a query reads them.
-
-The first is the maximum number of values to concatenate. The second is the number of small tables that are tolerated
-before they are concatenated.
-"""
 _MAX_RESORTED_PART_VALUES = 262_144
 """The maximum number of already sorted in-memory values that are sorted again together with new values.
 
@@ -121,21 +115,16 @@ class HeadValues:
                 if positions:
                     at = np.concatenate(positions)
                     found.append(one.values.take(at[at >= position - one.first]))
-        for _, part in self._from(max(position, self._sorted_rows)):
-            found.append(part.take(np.isin(part.fields, fields)))
+        if parts := [part for _, part in self._from(max(position, self._sorted_rows))]:
+            unsorted = concat_values(parts)
+            found.append(unsorted.take(np.isin(unsorted.fields, fields)))
         values = concat_values(found)
         return values.take(np.argsort(values.column, kind="stable"))
 
     def newest(self, position: int) -> list[ValueTable]:
-        """Return the values of all measurements that arrived at index ``position`` or later, as a few tables."""
-        parts, start, count = self._newer[0], len(self._newer[0]), 0
-        while start and count + len(parts[start - 1].column) <= _MAX_CONCATENATED_VALUES:
-            start -= 1
-            count += len(parts[start].column)
-        if len(parts) - start > _MAX_SMALL_PARTS:
-            parts[start:] = [concat_values(parts[start:])]
+        """Return the values of all measurements that arrived at index ``position`` or later."""
         found, first = [], self._rows
-        for part in reversed(parts):
+        for part in reversed(self._newer[0]):
             size = len(part.column)
             first -= size
             found.append(part if first >= position else part.slice(position - first, size))

@@ -16,6 +16,7 @@ from dsdbd.model.field_type import FieldType, type_conflict
 from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.index.series_index import SeriesIndex
+from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.path_names import escape_name
@@ -76,7 +77,6 @@ class Measurement(msgspec.Struct):
     digest: CachedDigest | None = None
     _live: weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]] | None = None
     _sums: weakref.WeakKeyDictionary[Block, BlockSums] | None = None
-    _lookups: weakref.WeakKeyDictionary[Block, RunLookup] | None = None
 
     @property
     def directory(self) -> Path:
@@ -149,17 +149,15 @@ class Measurement(msgspec.Struct):
         ranks[order] = np.arange(len(order), dtype=np.int64)
         return order, ranks
 
-    def sources(self, in_memory: Sequence[Block]) -> list[ScanSource]:
+    def sources(self, in_memory: Sequence[MemoryBlock]) -> list[ScanSource]:
         """Return the measurement's segments and ``in_memory`` blocks as inputs for a scan, oldest first.
 
         The series of the segments must already be indexed.
         """
-        return [self._source(block) for block in (*self.segments, *in_memory)]
-
-    def _source(self, block: Block) -> ScanSource:
-        if self._lookups is None:
-            self._lookups = weakref.WeakKeyDictionary()
-        lookup = self._lookups.get(block)
-        if lookup is None:
-            lookup = self._lookups[block] = RunLookup(block.runs())
-        return ScanSource(block, lookup)
+        found = []
+        blocks: list[Segment | MemoryBlock] = [*self.segments, *in_memory]
+        for block in blocks:
+            if block.lookup is None:
+                block.lookup = RunLookup(block.runs())
+            found.append(ScanSource(block, block.lookup))
+        return found

@@ -12,6 +12,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Decoded, Runs
 from dsdbd.storage.blocks.row_ranges import expand, gather, gather_column
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_fields, fold_for_storage, series_starts, sort_rows
+from dsdbd.storage.scan.run_selection import RunLookup
 
 _RUN_BYTES = 40
 _ROW_BYTES = 16
@@ -23,12 +24,24 @@ class MemoryBlock:
     ``time_ns``, ``version`` and ``columns`` hold the row data, and ``size_bytes`` is their total memory usage.
     """
 
-    __slots__ = ("__weakref__", "_runs", "columns", "fields", "rows", "size_bytes", "time_ns", "unique", "version")
+    __slots__ = (
+        "__weakref__",
+        "_runs",
+        "columns",
+        "fields",
+        "lookup",
+        "rows",
+        "size_bytes",
+        "time_ns",
+        "unique",
+        "version",
+    )
 
     is_in_memory = True
 
     def __init__(self, runs: Runs, time_ns: Int64s, version: Int64s, columns: Mapping[str, Column]) -> None:
         self._runs = runs
+        self.lookup: RunLookup | None = None
         self.time_ns = time_ns
         self.version = version
         self.columns = columns

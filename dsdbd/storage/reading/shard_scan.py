@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from functools import partial
 
+import msgspec
 from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
@@ -15,7 +16,6 @@ from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
-from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
 from dsdbd.storage.measurement.measurement import Measurement
@@ -47,7 +47,7 @@ _SERIES_PER_VALUE = 2
 """The number of series that can be tested against a predicate for the cost of reading one value."""
 
 
-class _PinnedRows(NamedTuple):
+class _PinnedRows(msgspec.Struct):
     """The rows that a scan will read from one shard. Its segments are pinned, so that they are not deleted.
 
     Attributes:
@@ -64,7 +64,7 @@ class _PinnedRows(NamedTuple):
     sources: list[ScanSource]
     loose: list[Rows]
     tombstones: MeasurementTombstones
-    values: list[ValueTable]
+    values: list[bytes]
     shared_blocks: Sequence[MemoryBlock]
 
 
@@ -152,8 +152,9 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
     while not state.dropped:
         tombstones = state.tombstones.of(name)
         shared, loose = _shared_rows(state, request) if state.shared else ((), [])
-        blocks = sorted_blocks(loose) if loose and _is_worth_sorting(state, request, len(shared), loose) else []
-        loose = [] if blocks else loose
+        blocks: Sequence[MemoryBlock] = ()
+        if loose and _is_worth_sorting(state, request, len(shared), loose) and (blocks := sorted_blocks(loose)):
+            loose = []
         with locked(state.lock):
             measurement = state.find(name)
             if measurement is None:
@@ -165,17 +166,22 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
             join_small = among_many and not tombstones
             tables, values = _in_memory(state, measurement, request, loose, join_small, with_backlog)
             # Rows that arrived after the first sort started were not acknowledged before the scan, so skip them.
-            unsorted = [] if is_sorted else [table for table in tables if table.has_new_rows]
-            if numbered and not unsorted:
+            in_memory: list[MemoryBlock] = []
+            is_ready = numbered
+            for table in tables:
+                in_memory += table.snapshot()
+                is_ready = is_ready and (is_sorted or not table.has_new_rows)
+            if is_ready:
                 known = measurement.types
                 types = {key: known[key] for key in request.fields if key in known}
-                sources = measurement.sources([block for table in tables for block in table.snapshot()])
+                sources = measurement.sources(in_memory)
                 if blocks:
                     sources[:0] = [ScanSource(block, RunLookup(block.runs())) for block in blocks]
                 if not (sources or loose or values) or (not types and request.only_with_values):
                     return None
                 segments = list(measurement.segments)
-                state.pin(segments)
+                if segments:
+                    state.pin(segments)
                 return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones, values, blocks)
         if not numbered:
             check_may_read()
@@ -219,18 +225,18 @@ def _in_memory(
     loose: list[Rows],
     join_small: bool,
     with_backlog: bool,
-) -> tuple[list[HeadTable], list[ValueTable]]:
-    """Collect a measurement's unflushed rows for a scan.
+) -> tuple[list[HeadTable], list[bytes]]:
+    """Collect a measurement's unflushed rows for a scan, after ``ShardState.find`` and under the same lock.
 
     Return the in-memory tables to read as sorted blocks, and the new values that are still in the store that all small
     measurements share. All other in-memory rows are appended to ``loose``, to be sorted later.
     """
     name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
     tables: list[HeadTable] = []
-    values: list[ValueTable] = []
+    values: list[bytes] = []
     for head in state.heads():
-        if with_backlog and head.backlog(name, measurement.series) is not None:
-            values += head.uncopied(name)
+        if with_backlog and (backlog := head.uncopied(name)):
+            values.append(backlog)
         for table in head.existing_tables(name) if with_backlog else head.tables(name, measurement.series):
             if table.min_ns > max_ns or table.max_ns < min_ns:
                 continue
@@ -250,19 +256,19 @@ def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) 
         return []
     first = pinned[0]
     chosen = SelectedSeries(first.measurement.index, request)
-    sources, loose, values, types = [], [], [], dict(first.types)
+    sources, loose, values, types = first.sources, first.loose, first.values, first.types
     for one in pinned:
-        if one.types != types and any(types.setdefault(key, kind) is not kind for key, kind in one.types.items()):
-            return None
         if one.tombstones and chosen.is_affected(one.tombstones):
             return None
-        sources += one.sources
-        loose += one.loose
-        values += one.values
-    find = first.state.catalog.fields.find
-    fields = [find(request.measurement, key, kind) for key, kind in types.items()] if values else []
-    settings = first.state.settings
-    return chosen.scan_small(sources, types, settings, loose, values, fields)
+        if one is not first:  # The general scan pins the rows again, so the first shard's lists may be extended.
+            if one.types != types and any(types.setdefault(key, kind) is not kind for key, kind in one.types.items()):
+                return None
+            sources += one.sources
+            loose += one.loose
+            values += one.values
+    state = first.state
+    fields = list(map(partial(state.catalog.fields.find, request.measurement), types, types.values())) if values else []
+    return chosen.scan_small(sources, types, state.settings, loose, values, fields)
 
 
 def _general_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[ScanChunk]:
@@ -299,8 +305,8 @@ class SelectedSeries:
     def __init__(self, index: SeriesIndex, request: ScanRequest) -> None:
         self._index = index
         self._request = request
-        self._numbers = self._select(request.predicate)
-        self._series = index.subset(request.measurement, self._numbers)
+        self._series = index.selection(request.measurement, request.predicate, self._select)
+        self._numbers = self._series.numbers
 
     def deletions(self, tombstones: MeasurementTombstones) -> tuple[DeletionMask, ...]:
         """Return the deletion masks that the tombstones produce for the selected series and time range."""
@@ -325,7 +331,7 @@ class SelectedSeries:
         types: dict[str, FieldType],
         settings: StoreSettings,
         loose: list[Rows],
-        values: list[ValueTable],
+        values: list[bytes],
         fields: list[int],
     ) -> list[ScanChunk] | None:
         """Read the rows with the compiled scan, or return None if it cannot be used. Tombstones are not applied."""

@@ -24,8 +24,10 @@ from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_sh
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
+from dsdbd.storage.shard.schema import ShardSchema
 
-_SHARD_ID = attrgetter("shard_id")
+_SHARD_ID, _STATE, _START, _END = map(attrgetter, ("shard_id", "state", "start_ns", "end_ns"))
+_CHANGES = attrgetter("changes")
 _MIN_SHARDS_TO_CACHE = 12
 """The minimum number of shards that a query must read before small measurements are served from caches.
 
@@ -36,6 +38,22 @@ _MIN_MEASUREMENTS_TO_JOIN = 16
 """Minimum number of requested measurements that justifies loading the values of all small measurements."""
 
 
+class _Known:
+    """The facts about a set of shards that its successive queries share. ``ids`` starts with the catalog ID."""
+
+    def __init__(self, spans: Sequence[ShardSpan]) -> None:
+        self.states = list(map(_STATE, spans))
+        self.ids = (self.states[0].catalog.id, *map(_SHARD_ID, spans)) if spans else ()
+        self.last_visible_ns = spans[0].last_visible_ns if spans else None
+        self.last_start_ns = max(map(_START, spans), default=MIN_NS)
+        self.first_end_ns = min(map(_END, spans), default=MAX_NS)
+        self.is_loaded = False
+        self.schemas = list(map(attrgetter("schema"), spans))
+        self.schema_ids: tuple[int, ...] = ()
+        self.reported: tuple[int, ...] = ()
+        self.last_summary: tuple[object, MeasurementSummary] | None = None
+
+
 class ShardSet:
     """Reads a set of shards that share a series catalog. Every method may raise OSError.
 
@@ -43,22 +61,18 @@ class ShardSet:
     shards.
     """
 
-    def __init__(
-        self, spans: Sequence[ShardSpan], cache: MeasurementCache | None = None, ids: tuple[int, ...] = ()
-    ) -> None:
-        """Create a set of shards that share a catalog and ``last_visible_ns``. Use ``group`` if these may differ.
+    _found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
+    _found_mark = 0
+    """The ``change_mark`` from before ``_found`` was looked up."""
+    _is_complete = _is_joining = False
 
-        ``ids`` holds the catalog ID followed by the shard IDs, and is computed if omitted.
-        """
+    def __init__(
+        self, spans: Sequence[ShardSpan], cache: MeasurementCache | None = None, known: _Known | None = None
+    ) -> None:
+        """Create a set of shards that share a catalog and ``last_visible_ns``. Use ``group`` if these may differ."""
         self.spans = spans
-        self._last_visible_ns = spans[0].last_visible_ns if spans else None
         self._cache = cache
-        self._ids = ids or ((spans[0].state.catalog.id, *map(_SHARD_ID, spans)) if spans else ())
-        self._found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
-        self._found_mark = 0
-        """The ``change_mark`` from before ``_found`` was looked up."""
-        self._is_complete = False
-        self._is_joining = False
+        self._known = known or _Known(spans)
 
     @staticmethod
     def group(spans: Iterable[ShardSpan], cache: MeasurementCache) -> list[ShardSet]:
@@ -72,7 +86,7 @@ class ShardSet:
 
     def renewed(self) -> ShardSet:
         """Return a new ``ShardSet`` over the same shards, without the state cached for the previous query."""
-        return ShardSet(self.spans, self._cache, self._ids)
+        return ShardSet(self.spans, self._cache, self._known)
 
     def by_shard(self) -> list[ShardSet]:
         """Return a reader for each shard."""
@@ -80,10 +94,7 @@ class ShardSet:
 
     def between(self, min_ns: int, max_ns: int) -> ShardSet | None:
         """Return the subset of shards that overlap an inclusive time range, or None if there are none."""
-        for span in self.spans:
-            if span.start_ns > max_ns or span.end_ns <= min_ns:
-                break
-        else:
+        if self._known.last_start_ns <= max_ns and self._known.first_end_ns > min_ns:
             return self
         inside = [span for span in self.spans if span.start_ns <= max_ns and span.end_ns > min_ns]
         return ShardSet(inside, self._cache) if inside else None
@@ -129,14 +140,30 @@ class ShardSet:
 
     def changes(self) -> tuple[int, ...]:
         """Return a token that changes whenever the rows of any shard change."""
-        return (*self._ids[:1], *[span.state.changes for span in self.spans])
+        return (*self._known.ids[:1], *map(_CHANGES, self._known.states))
+
+    @property
+    def schemas(self) -> list[ShardSchema]:
+        """The schema of each shard."""
+        return self._known.schemas
+
+    def report_changes(self) -> tuple[int, ...]:
+        """Report new and removed series and fields to the catalog, and return the IDs of the shards' schemas."""
+        known = self._known
+        if (changes := self.changes()) != known.reported:
+            for schema in known.schemas:
+                if schema.changes.reported != schema.state.changes:
+                    schema.changes.report()
+            known.schema_ids = known.schema_ids or tuple([schema.id for schema in known.schemas])
+            known.reported = changes
+        return known.schema_ids
 
     def measurements(self) -> list[str]:
         """Return the sorted names of the measurements that have points. Callers must not modify the list."""
         if self._cache is None:
             return self._measurements()
         # Read the counters before the names, so that a concurrent change invalidates the cached list.
-        return self._cache.names(self._ids, self.changes(), self._measurements)
+        return self._cache.names(self._known.ids, self.changes(), self._measurements)
 
     def _measurements(self) -> list[str]:
         names: set[str] = set()
@@ -150,7 +177,11 @@ class ShardSet:
         The summary is empty if the measurement is unknown.
         """
         if len(self.spans) < _MIN_SHARDS_TO_CACHE and self._found is None:
-            return self._summary(measurement, (), self.spans)
+            # A query asks again before its scan.
+            key, last = (measurement, self.changes()), self._known.last_summary
+            if last is None or last[0] != key:
+                last = self._known.last_summary = key, self._summary(measurement, (), self.spans)
+            return last[1]
         tables, spans = self._parts(measurement)
         entry = self._entry(measurement) if len(spans) >= _MIN_SHARDS_TO_CACHE else None
         if entry is None:
@@ -260,7 +291,7 @@ class ShardSet:
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
         """Yield the requested rows in batches, one row per series and timestamp (see ``shard_scan.scan_shards``)."""
-        request = until(request, self._last_visible_ns)
+        request = until(request, self._known.last_visible_ns)
         within = self.between(request.min_ns, request.max_ns)
         if within is None or request.min_ns > request.max_ns:
             return
@@ -268,14 +299,18 @@ class ShardSet:
             changed = within.summary(request.measurement).changed
             for batch in within._scan(changed_types.with_all_keys(request, changed)):
                 yield from changed_types.of_one_type(batch, changed)
+        elif len(within.spans) < _MIN_SHARDS_TO_CACHE:
+            yield from scan_shards(within._known.states, request)
         else:
             yield from within._scan(request)
 
     def _load(self) -> None:
-        for span in self.spans:
-            if not span.state.loaded:
-                check_may_read()
-                span.state.load()
+        if not self._known.is_loaded:
+            for state in self._known.states:
+                if not state.loaded:
+                    check_may_read()
+                    state.load()
+            self._known.is_loaded = True
 
     def may_have_summaries(self, measurements: Iterable[str]) -> bool:
         """Return True if any shard that shares this set's catalog has downsampling summaries, in any measurement."""
@@ -310,7 +345,7 @@ class ShardSet:
         if request.edge is not None and request.edge.newest and len(self.spans) >= _MIN_SHARDS_TO_CACHE:
             yield from self._scan_newest(request, request.edge.count)
         else:
-            yield from scan_shards([span.state for span in self.spans], request)
+            yield from scan_shards(self._known.states, request)
 
     def _scan_newest(self, request: ScanRequest, count: int) -> Iterator[ScanChunk]:
         """Scan shards from newest to oldest until every requested series has at least ``count`` rows."""
@@ -345,7 +380,7 @@ class ShardSet:
 
         Return the rows, and for each measurement the shards that the caller must still scan separately.
         """
-        request = until(request, self._last_visible_ns)
+        request = until(request, self._known.last_visible_ns)
         within = self.between(request.min_ns, request.max_ns)
         if within is None or request.min_ns > request.max_ns:
             return [], {}
@@ -377,7 +412,7 @@ class ShardSet:
         if self._found is not None and changed > self._found_mark:
             # This query's multi-shard tables predate a write, so they must not fill an entry that later queries use.
             return None
-        return self._cache.entry(measurement, self._ids, changed)
+        return self._cache.entry(measurement, self._known.ids, changed)
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
         """Load all rows of a measurement into its cache entry if it is small and no field has several types."""

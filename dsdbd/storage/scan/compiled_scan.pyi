@@ -13,7 +13,7 @@ def read(
     numbers: Int64s,
     sources: list[ScanSource],
     loose: list[Rows],
-    values: list[ValueTable],
+    values: list[bytes],
     fields: list[int],
     max_values: int,
 ) -> tuple[Int32s, Int64s, Int64s, dict[str, Column]] | tuple[()] | None:
@@ -26,5 +26,10 @@ def read(
     Raises CorruptBlock, OSError and WouldBlock.
     """
 
-def extent(tables: list[ValueTable], fields: Sequence[int], known_series: Bools) -> tuple[int, int, int] | None:
-    """Return the count and time range of the given fields' values, or None if any is in an unknown series."""
+def backlog_of(
+    tables: list[ValueTable], fields: Sequence[int], known_series: Bools
+) -> tuple[int, int, int, bytes] | None:
+    """Return the count and time range of the given fields' values, and the values in the form that ``read`` takes.
+
+    Returns None if a value belongs to an unknown series.
+    """

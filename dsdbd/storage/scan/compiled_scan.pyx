@@ -65,6 +65,13 @@ class _Declined(Exception):
     """Raised when the fast path does not apply and the caller must fall back to the general scan."""
 
 
+cdef struct Written:
+    # One value of a measurement's backlog.
+    int64_t column
+    int64_t time
+    int64_t word
+
+
 cdef struct Span:
     # The decoded rows of one column from ``start`` to ``stop``.
     int64_t start
@@ -146,20 +153,18 @@ cdef class SmallScan:
                         word = values[row] if self.widths[field] == 1 else (<int64_t*> values)[row]
                         self.add_value(position, times[row], word, field)
 
-    cdef add_values(self, object table, list numbers):
-        cdef int64_t count = len(table.column), row, position, number
-        cdef int64_t* columns = integers(table.column, count)
-        cdef int64_t* times = integers(table.time_ns, count)
-        cdef int64_t* words = integers(table.words, count)
+    cdef add_values(self, bytes backlog, list numbers):
+        cdef const Written* values = <const Written*> <const char*> backlog
+        cdef int64_t count = len(backlog) // sizeof(Written), row, position, number
         cdef int64_t low = self.wanted[0], high = self.wanted[self.series - 1]
         cdef size_t field
         for field in range(self.widths.size()):
             number = <int64_t> numbers[field] << 32
             for row in range(count):
-                if <size_t> (columns[row] - number - low) <= <size_t> (high - low):
-                    position = find(self.wanted, self.series, columns[row] - number)
-                    if position >= 0 and self.min_ns <= times[row] <= self.max_ns:
-                        self.add_value(position, times[row], words[row], field)
+                if <size_t> (values[row].column - number - low) <= <size_t> (high - low):
+                    position = find(self.wanted, self.series, values[row].column - number)
+                    if position >= 0 and self.min_ns <= values[row].time <= self.max_ns:
+                        self.add_value(position, values[row].time, values[row].word, field)
 
     cdef inline add_value(self, int64_t position, int64_t time, int64_t word, size_t field):
         self.add_rows(1)
@@ -364,8 +369,8 @@ def read(object request, dict types, object numbers, list sources, list loose, l
     inside.sort()
     try:
         scan.wanted = integers(numbers, scan.series)
-        for table in values:
-            scan.add_values(table, fields)
+        for backlog in values:
+            scan.add_values(backlog, fields)
         for rows in loose:
             scan.add_loose(rows)
         for _, _, source in inside:
@@ -375,23 +380,27 @@ def read(object request, dict types, object numbers, list sources, list loose, l
         return None
 
 
-def extent(list tables, object fields, object known_series):
+def backlog_of(list tables, object fields, object known_series):
     cdef vector[int64_t] numbers = sorted(fields)
     cdef int64_t known = len(known_series), rows = 0, low = INT64_MAX, high = INT64_MIN, count, row, series
     cdef int64_t* columns
     cdef int64_t* times
+    cdef int64_t* words
     cdef uint8_t* marks
+    cdef vector[Written] found
     try:
         marks = <uint8_t*> address(known_series, known)
         for table in tables:
             count = len(table.column)
             columns, times = integers(table.column, count), integers(table.time_ns, count)
+            words = integers(table.words, count)
             for row in range(count):
                 if find(numbers.data(), numbers.size(), columns[row] >> 32) >= 0:
                     series = columns[row] & 0xFFFFFFFFU
                     if series >= known or not marks[series]:
                         return None
                     rows, low, high = rows + 1, min(low, times[row]), max(high, times[row])
+                    found.push_back(Written(columns[row], times[row], words[row]))
     except _Declined:
         return None
-    return rows, low, high
+    return rows, low, high, (<char*> found.data())[: rows * sizeof(Written)] if rows else b""

@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -69,6 +69,7 @@ class Segment:
         high: The last file number that the segment covers.
         tags: The tag keys that may occur in the segment's series.
         run_series: The series ID of each run, or None until the shard has indexed the result of ``read_tags``.
+        lookup: The ``RunLookup`` that scans share, or None before the first scan.
         pins: The number of readers that may still access the file. Guarded by the shard's lock.
         obsolete: Whether to delete the file once it is unpinned. Guarded by the shard's lock.
         modified_s: The file's modification time in Unix seconds.
@@ -82,6 +83,7 @@ class Segment:
         self.low = low
         self.high = high
         self.pins = 0
+        self.lookup: Any = None
         self.obsolete = False
         self._opened = False
         self.run_series: Int64s | None = None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from operator import attrgetter
 
 import numpy as np
 
@@ -27,6 +28,7 @@ from dsdbd.storage.shard.schema_changes import SchemaChanges
 from dsdbd.storage.shard.state import ShardState
 
 _Part = HeadTable | Segment | SharedRows | Extent
+_SIZE = attrgetter("rows", "min_ns", "max_ns")
 _ids = itertools.count(1)
 
 
@@ -234,9 +236,5 @@ def _masks(
 def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
     if not parts:
         return ()
-    rows, low, high = parts[0].rows, parts[0].min_ns, parts[0].max_ns
-    for one in parts[1:]:
-        rows += one.rows
-        low = min(low, one.min_ns)
-        high = max(high, one.max_ns)
-    return (Extent(rows, low, high),)
+    rows, lows, highs = zip(*map(_SIZE, parts), strict=True)
+    return (Extent(sum(rows), min(lows), max(highs)),)

@@ -7,7 +7,9 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
 from pathlib import Path
+from types import NoneType
 from typing import NamedTuple, TypeVar
 
 import numpy as np
@@ -40,6 +42,7 @@ from dsdbd.storage.shard.generations import FileRef, Generations, ShardContents
 from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
+_RUN_SERIES = attrgetter("run_series")
 _MAX_SMALL_MEASUREMENT_DENSE_VALUES = 4_096
 """The maximum number of values in a measurement's own in-memory table for it to be read as a small measurement.
 
@@ -382,11 +385,13 @@ class ShardState:
 
     def find(self, name: str) -> Measurement | None:
         """Return a measurement with its series registered, or None if the shard never had it. Requires ``lock``."""
-        entry = self.catalog.find(name)
-        if name not in self.made and (entry is None or not self._changed[entry.number_of_measurement]):
-            return None
-        found = self.measurement(name)
-        self.shared_rows_of(name)
+        if (found := self.made.get(name)) is None:
+            entry = self.catalog.find(name)
+            if entry is None or not self._changed[entry.number_of_measurement]:
+                return None
+            found = self.measurement(name)
+        if name not in self._shared_rows:
+            self.shared_rows_of(name)
         for head in self.heads():
             head.backlog(name, found.series)
         return found
@@ -608,7 +613,8 @@ class ShardState:
         with self.lock:
             for segment in segments:
                 segment.pins -= 1
-                self._unlink_unused(segment)
+                if segment.obsolete:
+                    self._unlink_unused(segment)
 
     def discard(self, segments: Iterable[Segment | SharedSegment]) -> None:
         """Delete the files of replaced segments, immediately or after their last reader. Requires ``lock``."""
@@ -672,7 +678,7 @@ class ShardState:
     def has_unnumbered_series(self, name: str) -> bool:
         """Return whether a measurement has segments whose series are not in the index yet."""
         measurement = self.made.get(name)
-        return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
+        return measurement is not None and NoneType in map(type, map(_RUN_SERIES, tuple(measurement.segments)))
 
     def number_series(self, name: str, *, is_required: bool = False) -> None:
         """Add the series of a measurement's unindexed segments to the index, reading each file's series list once.

@@ -13,7 +13,7 @@ from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, matches
 from dsdbd.model.samples import Samples
 from dsdbd.model.scan import Edge
 from dsdbd.storage import ShardKey, ShardSet, ShardSpan
-from dsdbd.storage.measurement import head, head_values
+from dsdbd.storage.measurement import head
 from dsdbd.storage.reading import shard_scan
 from dsdbd.storage.segment import columns
 from dsdbd.storage.shard import shared_flush
@@ -86,7 +86,6 @@ def test_kernel_equals_numpy_and_model(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(columns, "SPAN_GROUPS", 2)
     monkeypatch.setattr(shared_flush, "_MAX_COMPACTION_VALUES", [8, 10**6][seed % 2])
     monkeypatch.setattr(head, "_MAX_BACKLOG_VALUES", 400)
-    monkeypatch.setattr(head_values, "_MAX_SMALL_PARTS", 2)
     outcomes, read_small = Counter(), shard_scan._compiled_scan_batches
 
     def counted(pinned, request):
