@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -49,6 +50,7 @@ _KINDS: Final = str.maketrans(_DIGITS + "u", "0" * len(_DIGITS) + "s")
 
 All digits map to ``0``, for example, so that queries that differ only in a number share a cache entry.
 """
+_LAST: Final = itemgetter(-1)
 _FIRST_MARKER: Final = 9_100_000_000_000_000_001
 _MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})
@@ -73,9 +75,9 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> _Statements:
     if params:
         bound = _key_of_params(params)
         return parse_text(text, params) if bound is None else _parse_exact(text, params, bound)
-    parts = _PARAMETER.split(Lexer(text).text)
+    parts = _PARAMETER.split(text if text.isascii() and text.isprintable() else Lexer(text).text)
     values = parts[1::2]
-    shape = ("".join([value[-1] for value in values]).translate(_KINDS), *parts[::2])
+    shape = ("".join(map(_LAST, values)).translate(_KINDS), *parts[::2])
     binder = _cache.get(shape)
     if binder is not None:
         try:
@@ -180,6 +182,16 @@ def _binder(node: Any, slots: dict[object, int]) -> _Binder | None:
     children = list(node if isinstance(node, tuple) else msgspec.structs.astuple(node))
     binders = [(index, found) for index, child in enumerate(children) if (found := _binder(child, slots)) is not None]
     kind: Any = type(node)
+    if kind is ast.BinaryExpr and binders:
+        op, lhs, _ = children
+        left, right = map(dict(binders).get, (1, 2))
+        if left and right:
+            return lambda values: kind(op, left(values), right(values))
+        if right:
+            return lambda values: kind(op, lhs, right(values))
+    if len(children) == 1 and binders:
+        only = binders[0][1]
+        return (lambda values: (only(values),)) if kind is tuple else lambda values: kind(only(values))
 
     def bind(values: Sequence[str]) -> Any:
         bound = children.copy()
@@ -197,8 +209,7 @@ def _regex(value: str) -> ast.RegexLiteral:
 
 
 def _duration(value: str) -> ast.DurationLiteral:
-    unit = value.lstrip(_DIGITS)
-    return ast.DurationLiteral(_int64(int(value[: -len(unit)]) * UNIT_NS[unit]))
+    return ast.DurationLiteral(_int64(int(value.rstrip("mnsu")) * UNIT_NS[value.lstrip(_DIGITS)]))
 
 
 def _int64(number: int) -> int:

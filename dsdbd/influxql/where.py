@@ -330,6 +330,8 @@ def time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
     """Evaluate a time expression, such as a date or ``now() - 1h``. Raises RequestError."""
     if type(value) is DurationLiteral:
         return value.value_ns
+    if type(value) is IntegerLiteral:
+        return value.value
     if isinstance(value, StringLiteral) and looks_like_time(value.value):
         return _parse_time_string(value.value, zone)
     reduced = fold_constants(value, now_ns, zone)

@@ -69,6 +69,8 @@ class MathCall(msgspec.Struct, tag="math", array_like=True, frozen=True):
     args: list[Expr]
 
 
+_COMPARISONS: dict[str, type[TagEquals | TagMatches]] = {"=": TagEquals, "~": TagMatches}
+_COMPARISON_TYPES = (str, str, str, bool)
 _NO_LEAD_BUCKETS = frozenset({"cumulative_sum", "holt_winters", "holt_winters_with_fit"})
 
 Expr: TypeAlias = Lit | Pattern | Slot | FieldLeaf | TagLeaf | Op | MathCall
@@ -317,7 +319,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     @property
     def ranges(self) -> list[tuple[int, int]]:
         """The inclusive time ranges that the statement selects, in ascending order."""
-        return [(part.min_ns, part.max_ns) for part in self.parts] or [(self.min_ns, self.max_ns)]
+        return [(part.min_ns, part.max_ns) for part in self.parts] if self.parts else [(self.min_ns, self.max_ns)]
 
     def call_range(self, call: CallPlan) -> tuple[int, int]:
         """Return the inclusive time range that a function call reads.
@@ -381,6 +383,8 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
     def call_ranges(self, call: CallPlan) -> list[tuple[int, int]]:
         """Return the inclusive time ranges that a function call of the query reads, in ascending order."""
+        if not self.parts:
+            return [self.call_range(call)]
         place = self.calls.index(call)
         return [part.call_range(part.calls[place]) for part in self.by_time()]
 
@@ -435,9 +439,9 @@ def predicate_to_wire(predicate: TagPredicate) -> list[Any]:
 
 def predicate_from_wire(wire: list[Any]) -> TagPredicate:
     """Decode a tag predicate from nested lists. Raises CorruptData if it is invalid."""
+    if type(wire) is list and tuple(map(type, wire)) == _COMPARISON_TYPES and wire[0] in _COMPARISONS:
+        return _COMPARISONS[wire[0]](*wire[1:])
     match wire:
-        case ["=" | "~" as op, key, text, negated] if type(key) is type(text) is str and type(negated) is bool:
-            return TagEquals(key, text, negated) if op == "=" else TagMatches(key, text, negated)
         case ["and", *parts]:
             return AllOf(tuple(map(predicate_from_wire, parts)))
         case ["or", *parts]:

@@ -6,6 +6,8 @@ The caller supplies the current time.
 from __future__ import annotations
 
 import itertools
+from collections import Counter
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -17,7 +19,7 @@ from dsdbd.limits import MAX_RUNNING_QUERIES
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
 from dsdbd.query.cancel import StopReason
-from dsdbd.query_tracking.slow_queries import SlowQueries
+from dsdbd.query_tracking.slow_queries import SLOW_S, SlowQueries
 from dsdbd.system.process.query_job import Tenant
 from dsdbd.text.redaction import redact
 
@@ -68,7 +70,6 @@ class RunningQueries:
         """If the service has several processes, every query ID ends with the two digits of ``process``."""
         self._process = process
         self._queries: dict[int, RunningQuery] = {}
-        self._held = Holdings()
         self._last = 0
         self._finished = self._killed = self._timed_out = self._refused = 0
         self._duration_s = 0.0
@@ -95,10 +96,11 @@ class RunningQueries:
         """
         named = databases() if not database and databases is not None and reads_points else None
         tenant = Tenant(user[:_MAX_USER_CHARS] or address, named[0] if named else database)
-        if most and not self._held.admits(tenant, most, spare=most):
+        if most and len(self._queries) >= most and not self._admits(tenant, most, spare=most):
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
-        if reads_points and not self._held.admits(tenant, MAX_RUNNING_QUERIES, spare=MAX_RUNNING_QUERIES // 4):
+        is_full = len(self._queries) >= MAX_RUNNING_QUERIES
+        if is_full and reads_points and not self._admits(tenant, MAX_RUNNING_QUERIES, spare=MAX_RUNNING_QUERIES // 4):
             self._refused += 1
             raise Overloaded(
                 f"the query was rejected because {MAX_RUNNING_QUERIES} queries are running or waiting on this node "
@@ -107,17 +109,23 @@ class RunningQueries:
         self._last += 1
         qid = self._last * _ID_STEP + self._process if self._process else self._last
         query = RunningQuery(qid, text, database, now_s, stop, user, address, databases, tenant)
-        self._held.add(tenant, 1)
         self._queries[query.qid] = query
         return query
+
+    def _admits(self, tenant: Tenant, limit: int, spare: int) -> bool:
+        held = Holdings()
+        for holder, count in Counter(map(attrgetter("tenant"), self._queries.values())).items():
+            held.add(holder, count)
+        return held.admits(tenant, limit, spare)
 
     def end(self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False) -> None:
         """Unregister a query. ``is_broken_off`` indicates that the client did not receive the complete response."""
         if self._queries.pop(query.qid, None) is not None:
-            self._held.add(query.tenant, -1)
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
-            self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
+            if now_s - query.started_s > SLOW_S:
+                ended = _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done")
+                self.slow.add(query, ended, now_s, now_ns)
 
     def process_of(self, qid: int) -> int:
         """Return the number of the process that has issued a query ID, or 0 if the service has one process."""

@@ -64,7 +64,8 @@ class QueryTurns:
     def request(self, *, is_for_peer: bool = False) -> asyncio.Future[None] | None:
         """Return None if a query may start now, and otherwise a future to await, which may be cancelled."""
         loop = asyncio.get_running_loop()
-        if self._is_full() or self._for_clients or self._for_peers:
+        # Queries wait only during a turn.
+        if self._started and (self._is_full() or self._for_clients or self._for_peers):
             return (self._for_peers if is_for_peer else self._for_clients).add(current_job.get().tenant)
         if not self._started:
             loop.call_soon(self._end_turn)

@@ -9,6 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
@@ -18,8 +20,7 @@ from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_respons
 from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
-from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
-from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries, are_partitioned
+from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.read_origin import parse_origin
@@ -31,7 +32,7 @@ from dsdbd.meta.state import hosts, lookups
 from dsdbd.model.summary_fields import field_of_state
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-    from dsdbd.meta.state import RetentionPolicy
+    from dsdbd.meta.state import MetaState, RetentionPolicy
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.replication.repair.read_repair import ReadRepair
@@ -52,6 +53,15 @@ _BARRIER_TIMEOUT_S = 5.0
 
 class ScanInterrupted(ShardUnavailable):
     """Raised if a lazy scan fails. Its consumer may discard the rows and read them again without a lazy scan."""
+
+
+class LocalSchemas(msgspec.Struct, frozen=True):
+    """The schemas of the local shards in a time range. The choice of shards is valid in the metadata ``state``."""
+
+    schemas: dict[str, MeasurementSchema]
+    shards: FoundShards
+    times: tuple[int, int]
+    state: MetaState | None
 
 
 class ClusterReader:
@@ -181,17 +191,6 @@ class ClusterReader:
         pruned = self.pruned(request, None, times, options, wanted)
         return pruned or shards_between(self._node.metadata.state, request.database, request.policy, *times)
 
-    def pruned_lookup(
-        self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, use_of: Callable[[], SchemaUse | None]
-    ) -> PrunedLookup | None:
-        """Return the lookup that may replace a schema request to all shards, or None if there is none."""
-        policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
-        groups = lookups.groups_overlapping(policy, *times)
-        if not are_partitioned(groups) or not options.prunes or (use := use_of()) is None:
-            return None
-        lookup = PrunedLookup(use, request, policy, groups)
-        return lookup if lookup.may_suffice() else None
-
     async def schemas(
         self,
         request: ReadRequest,
@@ -201,29 +200,56 @@ class ClusterReader:
         wanted: WantedSeries | None = None,
     ) -> dict[str, MeasurementSchema]:
         """Return the merged responses to a schema request."""
-        if places is None and (found := await self.local_schemas(request, times, cancelled, wanted)) is not None:
-            return found
+        if places is None:
+            await self.confirm_shards(request, times, cancelled.options)
+            if (direct := await self.local_schemas(request, times, cancelled, wanted)) is not None:
+                return direct.schemas
         responses = await self.gather(request, None, times, cancelled, places, wanted)
         return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def local_schemas(
         self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation, wanted: WantedSeries | None = None
-    ) -> dict[str, MeasurementSchema] | None:
-        """Return the result of ``schemas`` if it needs no other node, and None otherwise."""
-        await self.confirm_shards(request, times, cancelled.options)
-        if self.rewrites.is_needed(request.database, cancelled.options):
+    ) -> LocalSchemas | None:
+        """Return the result of ``schemas`` if it needs no other node. Call ``confirm_shards`` first."""
+        if is_guarded := self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, None, times), cancelled)
-        places = self.pruned(request, None, times, cancelled.options, wanted)
+        state = self._node.metadata.state
+        places = None if wanted is None else self.pruned(request, None, times, cancelled.options, wanted)
         if (shards := self._all_local(request, times, cancelled, places)) is None:
             return None
-        read = partial(self._executor.schema, request, shards)
-        try:
-            found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
-        except Unavailable:
+        if (found := shards.cached_schema(request)) is None:
+            read = partial(self._executor.schema, request, shards)
+            try:
+                found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
+            except Unavailable:
+                return None
+            if self.rewrites.is_needed(request.database, cancelled.options):
+                await self.rewrites.wait(_scope(request, None, times), cancelled)
+        return LocalSchemas(found, shards, times, None if is_guarded else state)
+
+    async def gather_again(
+        self, known: LocalSchemas, plan: SelectPlan, cancelled: Cancellation, most_rows: int = 0
+    ) -> OwnerResponse | None:
+        """Run a plan on the shards whose schemas it was built from. Return None if the caller must use ``gather``."""
+        first_ns, last_ns = times = query.read_range(plan)
+        if known.state is not self._node.metadata.state or not first_ns <= last_ns <= known.times[1]:
             return None
-        if self.rewrites.is_needed(request.database, cancelled.options):
-            await self.rewrites.wait(_scope(request, None, times), cancelled)
-        return found
+        if first_ns != known.times[0]:  # A transformation starts earlier, and a page may start later.
+            group = known.shards.places[0].group
+            if not group.start_ns <= first_ns < group.end_ns:
+                return None
+        request = ReadRequest("select", plan.sources[0].database, plan.sources[0].policy, [], most_rows=most_rows)
+        points = cancelled.points.used
+        try:
+            response = await self._run(request, known.shards, plan, cancelled)
+        except Unavailable:
+            cancelled.points.used = points
+            return None
+        if known.state is not self._node.metadata.state:
+            self._check_known_shards(request, times, cancelled.options)
+            if self.rewrites.is_needed(request.database, cancelled.options):
+                await self.rewrites.wait(_scope(request, plan, times), cancelled)
+        return response
 
     def own_places(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> tuple[ShardPlace, ...]:
         """Return the shards in a time range that this node can read without involving their other owners."""
@@ -339,7 +365,7 @@ class ClusterReader:
             plan = requested_plan(request)
         if when_behind is WhenBehind.REPAIR:
             await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
-        answer = await self._run(request, self._executor.shards(places), plan, cancelled, when_behind)
+        answer = await self._run(request, self.local_shards.requested(places), plan, cancelled, when_behind)
         if isinstance(answer, bytes):
             return answer
         if isinstance(answer, NoResult):
@@ -351,7 +377,7 @@ class ClusterReader:
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, when_behind: WhenBehind
     ) -> OwnerResponse:
         await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
-        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled, when_behind)
+        return await self._run(part.request, self.local_shards.requested(places), part.plan, cancelled, when_behind)
 
     async def _run(
         self,

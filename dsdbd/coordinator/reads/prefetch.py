@@ -18,6 +18,7 @@ from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSel
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.meta.state import lookups
 from dsdbd.model.memo import BoundedCache
+from dsdbd.query.paging.pager import is_unpaged
 from dsdbd.system.memory.large_buffers import copied
 
 if TYPE_CHECKING:
@@ -60,6 +61,8 @@ class RecentSchemas:
     def put(self, request: ReadRequest, schemas: Mapping[str, MeasurementSchema]) -> None:
         """Cache the measurement schemas that were returned for a schema request."""
         key = request.database, request.policy, *request.names
+        if self._cache.get(key) == schemas:
+            return
         names = [*key, *(name for one in schemas.values() for name in (*one.fields, *one.tags))]
         extents = sum(len(one.extents) for one in schemas.values())
         size_bytes = _ENTRY_BYTES + _NAME_BYTES * len(names) + sum(map(len, names)) + _EXTENT_BYTES * extents
@@ -106,7 +109,7 @@ def have_same_columns(first: Schemas, second: Schemas) -> bool:
 
 def whole_fetch(plan: SelectPlan, schemas: Schemas) -> query.Fetch | None:
     """Return the step that fetches a plan's complete result, or None if the result is likely to need paging."""
-    step = next(query.paginate(plan, schemas), None)
+    step = query.Fetch(plan) if is_unpaged(plan) else next(query.paginate(plan, schemas), None)
     return step if isinstance(step, query.Fetch) and step.plan is plan and plan.sources and not step.groups else None
 
 

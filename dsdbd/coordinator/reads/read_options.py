@@ -219,6 +219,8 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         can_warn: Whether a warning reaches the client. Otherwise, the request must explicitly allow a stale result.
         is_query: False if the request has only statements that accept the consistency levels of writes.
     """
+    if can_warn and params.keys().isdisjoint(READ_PARAMETERS):
+        return ReadOptions(None, skips_slow_repair=True, watches_rewrites=True)
     consistency, stale = params.get("consistency", "").lower(), params.get("allow_stale", "").lower()
     if consistency not in _LEVELS or (consistency == "all" and is_query):
         raise RequestError(

@@ -53,6 +53,8 @@ class ReplicaHealth:
 
     def preferred_owners(self, place: ShardPlace, owners: Sequence[int]) -> Sequence[int]:
         """Return the owners of a shard that are best suited for a read."""
+        if len(owners) == 1:
+            return owners
         own = self._node.data_id
         if own is not None and own in owners and self.is_clean_locally(place):
             return (own,)
@@ -198,6 +200,9 @@ def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:
     The algorithm is greedy: it takes the shard with the fewest candidates and selects the candidate that covers the
     most remaining shards. Callers vary the tie breakers, so that equally suitable replicas share the reads.
     """
+    if len(shards) == 1:
+        tie, best = shards[0]
+        return [best[tie % len(best)]]
     chosen = [0] * len(shards)
     left = sorted([(len(candidates), at, tie, candidates) for at, (tie, candidates) in enumerate(shards)])
     while left:

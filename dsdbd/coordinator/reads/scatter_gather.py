@@ -20,7 +20,7 @@ import contextlib
 import enum
 import math
 import random
-from collections import Counter
+from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -157,7 +157,7 @@ class _Failures(msgspec.Struct):
 
     tried: dict[int, set[int]] = msgspec.field(default_factory=dict)
     reasons: dict[int, str] = msgspec.field(default_factory=dict)
-    corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
+    corrected: dict[tuple[int, int], int] = msgspec.field(default_factory=partial(defaultdict, int))
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
     corrupt: dict[tuple[int, int], str] = msgspec.field(default_factory=dict)
     kinds: dict[int, type[Unavailable]] = msgspec.field(default_factory=dict)
@@ -234,6 +234,10 @@ class ScatterGather:
         cancelled: Cancellation,
     ) -> Responses:
         chosen = self._choose_untried(places, failures, cancelled)
+        if len(chosen) == 1:
+            ((only, shards),) = chosen.items()
+            read = self._read_with_failover(only, part, shards, failures, cancelled)
+            return await cancelled.guard(asyncio.get_running_loop().create_task(read))
         # Send the remote requests before starting to read the local shards.
         owners = sorted(chosen, key=lambda owner: owner == self._node.data_id)
         response = [self._read_with_failover(owner, part, chosen[owner], failures, cancelled) for owner in owners]
@@ -260,7 +264,8 @@ class ScatterGather:
                 response = self._salvage(owner, part, places, cancelled, reason)
             else:
                 response = self._read_from_owner(owner, part, places, cancelled, is_behind=is_behind)
-                if owner != self._node.data_id and not failures.reasons and cancelled.observer is None:
+                may_hedge = owner != self._node.data_id and len(places[0].shard.owners) > 1
+                if may_hedge and not failures.reasons and cancelled.observer is None:
                     second = partial(self._read_elsewhere, owner, part, places, cancelled)
                     return await self._health.hedging.read(owner, part.request.kind, response, second)
             return [await cancelled.observed(owner, part.request.kind, places, response)]

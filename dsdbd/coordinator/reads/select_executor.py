@@ -16,21 +16,26 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.reads import prefetch, subqueries
-from dsdbd.coordinator.reads.cluster_reader import ClusterReader
+from dsdbd.coordinator.reads.cluster_reader import ClusterReader, LocalSchemas
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, merged, size_bytes
+from dsdbd.coordinator.reads.parsed_select import ParsedSelect, analyze
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
-from dsdbd.coordinator.reads.pruning.schemas import SchemaUse, use_of_select
+from dsdbd.coordinator.reads.pruning import newest
+from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse, use_of_select
+from dsdbd.coordinator.reads.pruning.shards import are_partitioned
 from dsdbd.coordinator.reads.pruning.subqueries import narrowed
-from dsdbd.coordinator.reads.queried_shards import schema_requests, time_range
+from dsdbd.coordinator.reads.queried_shards import time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
-from dsdbd.coordinator.reads.summary_review import StatementReview, have_summaries, is_downsampling
+from dsdbd.coordinator.reads.summary_review import StatementReview, is_downsampling
 from dsdbd.errors import RequestError
+from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import ResultPart
+from dsdbd.query.paging.pager import is_unpaged
 from dsdbd.query.select_limits import limit_buckets
 from dsdbd.query.summaries.influxql import with_demands
 
@@ -44,25 +49,18 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.pruning.shards import WantedSeries
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast
-    from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
 
-class _Select(msgspec.Struct, frozen=True):
-    """A SELECT statement with the time ranges that it reads.
+class _Found(msgspec.Struct, frozen=True):
+    """The schemas of a statement, with the results that arrived with them or the local shards that supplied them."""
 
-    If ``is_small`` is true, it may be planned on the event loop, and its result may be fetched together with the
-    schemas.
-    """
-
-    statement: ast.Select
-    now_ns: int
-    times: Sequence[TimePart]
-    is_small: bool
-    use: SchemaUse | None = None
+    schemas: Schemas
+    prefetched: prefetch.Prefetched | None = None
+    local: LocalSchemas | None = None
 
 
 class SelectExecutor:
@@ -90,28 +88,57 @@ class SelectExecutor:
 
         If the caller ignores empty tags and casts all fields, ``use`` may limit the schemas to the selected series.
         """
-        await self._threads.wait_for_turn(cancelled)
         if cancelled.options.prunes:
             statement = narrowed(statement, self._node.metadata.state)
-        parsed = _Select(
-            statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement), use
-        )
-        schemas, prefetched = await self._schemas(parsed, cancelled)
-        if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
-            plans, warning = prefetched.typed
-        else:
-            may_be_small = parsed.is_small and query.is_small_schema(schemas)
-            plans, warning = await self._threads.step(
-                partial(self._plan, parsed, schemas), cancelled, may_be_small=may_be_small
-            )
-        cancelled.options.warning = cancelled.options.warning or warning
-        if not any(one.inner or one.plan.demands for one in plans):
-            return await self._start(plans, schemas, prefetched, cancelled)
-        review = StatementReview(self.cluster, plans, schemas, is_stored=statement.target is not None)
+        return await self.execute(analyze(statement, self._node.metadata.state, now_ns, use), cancelled)
+
+    async def execute(self, parsed: ParsedSelect, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
+        """Return the result of a statement that has already been analyzed, like ``select``."""
+        await self._threads.wait_for_turn(cancelled)
+        statement = parsed.statement
+        if parsed.is_small and not statement.dimensions and (emit := await self._latest(parsed, cancelled)):
+            return self._stream(None, emit, cancelled)
+        found = await self._schemas(parsed, cancelled)
+        plans = await self._plans(parsed, found, cancelled)
+        if len(plans) == 1 and not plans[0].inner and (plan := plans[0].plan).demands is None:
+            if found.local and plan.sources and is_unpaged(plan):
+                answer = await self.cluster.gather_again(found.local, plan, cancelled)
+                if type(answer) is query.PartialResult:
+                    return self._stream(None, query.Emit(plan, answer, last=True), cancelled)
+                found = _Found(found.schemas)
+            return await self._start(plans, found, cancelled)
+        review = StatementReview(self.cluster, plans, found.schemas, is_stored=statement.target is not None)
         await review.update(self._node.metadata.state, cancelled)
-        parts = await self._start(plans, schemas, prefetched, cancelled)
+        parts = await self._start(plans, found, cancelled)
         await review.update(self._node.metadata.state, cancelled)
         return self._watched(parts, review, cancelled)
+
+    async def _latest(self, parsed: ParsedSelect, cancelled: Cancellation) -> query.Emit | None:
+        """Return the result of ``last()`` if some of the newest shard groups determine it, and otherwise None."""
+        source, request = next(iter(parsed.requests.items()))
+        policy, times = lookups.policy(self._node.metadata.state, *source), time_range(parsed.times)
+        groups, points = lookups.groups_overlapping(policy, *times), cancelled.points.used
+        if len(groups) < 2 or len(parsed.times) > 1 or not newest.selects_latest_values(parsed.statement):
+            return None
+        if not cancelled.options.prunes or (use := use_of_select(parsed.statement, parsed.times)) is None:
+            return None
+        lookup = PrunedLookup(use, request, policy, groups)
+        for since_ns in newest.attempt_starts(groups, parsed.now_ns) if lookup.has_stable_types() else ():
+            recent = replace(parsed, use=None, since_ns=since_ns)
+            await self.cluster.confirm_shards(request, (since_ns, times[1]), cancelled.options)
+            found = await self._look_up(recent, request, (since_ns, times[1]), cancelled, lookup.series)
+            if found.schemas[source] and lookup.suffices(found.schemas[source]):
+                plans = await self._plans(recent, found, cancelled)
+                plan = plans[0].plan
+                result = await self._prefetched(plans, found, cancelled)
+                result = result or await self.fetch(query.Fetch(plan), cancelled, found.local)
+                if result is not None and newest.has_all_values(plan, result):
+                    if plan.demands is not None:
+                        review = StatementReview(self.cluster, plans, found.schemas, is_stored=False)
+                        await review.update(self._node.metadata.state, cancelled)
+                    return query.Emit(replace(plan, min_ns=max(times[0], MIN_TIME_NS)), result, last=True)
+            cancelled.points.used = points
+        return None
 
     async def _watched(
         self, parts: AsyncGenerator[ResultPart, None], review: StatementReview, cancelled: Cancellation
@@ -123,36 +150,56 @@ class SelectExecutor:
                 yield part
 
     async def _start(
-        self,
-        plans: Sequence[query.NestedPlan],
-        schemas: Schemas,
-        prefetched: prefetch.Prefetched | None,
-        cancelled: Cancellation,
+        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
     ) -> AsyncGenerator[ResultPart, None]:
-        if prefetched is not None:
-            if plans == prefetched.typed.plans:
-                result = await self._merge(plans[0].plan, prefetched.answers, cancelled)
-                if result is not None:
-                    return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
-            cancelled.points.used = prefetched.points_before
-        results = [
-            subqueries.parts(self, nested, schemas, cancelled)
-            if nested.inner
-            else await self.run(query.paginate(nested.plan, schemas), cancelled)
-            for nested in plans
-        ]
+        if found.prefetched and (result := await self._prefetched(plans, found, cancelled)) is not None:
+            return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
+        results = []
+        for nested in plans:
+            if nested.inner:
+                results.append(subqueries.parts(self, nested, found.schemas, cancelled))
+            else:
+                steps = query.paginate(nested.plan, found.schemas)
+                results.append(self._stream(steps, await self._advance(steps, cancelled, found.local), cancelled))
         return results[0] if len(results) == 1 else interleave(results, ascending=plans[0].plan.ascending)
 
-    def _plan(self, parsed: _Select, schemas: Schemas) -> query.TypedPlans:
+    async def _prefetched(
+        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
+    ) -> PartialResult | None:
+        """Return the result that arrived with the schemas, if it is complete and was computed with the right plan."""
+        if (prefetched := found.prefetched) is None:
+            return None
+        is_right = plans == prefetched.typed.plans
+        if is_right and (result := await self._merge(plans[0].plan, prefetched.answers, cancelled)) is not None:
+            return result
+        cancelled.points.used = prefetched.points_before
+        return None
+
+    async def _plans(self, parsed: ParsedSelect, found: _Found, cancelled: Cancellation) -> list[query.NestedPlan]:
+        if found.prefetched and prefetch.have_same_columns(found.prefetched.guessed, found.schemas):
+            plans, warning = found.prefetched.typed
+        elif parsed.is_small and query.is_small_schema(found.schemas):
+            plans, warning = self._plan(parsed, found.schemas)
+        else:
+            plans, warning = await cancelled.guard(self.work(self._plan, parsed, found.schemas))
+        if warning:
+            cancelled.options.warning = cancelled.options.warning or warning
+        return plans
+
+    def _plan(self, parsed: ParsedSelect, schemas: Schemas) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
-        typed = query.plan_by_types(parsed.statement, schemas, parsed.now_ns, parsed.times)
+        typed, has_summaries = parsed.plan(schemas)
+        if parsed.since_ns is not None:
+            plans = [replace(one, plan=replace(one.plan, min_ns=parsed.since_ns)) for one in typed.plans]
+            typed = query.TypedPlans(plans, typed.warning)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
             # With subqueries, only validate the plan against the GROUP BY time bucket limit instead of restricting it.
             # Subquery rows are read regardless of the limit.
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
-        if have_summaries(schemas) or any(is_downsampling(self._node.metadata.state, *one) for one in schemas):
-            return typed._replace(plans=list(map(with_demands, typed.plans)))
+        for source in schemas:
+            if has_summaries or is_downsampling(self._node.metadata.state, *source):
+                return typed._replace(plans=list(map(with_demands, typed.plans)))
         return typed
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
@@ -176,7 +223,9 @@ class SelectExecutor:
                     ahead.cancel()
                     await asyncio.gather(ahead, return_exceptions=True)
 
-    async def _advance(self, steps: Steps, cancelled: Cancellation) -> query.Emit | None:
+    async def _advance(
+        self, steps: Steps, cancelled: Cancellation, local: LocalSchemas | None = None
+    ) -> query.Emit | None:
         """Fetch from the shards until the next chunk of the query result is ready.
 
         Returns None after the last chunk.
@@ -189,17 +238,23 @@ class SelectExecutor:
                 return None
             if isinstance(step, query.Emit):
                 return step
-            reply = await self.fetch(step, cancelled)
+            reply, local = await self.fetch(step, cancelled, local), None
 
-    async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
+    async def fetch(
+        self, step: query.Fetch, cancelled: Cancellation, local: LocalSchemas | None = None
+    ) -> PartialResult | None:
         """Run one page of a query on all its shards, and return the merged partial result.
 
-        Returns None if a node exceeded the page's row limit.
+        Returns None if a node exceeded the page's row limit. ``local`` may hold the shards of the plan's only source.
         """
         cancelled.fetches += 1
         if cancelled.fetches > 1:  # Even small fetches must not block the event loop when there are many of them.
             await self._threads.wait_for_turn(cancelled)
         answers: list[OwnerResponse] = [] if step.onto is None else [step.onto]
+        if local and step.plan.sources and not step.groups:
+            answer = await self.cluster.gather_again(local, step.plan, cancelled, step.most_rows)
+            if answer is not None:
+                return await self._merge(step.plan, [*answers, answer], cancelled)
         kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
         for source in step.plan.sources:
             request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
@@ -220,39 +275,41 @@ class SelectExecutor:
 
     async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
         """Return the fields and tags of every measurement that a statement may read."""
-        schemas, _ = await self._schemas(
-            _Select(statement, now_ns, query.time_parts(statement, now_ns), False), cancelled
-        )
-        return schemas
+        parsed = replace(analyze(statement, self._node.metadata.state, now_ns), is_small=False)
+        return (await self._schemas(parsed, cancelled)).schemas
 
-    async def _schemas(self, parsed: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
-        """Return the schemas, along with any partial results that were prefetched in the same requests."""
-        requests, times = schema_requests(self._node.metadata.state, parsed.statement), time_range(parsed.times)
+    async def _schemas(self, parsed: ParsedSelect, cancelled: Cancellation) -> _Found:
+        requests, times = parsed.requests, time_range(parsed.times)
         if len(requests) > 1:
-            return {source: await self.cluster.schemas(one, times, cancelled) for source, one in requests.items()}, None
+            return _Found({key: await self.cluster.schemas(one, times, cancelled) for key, one in requests.items()})
         ((source, request),) = requests.items()
-        await self.cluster.confirm_shards(request, times, cancelled.options)
-        lookup = self.cluster.pruned_lookup(
-            request, times, cancelled.options, lambda: parsed.use or use_of_select(parsed.statement)
-        )
+        if cancelled.options.needs_quorum(policy := lookups.policy(self._node.metadata.state, *source)):
+            await self.cluster.confirm_shards(request, times, cancelled.options)
+            policy = lookups.policy(self._node.metadata.state, *source)
+        if not are_partitioned(groups := lookups.groups_overlapping(policy, *times)) or not cancelled.options.prunes:
+            return await self._look_up(parsed, request, times, cancelled, None)
+        use = parsed.use or use_of_select(parsed.statement, parsed.times)
+        if use is None or not (lookup := PrunedLookup(use, request, policy, groups)).may_suffice():
+            # The plan may still need fewer shards than the schemas.
+            return replace(await self._look_up(parsed, request, times, cancelled, None), local=None)
         points = cancelled.points.used
-        found, prefetched = await self._look_up(parsed, request, times, cancelled, lookup.series if lookup else None)
-        if lookup is not None and not lookup.suffices(found):
-            cancelled.points.used = points
-            found, prefetched = await self.cluster.schemas(request, times, cancelled), None
-        return {source: found}, prefetched
+        found = await self._look_up(parsed, request, times, cancelled, lookup.series)
+        if lookup.suffices(found.schemas[source]):
+            return found
+        cancelled.points.used = points
+        return _Found({source: await self.cluster.schemas(request, times, cancelled)})
 
     async def _look_up(
         self,
-        parsed: _Select,
+        parsed: ParsedSelect,
         request: ReadRequest,
         times: tuple[int, int],
         cancelled: Cancellation,
         wanted: WantedSeries | None,
-    ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched | None]:
+    ) -> _Found:
         """Return the schemas of the shards that can hold the wanted series, and any prefetched results."""
-        if (found := await self.cluster.local_schemas(request, times, cancelled, wanted)) is not None:
-            return found, None
+        if (local := await self.cluster.local_schemas(request, times, cancelled, wanted)) is not None:
+            return _Found({(request.database, request.policy): local.schemas}, None, local)
         prefetched = None
         if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:
             found, prefetched = both
@@ -263,11 +320,11 @@ class SelectExecutor:
             found = await self.cluster.schemas(request, times, cancelled, places)
         if parsed.is_small:
             self._recent_schemas.put(request, found)
-        return found, prefetched
+        return _Found({(request.database, request.policy): found}, prefetched)
 
     async def _prefetch(
         self,
-        parsed: _Select,
+        parsed: ParsedSelect,
         request: ReadRequest,
         times: tuple[int, int],
         cancelled: Cancellation,
@@ -297,7 +354,8 @@ class SelectExecutor:
         if first_ns > last_ns or times[0] > times[1]:
             return None
         both = min(first_ns, times[0]), max(last_ns, times[1])
-        await self.cluster.confirm_shards(request, both, cancelled.options)
+        if both != times:
+            await self.cluster.confirm_shards(request, both, cancelled.options)
         places = self.cluster.places(request, both, cancelled.options, wanted)
         combined = prefetch.combined_request(request, times, step)
         points = cancelled.points.used

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from dsdbd.coordinator.continuous.conflicts import policy_warning
 from dsdbd.coordinator.reads.explain import explain
+from dsdbd.coordinator.reads.parsed_select import bind
 from dsdbd.coordinator.schema_changes.edits import Alteration
 from dsdbd.coordinator.statements.backfill import backfill
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
@@ -50,6 +51,11 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     result parts, which the caller must close if it is not exhausted. Raises DSDBError, or more specifically
     RequestError for an unsupported statement.
     """
+    if type(statement) is ast.Select:
+        state = context.services.node.metadata.state
+        if parsed := bind(statement, state, context.now_ns, context.database, context.policy):
+            check_calendar_support(state, statement)
+            return await context.services.reader.execute(parsed, context.cancelled)
     date = unquoted_date(statement)
     warning = "" if date is None else await check_date(date, statement, context)
     series = await _execute(statement, context)

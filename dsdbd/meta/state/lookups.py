@@ -57,8 +57,8 @@ def database(state: MetaState, name: str) -> Database:
 
 def policy(state: MetaState, database_name: str, policy_name: str | None = None) -> RetentionPolicy:
     """Return the named retention policy, or the default one if the name is None or empty. Raises NotFound."""
-    owner = database(state, database_name)
-    found = resolve_policy(owner, policy_name or None)
+    owner = state.databases.get(database_name) or database(state, database_name)
+    found = owner.policies.get(policy_name or owner.default_rp) or resolve_policy(owner, policy_name or None)
     if found is not None:
         return found
     # The default retention policy may have been dropped; no other policy takes its place.
@@ -71,7 +71,7 @@ def policy(state: MetaState, database_name: str, policy_name: str | None = None)
 def find_policy(state: MetaState, database_name: str, name: str | None) -> RetentionPolicy | None:
     """Return the named retention policy (the default for None), or None if it or its database does not exist."""
     owner = state.databases.get(database_name)
-    return None if owner is None else resolve_policy(owner, name)
+    return None if owner is None else owner.policies.get(name or "") or resolve_policy(owner, name)
 
 
 def resolve_policy(database: Database, name: str | None) -> RetentionPolicy | None:

@@ -102,22 +102,22 @@ def _aggregate_compiled(
     if not IS_COMPILED or plan.refs or rows.derived or plan.months or (plan.timezone and plan.interval_ns):
         return None
     calls, is_point = plan.calls, returns_point(plan)
-    if len(rows.time_ns) > _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts) and not plan.interval_ns:
+    if not plan.interval_ns and len(rows.time_ns) > _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts):
         return None
     if is_point and calls[0].function not in ("first", "last"):
         return None
-    if len(calls) > 1 and any(call.transforms for call in calls):
-        if any(plan.call_range(call) != scanned for call in calls):
+    columns, functions, has_gaps = [], [], True
+    for call in calls:
+        if plan.call_range(call) != scanned:
             return None
-    elif plan.call_range(calls[0]) != scanned:
-        return None
-    columns = [rows.column(call.ref, cast=not call.any_type) for call in calls]
-    functions = [call.function for call in calls]
+        columns.append(column := rows.column(call.ref, cast=not call.any_type))
+        functions.append(call.function)
+        has_gaps = has_gaps and column.valid is not None
     found = compiled_buckets.aggregate(rows, functions, columns, plan.interval_ns, plan.offset_ns)
     if found is None:
         return None
     states = AggregateStates(rows.groups, *found)
-    if all(column.valid is not None for column in columns):
+    if has_gaps:
         states = _with_values(states)
     if not is_point:
         return states, [None] * len(calls)

@@ -16,6 +16,7 @@ shared by all calls that have a value in every row. Any other call has a separat
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -23,6 +24,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.query.execution.kernel import IS_COMPILED, compiled_buckets
 from dsdbd.query.functions import wide_sums
 from dsdbd.query.functions.aggregates import select_rows, selection_criteria
 from dsdbd.query.logical_plan import CallPlan
@@ -32,6 +34,7 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 
 _EDGES = frozenset({"first", "last"})
 _FOLDS: dict[str, Any] = {"n": np.add, "sum": np.add, "low": np.minimum, "high": np.maximum}
+_VALUE_BYTES = attrgetter("values.nbytes")
 
 
 class AggregateStates(msgspec.Struct, frozen=True):
@@ -51,7 +54,7 @@ class AggregateStates(msgspec.Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the memory used by the rows, in bytes."""
-        state_bytes: int = sum([column.values.nbytes for column in self.columns.values()])
+        state_bytes: int = sum(map(_VALUE_BYTES, self.columns.values()))
         return self.group.nbytes + self.bucket.nbytes + state_bytes
 
     def take(self, rows: Int64s) -> AggregateStates:
@@ -245,8 +248,9 @@ def final_values(call: CallPlan, position: int, states: AggregateStates) -> Colu
 
     The value is missing if the function aggregated no values.
     """
-    counts, valid = states.counts(position), None
+    counts, valid = states.columns["n"].values, None
     if f"{position}:n" in states.columns:
+        counts = states.counts(position)
         present = counts > 0
         valid = None if bool(present.all()) else present
 
@@ -259,10 +263,12 @@ def final_values(call: CallPlan, position: int, states: AggregateStates) -> Colu
         case "sum":
             return Column(call.ref.field_type, state("sum"), valid)
         case "mean":
+            sums, wraps = states.columns[f"{position}:sum"], states.columns.get(f"{position}:wraps")
+            if IS_COMPILED and wraps is None and (means := compiled_buckets.means(sums, counts)) is not None:
+                return Column(FieldType.FLOAT, means, valid)
             counts = counts if valid is None else np.maximum(counts, 1)
-            if states.columns[f"{position}:sum"].type is not FieldType.INTEGER:
-                return Column(FieldType.FLOAT, state("sum") / counts, valid)
-            wraps = states.columns.get(f"{position}:wraps")
+            if sums.type is not FieldType.INTEGER:
+                return Column(FieldType.FLOAT, sums.values / counts, valid)
             means = wide_sums.means(state("sum"), None if wraps is None else wraps.values, counts)
             return Column(FieldType.FLOAT, means, valid)
         case "min":

@@ -110,6 +110,8 @@ def _array(data: bytes, dtype: np.dtype[Any], rows: int) -> Any:
 
 def _positions(data: bytes, rows: int, size: int) -> Int32s:
     positions: Int32s = _array(data, _INT32, rows)
+    if size and data == bytes(len(data)):
+        return positions
     if rows and int(positions.view(np.uint32).max()) >= size:
         raise ValueError("a group or series index is out of range")
     return positions

@@ -1,3 +1,5 @@
+from typing import Any
+
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.query.execution.scan import ScannedRows
 
@@ -17,3 +19,12 @@ def lay_out(
 
     Return None if a row is not in one of these buckets.
     """
+
+def take_or_missing(column: Column, rows: Int64s) -> Column:
+    """Return the rows of a numeric column without missing values, with a missing value for each index of -1."""
+
+def means(sums: Column, counts: Int64s) -> Any:
+    """Divide numeric sums by their counts, or by 1 for a count of 0. Return None for a huge integer."""
+
+def finish(plan: Any, states: Any, max_rows: int) -> tuple[Any, Any, Any, Any, Any, Any] | None:
+    """Return the fields of the ``SeriesBlock`` for a chart of plain aggregates, or None for any other result."""

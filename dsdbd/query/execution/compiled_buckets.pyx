@@ -1,15 +1,18 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Compiled kernels for bucket aggregation and the ``fill()`` row layout. The NumPy code is the reference."""
+"""Compiled kernels for bucket aggregation and for the final rows. The NumPy code is the reference."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport INFINITY
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
 from libcpp.vector cimport vector
 
+from operator import attrgetter
+
 import numpy as np
 
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.query.logical_plan import Slot
 
 cdef extern from *:
     bint __builtin_add_overflow(int64_t, int64_t, int64_t*) nogil
@@ -32,10 +35,13 @@ cdef dict STATES = {
     "count": (), "sum": (SUM,), "mean": (SUM,), "min": (LOW,), "max": (HIGH,), "spread": (LOW, HIGH),
     "first": (FIRST,), "last": (LAST,),
 }
+cdef dict FINAL_STATES = {"sum": "sum", "mean": "sum", "min": "low", "max": "high", "first": "value", "last": "value"}
+cdef object IRREGULARITIES = attrgetter("refs", "limit", "offset", "slimit", "soffset", "timezone", "parts", "months")
+cdef int64_t LATEST_NS = INT64_MAX // 3
 cdef tuple NAMES = ("sum", "low", "high", "value", "value")
 cdef object empty = np.empty, zeros = np.zeros, contiguous = np.ascontiguousarray
 cdef object INT64 = np.dtype(np.int64), INT32 = np.dtype(np.int32), FLOAT64 = np.dtype(np.float64)
-cdef object FLOAT = FieldType.FLOAT, INTEGER = FieldType.INTEGER
+cdef object BOOL = np.dtype(np.bool_), FLOAT = FieldType.FLOAT, INTEGER = FieldType.INTEGER
 
 
 cdef char* address(object array, int64_t size_bytes) except NULL:
@@ -108,7 +114,7 @@ cdef class Buckets:
         self.time_ns, starts_array, groups_array = contiguous(rows.time_ns), contiguous(rows.run_starts), contiguous(rows.run_group)
         self.rows = len(self.time_ns)
         self.times = integers(self.time_ns, self.rows)
-        cdef int64_t runs = len(starts_array), groups = len(rows.groups), low = INT64_MAX, high = INT64_MIN
+        cdef int64_t runs = len(starts_array), groups = len(rows.groups.name_codes), low = INT64_MAX, high = INT64_MIN
         cdef int64_t* starts = integers(starts_array, runs)
         cdef int32_t* group = <int32_t*> address(groups_array, 4 * runs)
         cdef int64_t run, row, stop, end, step, limit, first = 0, steps = 1, cell
@@ -125,13 +131,18 @@ cdef class Buckets:
         if steps > (8 * self.rows + 4096) // groups:
             return None
         cdef vector[int64_t] counts = vector[int64_t](groups * steps)
+        self.segments.reserve(min(self.rows, runs * steps))
         for run in range(runs):
             row, stop = starts[run], starts[run + 1] if run + 1 < runs else self.rows
+            step, limit = 0, INT64_MIN
             while row < stop:
-                end, step = stop, 0
+                end = stop
                 if interval:
-                    step = floor_divide(self.times[row] - offset, interval)
-                    end, limit, step = row + 1, (step + 1) * interval + offset, step - first
+                    if self.times[row] < limit + interval:  # Most rows are in the next bucket, and division is slow.
+                        step += 1
+                    else:
+                        step = floor_divide(self.times[row] - offset, interval) - first
+                    end, limit = row + 1, (first + step + 1) * interval + offset
                     while end < stop and self.times[end] < limit:
                         end += 1
                     if not 0 <= step < steps:
@@ -242,3 +253,97 @@ def lay_out(object group, object bucket, int64_t first_ns, int64_t interval_ns, 
         if row < rows and groups[row] == current:
             return None
     return result
+
+
+def take_or_missing(object column, object rows):
+    values, rows = contiguous(column.values), contiguous(rows)
+    cdef int64_t size = len(values), count = len(rows), row, source
+    cdef int64_t* words = integers(values, size)
+    cdef int64_t* sources = integers(rows, count)
+    cdef bint is_complete = True
+    taken, valid = empty(count, values.dtype), empty(count, BOOL)
+    cdef int64_t* out = integers(taken, count)
+    cdef char* out_valid = address(valid, count)
+    for row in range(count):
+        source = sources[row]
+        if source >= size:
+            raise IndexError("a row is outside of its column")
+        out[row], out_valid[row] = words[source] if source >= 0 else 0, source >= 0
+        is_complete &= source >= 0
+    return Column(column.type, taken, None if is_complete else valid)
+
+
+def means(object sums, object counts):
+    values, counts = contiguous(sums.values), contiguous(counts)
+    cdef int64_t size = len(values), row, exact = 2 ** 53
+    cdef int64_t* words = integers(values, size)
+    cdef int64_t* divisors = integers(counts, size)
+    cdef bint is_float = sums.type is FLOAT
+    result = empty(size, FLOAT64)
+    cdef double* out = <double*> integers(result, size)
+    for row in range(size):
+        if not is_float and not -exact < words[row] < exact:
+            return None
+        out[row] = ((<double*> words)[row] if is_float else <double> words[row]) / max(divisors[row], 1)
+    return result
+
+
+cdef object final_values(object call, int position, object states):
+    """Return a call's values, or None unless they are numbers, exist in every row, and follow from a single state."""
+    state = FINAL_STATES.get(call.function)
+    if state is None or call.transforms or f"{position}:n" in states or f"{position}:wraps" in states:
+        return None
+    column = states[f"{position}:{state}"]
+    if (column.type is not FLOAT and column.type is not INTEGER) or column.type._value_ != call.ref.type:
+        return None
+    values = means(column, states["n"].values) if call.function == "mean" else contiguous(column.values)
+    if values is None:
+        return None
+    kind = FLOAT if call.function == "mean" else column.type
+    cdef int64_t row, size = len(values)
+    cdef double* numbers = <double*> integers(values, size)
+    for row in range(size if kind is FLOAT else 0):
+        if numbers[row] != numbers[row]:
+            return None
+    return Column(kind, values)
+
+
+def finish(object plan, object states, int64_t max_rows):
+    cdef int64_t interval, first, steps, row, size, count = 0
+    if not (plan.interval_ns and plan.ascending and plan.fill in ("null", "none")) or any(IRREGULARITIES(plan)):
+        return None
+    if not -LATEST_NS < plan.min_ns <= plan.max_ns < LATEST_NS or plan.interval_ns > LATEST_NS:
+        return None
+    interval, offset = plan.interval_ns, plan.offset_ns % plan.interval_ns
+    first = floor_divide(plan.min_ns - offset, interval)
+    steps = floor_divide(plan.max_ns - offset, interval) - first + 1
+    group, bucket, source = contiguous(states.group), states.bucket, None
+    if not len(group) or not plan.columns or steps > max_rows // (len(states.groups.name_codes) * len(plan.columns)):
+        return None
+    titles, data = [plan.time_name], []
+    for column in plan.columns:
+        if type(column.expr) is not Slot:
+            return None
+        titles.append(column.name)
+        data.append(final_values(plan.calls[column.expr.index], column.expr.index, states.columns))
+        if data[len(data) - 1] is None:
+            return None
+    if plan.fill == "null" and len(group) != steps * len(states.groups.name_codes):
+        layout = lay_out(group, bucket, first * interval + offset, interval, steps)
+        if layout is None:
+            return None
+        source, group, bucket = layout
+        data = [take_or_missing(column, source) for column in data]
+    size = len(group)
+    cdef int32_t* groups = <int32_t*> address(group, 4 * size)
+    for row in range(size):
+        count += row == 0 or groups[row] != groups[row - 1]
+    starts, present = empty(count, INT64), empty(count, INT32)
+    cdef int64_t* out_starts = integers(starts, count)
+    cdef int32_t* out_present = <int32_t*> address(present, 4 * count)
+    count = 0
+    for row in range(size):
+        if row == 0 or groups[row] != groups[row - 1]:
+            out_starts[count], out_present[count] = row, groups[row]
+            count += 1
+    return states.groups, present, starts, tuple(plan.dimensions), tuple(titles), (Column(INTEGER, bucket), *data)

@@ -20,7 +20,8 @@ from dsdbd.query.tables.table import Table
 from dsdbd.query.time_zones import day_numbers, has_local_days, list_bucket_starts
 from dsdbd.system.memory import query_memory
 
-_MAX_COMPILED_ROWS = 16_384
+_NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
+MAX_COMPILED_ROWS = 16_384
 """The maximum number of rows that the compiled implementation of ``fill()`` may produce.
 
 Larger results must first be checked against query limits.
@@ -136,24 +137,27 @@ def fill_buckets(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
     if plan.fill == "none" or call.function == "distinct" or len(table) == 0:
         return table
     layout = _lay_out_rows(plan, plan.call_ranges(call), table, most=0 if call.transforms else _rows_shown(plan))
-    columns = {name: take_or_missing(column, layout.source) for name, column in table.columns.items()}
+    columns = {
+        name: take_or_missing(column, layout.source) for name, column in table.columns.items() if name != "value"
+    }
     columns["value"] = _fill_column(plan, call, table.columns["value"], layout)
     no_series = np.zeros(len(layout.source), dtype=np.int32)
     return Table(table.groups, table.series_keys, layout.group, layout.bucket, layout.bucket, no_series, columns)
 
 
-def fill_calls(plan: SelectPlan, calls: Sequence[CallPlan], table: Table) -> Table:
+def fill_calls(plan: SelectPlan, table: Table, *, has_gaps: bool) -> Table:
     """Apply ``fill()`` in one pass to several function calls that share a time range.
 
     Their values are in columns ``v0``, ``v1``, etc. A call is not filled in a group in which it has no values at all.
+    ``has_gaps`` must be true if a column has missing values.
     """
-    if plan.fill == "none" or len(table) == 0:
+    if plan.fill == "none" or not len(table.time):
         return table
-    layout = _lay_out_rows(plan, plan.ranges, table, most=_rows_shown(plan))
-    if layout.bucket is table.bucket and all(column.valid is None for column in table.columns.values()):
+    layout = _lay_out_rows(plan, plan.ranges, table, most=plan.limit and _rows_shown(plan))
+    if layout.bucket is table.bucket and not has_gaps:
         return table  # no bucket or value is missing
     columns = {}
-    for position, call in enumerate(calls):
+    for position, call in enumerate(plan.calls):
         value = table.columns[f"v{position}"]
         if value.valid is None:
             columns[f"v{position}"] = _fill_column(plan, call, value, layout)
@@ -181,17 +185,17 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
 
     If ``most`` is 0, all buckets are included.
     """
-    (low_ns, _), (_, high_ns) = ranges[0], ranges[-1]
     if plan.timezone or plan.parts or plan.months:
         source, of_group, bucket = lay_out_local_rows(plan, ranges, table)
         return _FilledRows(source, table.group[of_group], bucket)
-    last = plan.bucket_start(high_ns)
+    low_ns, high_ns = ranges[0]
+    last = high_ns - (high_ns - plan.offset_ns) % plan.interval_ns
     if plan.bounded_below:
-        first_of_all = plan.bucket_start(low_ns)
+        first_of_all = low_ns - (low_ns - plan.offset_ns) % plan.interval_ns
         steps = (last - first_of_all) // plan.interval_ns + 1
-        if steps * len(table.groups) == len(table) and not most:
-            return _FilledRows(np.arange(len(table)), table.group, table.bucket)
-        is_small = 0 < steps * len(table.groups) <= _MAX_COMPILED_ROWS and -(2**62) < first_of_all <= last < 2**62
+        if (cells := steps * len(table.groups.name_codes)) == len(table.time) and not most:
+            return _FilledRows(np.arange(cells), table.group, table.bucket)
+        is_small = 0 < cells <= MAX_COMPILED_ROWS and -(2**62) < first_of_all <= last < 2**62
         if IS_COMPILED and is_small and not most:
             found = compiled_buckets.lay_out(table.group, table.bucket, first_of_all, plan.interval_ns, steps)
             if found is not None:
@@ -232,19 +236,24 @@ def carry_forward(column: Column, group: Int32s) -> Column:
 
 
 def _fill_column(plan: SelectPlan, call: CallPlan, value: Column, layout: _FilledRows) -> Column:
-    source, group, bucket = layout.source, layout.group, layout.bucket
-    column = take_or_missing(value, source)
+    source = layout.source
+    is_plain = IS_COMPILED and value.valid is None and value.type in _NUMBERS and len(source) <= MAX_COMPILED_ROWS
+    take = compiled_buckets.take_or_missing if is_plain else take_or_missing
+    column = take(value, source)
+    if column.valid is None:
+        return column
     if plan.fill == "null":
         return fill_missing(column, 0) if call.function in ("count", "count_distinct") else column
     if plan.fill == "number":
         assert plan.fill_value is not None
         return fill_missing(column, plan.fill_value)
-    backwards = slice(None, None, -1)
-    before = _last_present(source, group)
-    after = _last_present(source[backwards], group[backwards])[backwards]
+    before = _last_present(source, layout.group)
+    if plan.fill == "previous" and plan.ascending:
+        return take(value, before)
+    after = _last_present(source[::-1], layout.group[::-1])[::-1]
     if plan.fill == "previous":
-        return take_or_missing(value, before if plan.ascending else after)
-    return _interpolate(plan, value, source, bucket, before, after)
+        return take(value, after)
+    return _interpolate(plan, value, source, layout.bucket, before, after)
 
 
 def _last_present(source: Int64s, group: Int32s) -> Int64s:
@@ -270,7 +279,7 @@ def _interpolate(
     """
     column = take_or_missing(value, source)
     gaps = np.flatnonzero((source < 0) & (before >= 0) & (after >= 0))
-    if value.type not in (FieldType.FLOAT, FieldType.INTEGER) or len(gaps) == 0:
+    if value.type not in _NUMBERS or len(gaps) == 0:
         return column
     if plan.months:
         steps, _, _ = plan.calendar.locate(bucket)

@@ -11,7 +11,8 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.cancel import never_cancelled
 from dsdbd.query.execution.aggregate_state import AggregateStates, final_values
-from dsdbd.query.execution.fill import carry_forward, fill_buckets, fill_calls
+from dsdbd.query.execution.fill import MAX_COMPILED_ROWS, carry_forward, fill_buckets, fill_calls
+from dsdbd.query.execution.kernel import IS_COMPILED, compiled_buckets
 from dsdbd.query.execution.partial_result import PartialResult
 from dsdbd.query.functions import aggregates
 from dsdbd.query.functions.expressions import evaluate, to_column
@@ -38,6 +39,9 @@ def finish(
     soon after ``cancelled`` returns True.
     """
     states, tables = partial.states, partial.tables
+    if IS_COMPILED and states is not None and (chart := compiled_buckets.finish(plan, states, MAX_COMPILED_ROWS)):
+        yield SeriesBlock(*chart)
+        return
     if not states and not any(tables):
         return
     query_memory.reserve(partial.size_bytes())
@@ -68,17 +72,18 @@ def finish(
 def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[Table, dict[int, Column]] | None:
     """Compute the final rows of all function calls in one pass, or return None if they need separate passes."""
     columns, has_gaps = {}, False
-    for call in plan.calls:
+    for position, call in enumerate(plan.calls):
         if call.transforms or aggregates.partial_form(plan, call) != "states":
             return None
-    for position, call in enumerate(plan.calls):
         columns[f"v{position}"] = value = final_values(call, position, states)
         has_gaps = has_gaps or value.valid is not None
     if has_gaps and (plan.limit or plan.offset or plan.slimit or plan.soffset or not plan.bounded_below):
         return None  # With missing values, LIMIT, OFFSET and the first bucket can differ between calls.
     rows = _table_of_states(states, columns)
-    rows = fill_calls(plan, plan.calls, rows) if plan.interval_ns else _at_range_start(plan, rows)
+    rows = fill_calls(plan, rows, has_gaps=has_gaps) if plan.interval_ns else _at_range_start(plan, rows)
     rows = _apply_limits(plan, _in_result_order(plan, rows))
+    if not has_gaps:
+        return rows, dict(enumerate(rows.columns.values()))
     return rows, {
         position: rows.columns[name]
         for position, (name, value) in enumerate(columns.items())
@@ -87,7 +92,7 @@ def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[T
 
 
 def _table_of_states(states: AggregateStates, columns: Mapping[str, Column]) -> Table:
-    no_series = np.zeros(len(states), dtype=np.int32)
+    no_series = np.zeros(len(states.group), np.int32)
     return Table(states.groups, NO_SERIES_KEYS, states.group, states.bucket, states.bucket, no_series, columns)
 
 
@@ -197,9 +202,12 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
 
     def lookup(leaf: Slot | FieldLeaf | TagLeaf) -> Column | None:
         assert isinstance(leaf, Slot)
-        column = calls.get(leaf.index) if leaf.kind == "call" else rows.columns.get(f"r{leaf.index}")
-        if leaf.kind == "ref" and plan.refs[leaf.index].type == "unknown":
-            return None
+        if leaf.kind == "call":
+            column = calls.get(leaf.index)
+        else:
+            column = None if plan.refs[leaf.index].type == "unknown" else rows.columns.get(f"r{leaf.index}")
+        if plan.fill == "null":
+            return column
         if column is None and leaf.kind == "call" and plan.fill == "number":
             # The output for a series must not depend on whether other series or pages have values.
             kind = known_call_type(plan.calls[leaf.index])
@@ -210,12 +218,18 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
             return carry_forward(column, rows.group)
         return column
 
-    data = [nan_to_missing(to_column(evaluate(column.expr, lookup), size)) for column in plan.columns]
-    titles = (plan.time_name, *[column.name for column in plan.columns])
-    starts = np.zeros(1, np.int64) if len(rows.groups.name_codes) == 1 else run_starts(rows.group)
-    times = Column(FieldType.INTEGER, rows.time)
-    dimensions = tuple(plan.dimensions)
-    yield SeriesBlock(rows.groups, rows.group[starts], starts, dimensions, titles, (times, *data), plan.timezone)
+    titles, data = [plan.time_name], [Column(FieldType.INTEGER, rows.time)]
+    for column in plan.columns:
+        expr = column.expr
+        if type(expr) is not Slot or (values := lookup(expr)) is None:
+            values = to_column(evaluate(expr, lookup), size)
+        titles.append(column.name)
+        data.append(nan_to_missing(values))
+    if len(rows.groups.name_codes) == 1:
+        starts, group = np.zeros(1, np.int64), rows.group[:1]
+    else:
+        group = rows.group[starts := run_starts(rows.group)]
+    yield SeriesBlock(rows.groups, group, starts, tuple(plan.dimensions), tuple(titles), tuple(data), plan.timezone)
 
 
 def nan_to_missing(column: Column) -> Column:
@@ -223,6 +237,6 @@ def nan_to_missing(column: Column) -> Column:
     if column.type is not FieldType.FLOAT:
         return column
     bad = np.isnan(column.values)
-    if not np.count_nonzero(bad):
+    if 1 not in bad.tobytes():
         return column
     return Column(column.type, column.values, ~bad if column.valid is None else column.valid & ~bad)

@@ -62,7 +62,7 @@ class PartialCollector(msgspec.Struct):
     plan: SelectPlan
     most_rows: int = 0
     states: list[AggregateStates] = msgspec.field(default_factory=list)
-    tables: list[list[Table]] = msgspec.field(default_factory=list)
+    tables: dict[int, list[Table]] = msgspec.field(default_factory=dict)
     state_rows: int = 0
     folded_rows: int = 0
     rows: int = 0
@@ -70,30 +70,21 @@ class PartialCollector(msgspec.Struct):
     table_bytes: int = 0
     key_bytes: int = 0
 
-    def __post_init__(self) -> None:
-        self.tables = [[] for _ in range(max(len(self.plan.calls), 1))]
-
     def add(self, states: AggregateStates | None, tables: Sequence[Table | None]) -> None:
         """Add aggregate states and tables of points to the partial result.
 
         Raises TooManyRows if the result is too large for one page, or RequestError or Overloaded at a memory limit.
         """
-        if states is not None and len(states):
-            if not self.states or self.states[-1].groups is not states.groups:
-                self.key_bytes += _key_bytes(states)
-            self.states.append(states)
-            self.state_rows += len(states)
+        if states is not None and (count := len(states.group)):
+            self.state_rows += count
             self.state_bytes += states.size_bytes()
-            new_rows = self.state_rows - self.folded_rows
-            is_large = new_rows > _FOLD_ROWS or self.state_bytes + self.key_bytes > query_memory.slice_bytes()
-            if len(self.states) > 1 and is_large and new_rows > self.folded_rows:
-                query_memory.reserve(self.state_bytes + self.table_bytes + self.key_bytes)
-                self.states = [self._fold_states()]
-                self.state_rows = self.folded_rows = len(self.states[0])
-                self.state_bytes, self.key_bytes = self.states[0].size_bytes(), _key_bytes(self.states[0])
+            if self.states:
+                self._add_more_states(states)
+            else:
+                self.states, self.key_bytes = [states], _key_bytes(states)
         for position, table in enumerate(tables):
-            if table is not None and len(table):
-                self.tables[position].append(table)
+            if table:
+                self.tables.setdefault(position, []).append(table)
                 self.rows += len(table)
                 self.table_bytes += table.size_bytes()
         rows, size_bytes = self.rows + self.state_rows, self.table_bytes + self.state_bytes
@@ -101,6 +92,18 @@ class PartialCollector(msgspec.Struct):
             raise TooManyRows(f"a slice of the result is too large: {rows} rows, {size_bytes} bytes")
         _check_rows(rows)
         query_memory.reserve(size_bytes + self.key_bytes)
+
+    def _add_more_states(self, states: AggregateStates) -> None:
+        if self.states[-1].groups is not states.groups:
+            self.key_bytes += _key_bytes(states)
+        self.states.append(states)
+        new_rows = self.state_rows - self.folded_rows
+        is_large = new_rows > _FOLD_ROWS or self.state_bytes + self.key_bytes > query_memory.slice_bytes()
+        if is_large and new_rows > self.folded_rows:
+            query_memory.reserve(self.state_bytes + self.table_bytes + self.key_bytes)
+            self.states = [self._fold_states()]
+            self.state_rows = self.folded_rows = len(self.states[0])
+            self.state_bytes, self.key_bytes = self.states[0].size_bytes(), _key_bytes(self.states[0])
 
     def _fold_states(self) -> AggregateStates:
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)
@@ -110,13 +113,17 @@ class PartialCollector(msgspec.Struct):
         states = None
         if self.states:
             states = self.states[0] if len(self.states) == 1 else self._fold_states()
-        merged = [self._merge_tables(at, tables) if tables else None for at, tables in enumerate(self.tables)]
+        merged: list[Table | None] = [None] * (len(self.plan.calls) or 1)
+        for position, tables in self.tables.items():
+            merged[position] = self._merge_tables(position, tables)
         return PartialResult(states, tuple(merged))
 
     def _merge_tables(self, position: int, tables: list[Table]) -> Table:
         table = concat_tables(tables)
         checkpoint()
         if self.plan.calls:
+            if len(table.time) == 1:
+                return table
             return aggregates.merge(self.plan, self.plan.calls[position], table)
         return limit_rows(self.plan, sort_table(table))
 
@@ -151,7 +158,7 @@ def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
 
 def _key_bytes(states: AggregateStates) -> int:
     """Return the size to reserve for group keys, which are copied half as often as rows."""
-    return states.groups.size_bytes() // 2 if len(states.groups) > _MAX_UNCOUNTED_GROUPS else 0
+    return states.groups.size_bytes() // 2 if len(states.groups.name_codes) > _MAX_UNCOUNTED_GROUPS else 0
 
 
 def _check_rows(rows: int) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import reduce
+from typing import Any
+
 import numpy as np
 
 from dsdbd.query.execution.scan import ScannedRows
@@ -18,12 +21,9 @@ def raw_point_table(plan: SelectPlan, rows: ScannedRows, *, all_rows: bool = Fal
     series_index, group = rows.repeat_per_row(series_of_run), rows.repeat_per_row(rows.run_group)
     bucket = np.zeros(len(rows), dtype=np.int64)
     table = Table(rows.groups, series_keys, group, bucket, rows.time_ns, series_index, columns)
-    has_value = np.full(len(rows), all_rows)
-    for index, ref in enumerate(plan.refs):
-        valid = columns[f"r{index}"].valid
-        if not ref.is_tag:
-            has_value = np.ones_like(has_value) if valid is None else has_value | valid
-    table = table.where(has_value)
+    masks: list[Any] = [column.valid for ref, column in zip(plan.refs, columns.values(), strict=True) if not ref.is_tag]
+    if not all_rows and all(mask is not None for mask in masks):
+        table = table.where(reduce(np.logical_or, masks, np.zeros(len(rows), np.bool_)))
     # Sort only to apply LIMIT; the merged result is sorted later anyway.
     return limit_rows(plan, sort_table(table)) if plan.limit else table
 

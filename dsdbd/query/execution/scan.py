@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -29,6 +30,8 @@ from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.tables.column_ops import can_cast, cast_column, dictionary_column
 from dsdbd.query.tables.groups import GroupSet, group_series, tag_values
 from dsdbd.query.tables.sorting import run_lengths
+
+_REF = attrgetter("ref")
 
 
 class ScannedRows(msgspec.Struct, frozen=True):
@@ -69,10 +72,10 @@ class ScannedRows(msgspec.Struct, frozen=True):
         If ``every_row`` is set, rows without a value in any of the plan's columns are included, unless they have only
         marker fields that the plan does not name.
         """
-        refs = [*plan.refs, *(call.ref for call in plan.calls)]
-        derived = measurement.derived
-        field_names = {ref.name for ref in refs if ref.type != "unknown" and (derived or ref.type != "tag")}
-        field_names |= set(measurement.filter_fields)
+        derived, field_names = measurement.derived, {*measurement.filter_fields}
+        for ref in [*plan.refs, *map(_REF, plan.calls)]:
+            if ref.type != "unknown" and (derived or ref.type != "tag"):
+                field_names.add(ref.name)
         if every_row and (visible := _visible_fields(reader, measurement.name, field_names)) is not None:
             if not visible:
                 return
@@ -84,7 +87,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
             min_ns=lower,
             max_ns=upper,
             fields=sorted(field_names),
-            edge=row_limit(plan, measurement, reader, field_names),
+            edge=None if plan.calls and plan.interval_ns else row_limit(plan, measurement, reader, field_names),
             every_row=every_row,
         )
         series: SeriesSet | None = None
@@ -92,11 +95,11 @@ class ScannedRows(msgspec.Struct, frozen=True):
             if points.series is not series:
                 series = points.series
                 groups, group_of_series = group_series(series, plan.dimensions)
-            group = group_of_series[points.run_series]
+            group = group_of_series.take(points.run_series)
             rows = ScannedRows(
                 points, groups, None, points.run_series, group, points.run_starts, points.time_ns, derived
             )
-            if len(rows := rows.filtered(measurement)):
+            if len((rows := rows.filtered(measurement)).time_ns):
                 yield rows
 
     @staticmethod
@@ -151,20 +154,21 @@ class ScannedRows(msgspec.Struct, frozen=True):
 
     def repeat_per_row(self, per_run: Any) -> Any:
         """Expand an array with one value per run (the consecutive rows of one series) to one value per row."""
-        return np.repeat(per_run, run_lengths(self.run_starts, len(self)))
+        size = len(self.time_ns)
+        return per_run.repeat(size if len(per_run) == 1 else run_lengths(self.run_starts, size))
 
     def column(self, ref: Ref, *, cast: bool = True) -> Column:
         """Return the column of a field or tag. If ``cast`` is False, the values keep their stored type."""
         if ref.type == "unknown":
             return Column.missing(FieldType.FLOAT, len(self))
-        if ref.is_tag and not (self.derived and ref.name in self.points.fields):
+        if ref.type == "tag" and not (self.derived and ref.name in self.points.fields):
             texts, codes = tag_values(self.points.series, ref.name, self.run_series)
             return dictionary_column(texts, self.repeat_per_row(codes))
         column = self.points.fields.get(ref.name)
         if column is None:
             return Column.missing(ref.field_type, len(self))
         column = column if self.row_numbers is None else column.take(self.row_numbers)
-        return cast_column(column, ref.field_type) if cast else column
+        return cast_column(column, ref.field_type) if cast and column.type._value_ != ref.type else column
 
 
 def _visible_fields(reader: ShardReader, measurement: str, named: set[str]) -> set[str] | None:

@@ -51,11 +51,10 @@ def run_partial(
     measurements = _measurements(plan, source)
     if with_summaries and (plan.calls or plan.demands) and not is_copy(plan):
         measurements = _add_summarized(collected, measurements, readers, cancelled)
-    left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
-    if len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN:
-        left = [_add_small(plan, measurements, reader, collected) for reader in readers]
+    are_many = len(measurements) >= _MIN_MEASUREMENTS_FOR_COMBINED_SCAN
     # Finish one reader before the next, so that measurements that share a file are read together.
-    for reader, others in zip(readers, left, strict=True):
+    for reader in readers:
+        others = _add_small(plan, measurements, reader, collected) if are_many else None
         for measurement in measurements if others is None or others else ():
             if (rest := reader if others is None else others.get(measurement.name)) is None:
                 continue
@@ -221,4 +220,8 @@ def run_groups(
 
 
 def _measurements(plan: SelectPlan, source: tuple[str, str]) -> list[MeasurementPlan]:
-    return [m for s in plan.sources if (s.database, s.policy) == source for m in s.measurements]
+    found = []
+    for one in plan.sources:
+        if (one.database, one.policy) == source:
+            found += one.measurements
+    return found

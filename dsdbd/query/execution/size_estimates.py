@@ -27,16 +27,19 @@ _encoder = msgspec.msgpack.Encoder()
 
 def is_small_statement(select: ast.Select) -> bool:
     """Return True if a statement is short and reads only a few measurements, without regexes or subqueries."""
-    return (
-        len(select.sources) <= _MAX_MEASUREMENTS
-        and all(type(source) is ast.Measurement and source.regex is None for source in select.sources)
-        and len(_encoder.encode(select)) <= _MAX_ENCODED_BYTES
-    )
+    for source in select.sources:
+        if type(source) is not ast.Measurement or source.regex is not None:
+            return False
+    return len(select.sources) <= _MAX_MEASUREMENTS and len(_encoder.encode(select)) <= _MAX_ENCODED_BYTES
 
 
 def is_small_schema(schemas: Schemas) -> bool:
     """Return True if the schemas are small enough that wildcards expand to only a few columns."""
-    return sum(len(one.fields) + len(one.tags) for found in schemas.values() for one in found.values()) <= _MAX_FIELDS
+    names = 0
+    for found in schemas.values():
+        for one in found.values():
+            names += len(one.fields) + len(one.tags)
+    return names <= _MAX_FIELDS
 
 
 def is_small_plan(plan: SelectPlan) -> bool:
@@ -52,9 +55,9 @@ def is_small_plan(plan: SelectPlan) -> bool:
 
 def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
     """Return True if a partial result produces few final rows, including the rows that ``fill()`` adds."""
-    if not is_small_plan(plan) or partial.size_bytes() > _MAX_PARTIAL_BYTES:
+    if not is_small_plan(plan):
         return False
-    lead = rows = groups = 0
+    lead = rows = groups = size_bytes = 0
     for call in plan.calls:
         for one in call.transforms:
             if one.name in _SLOW_TRANSFORMS or (one.name == "moving_average" and one.arg > _MAX_WINDOW):
@@ -63,6 +66,7 @@ def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
     for part in (partial.states, *partial.tables):
         if part is not None:
             rows, groups = rows + len(part.group), max(groups, len(part.groups.name_codes))
+            size_bytes += part.size_bytes()
     if plan.interval_ns and plan.fill != "none":
         rows = max(rows, ((plan.max_ns - plan.min_ns) // plan.interval_ns + 1 + lead) * groups)
-    return rows * (len(plan.columns) + 1) <= SMALL_RESPONSE_CELLS
+    return rows * (len(plan.columns) + 1) <= SMALL_RESPONSE_CELLS and size_bytes <= _MAX_PARTIAL_BYTES

@@ -60,8 +60,8 @@ def apply_transform(
         value = table.columns["value"]
         value = Column(value.type, value.values)
         table = table.with_columns({**table.columns, "value": value})
-    if transform.name in _ONE_POINT_PER_TIME:
-        table = table.take(run_starts(table.group, table.time))
+    if transform.name in _ONE_POINT_PER_TIME and len(starts := run_starts(table.group, table.time)) < len(table):
+        table = table.take(starts)
     if transform.name == "cumulative_sum":
         return _cumulative_sum(table)
     if transform.name in FORECASTS:
@@ -83,11 +83,9 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table, moment: V
     if len(table) < 2:
         return table.take(np.zeros(0, dtype=np.int64)).with_columns({"value": _empty(transform, table)})
     keep = _same_group(table)
-    elapsed_ns = table.time[1:] - table.time[:-1]
-    rows = table.take(np.arange(1, len(table)))
     values = table.columns["value"].values
     if transform.name == "elapsed":
-        unit = transform.arg or 1
+        unit, elapsed_ns = transform.arg or 1, table.time[1:] - table.time[:-1]
         column = Column(FieldType.INTEGER, np.trunc(elapsed_ns / unit).astype(np.int64) if unit > 1 else elapsed_ns)
     elif "difference" in transform.name:
         column = Column(table.columns["value"].type, values[1:] - values[:-1])
@@ -100,7 +98,8 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table, moment: V
             column = Column(FieldType.FLOAT, change / np.abs(units))
     if transform.name.startswith("non_negative"):
         keep = keep & ~(column.values < 0)  # NaN is kept, as in InfluxDB 1.x
-    return rows.with_columns({"value": column}).where(keep)
+    keys = table.group[1:], table.bucket[1:], table.time[1:], table.series[1:]
+    return Table(table.groups, table.series_keys, *keys, {"value": column}).where(keep)
 
 
 def _elapsed_units(plan: SelectPlan, rate: Transform, table: Table, moment: ValueTime | None) -> NDArray[np.float64]:
@@ -111,7 +110,7 @@ def _elapsed_units(plan: SelectPlan, rate: Transform, table: Table, moment: Valu
         times_ns: Int64s = table.columns[POINT_TIME].values
         return np.diff(times_ns) / unit_ns
     if moment is None:
-        return np.diff(table.time) / unit_ns
+        return (table.time[1:] - table.time[:-1]) / unit_ns
     values = table.columns["value"].values
     return moment.elapsed_ns(table.time, (values[1:] > values[:-1]) == plan.ascending) / unit_ns
 

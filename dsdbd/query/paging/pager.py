@@ -38,14 +38,10 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
     if plan.parts:
         yield from _merged_parts(plan)
         return
+    if is_unpaged(plan):
+        yield from _single_fetch(plan)
+        return
     goal = goal_rows or max(min(SLICE_ROWS, SLICE_VALUES // (len(plan.refs) + 1)), 1)
-    if plan.calls and not can_stop_early(plan):
-        yield from _single_fetch(plan)
-        return
-    if not plan.calls and plan.fill == "previous":
-        # fill(previous) carries values from row to row, including across slice boundaries.
-        yield from _single_fetch(plan)
-        return
     if plan.calls:
         # Above this size, the first buckets hold a small fraction of the rows and can be read in one or two fetches.
         goal = min(goal, _MAX_ROWS_FOR_SINGLE_AGGREGATE_FETCH)
@@ -66,6 +62,12 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
             yield Emit(plan, reply, last=True)
             return
     yield from _raw_point_pages(plan, estimates, goal)
+
+
+def is_unpaged(plan: SelectPlan) -> bool:
+    """Return True if a plan always takes a single fetch, without a row limit."""
+    # In a raw query, fill(previous) carries values from row to row, including across slice boundaries.
+    return not plan.parts and (not can_stop_early(plan) if plan.calls else plan.fill == "previous")
 
 
 def _single_fetch(plan: SelectPlan) -> Steps:

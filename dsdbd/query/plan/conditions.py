@@ -42,6 +42,8 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
     """
     if condition is None:
         return RowCondition()
+    if (whole := _tag_predicate(condition, schema)) is not None:
+        return RowCondition(flattened(whole))
     predicates: list[TagPredicate] = []
     filters: list[Expr] = []
     for part in _conjuncts(condition):

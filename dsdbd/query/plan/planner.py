@@ -93,6 +93,14 @@ def time_parts(select: ast.Select, now_ns: int) -> tuple[TimePart, ...]:
     return split_by_time(select.condition, now_ns, ZoneInfo(select.timezone) if select.timezone else None)
 
 
+def time_bounds(times: TimeRange, interval_ns: int, now_ns: int) -> tuple[int, int]:
+    """Return the inclusive time range of a plan. With GROUP BY time, a range without an upper bound ends now."""
+    low = MIN_TIME_NS if times.min_ns is None else max(times.min_ns, MIN_TIME_NS)
+    if times.max_ns is not None:
+        return low, min(times.max_ns, MAX_TIME_NS)
+    return low, now_ns if interval_ns else MAX_TIME_NS
+
+
 def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
     if source.regex is None:
         return [source.name] if source.name in names else []
@@ -198,7 +206,7 @@ class Planner:
             if with_offset:
                 plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns).offset_ns)
             self._refs, self._calls = plan.refs, plan.calls
-            return _check_bucket_limit(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
+            return check_bucket_limit(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
         simple = simplify_select(select)
         grouping = group_by_time(simple.dimensions, self._now_ns)
         check_select(simple, has_interval=grouping.interval_ns > 0)
@@ -302,14 +310,14 @@ class Planner:
             timezone="" if select.timezone in (None, "UTC") else select.timezone,
         )
         plan = self._with_sources(plan, parts)
-        return _check_bucket_limit(plan if outer is None else outer.apply_to(plan))
+        return check_bucket_limit(plan if outer is None else outer.apply_to(plan))
 
     def _time_ranges(
         self, select: ast.Select, interval_ns: int, known: Sequence[TimePart] = ()
     ) -> list[tuple[ast.Expr | None, int, int]]:
         """Return a (condition, start, end) tuple for each inclusive time range of the statement."""
         parts = known or time_parts(select, self._now_ns)
-        return [(condition, *self._bounds(times, interval_ns)) for condition, times in parts]
+        return [(condition, *time_bounds(times, interval_ns, self._now_ns)) for condition, times in parts]
 
     def _with_sources(self, plan: SelectPlan, parts: Sequence[tuple[ast.Expr | None, int, int]]) -> SelectPlan:
         """Add the time ranges and the measurements with their conditions to a plan."""
@@ -325,12 +333,6 @@ class Planner:
         return replace(
             plan, min_ns=ranges[0].min_ns, max_ns=ranges[-1].max_ns, sources=_common_sources(ranges), parts=ranges
         )
-
-    def _bounds(self, times: TimeRange, interval_ns: int) -> tuple[int, int]:
-        low = MIN_TIME_NS if times.min_ns is None else max(times.min_ns, MIN_TIME_NS)
-        if times.max_ns is not None:
-            return low, min(times.max_ns, MAX_TIME_NS)
-        return low, self._now_ns if interval_ns else MAX_TIME_NS
 
     def _find_measurements(self, select: ast.Select) -> Schemas:
         measurements: dict[tuple[str, str], dict[str, MeasurementSchema]] = {}
@@ -634,9 +636,11 @@ def reject_unsupported(select: ast.Select) -> None:
         raise RequestError("only ORDER BY time supported at this time")
 
 
-def _check_bucket_limit(plan: SelectPlan) -> SelectPlan:
+def check_bucket_limit(plan: SelectPlan) -> SelectPlan:
     """Return the plan, or raise RequestError if it produces too many buckets. ``fill(none)`` is exempt."""
-    if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
+    if not plan.interval_ns or (plan.max_ns - plan.min_ns) // plan.interval_ns + len(plan.parts) < MAX_QUERY_BUCKETS:
+        return plan
+    if not plan.bounded_below or not plan.calls or plan.fill == "none":
         return plan
     buckets = sum(max((high - low) // plan.interval_ns + 1, 0) for low, high in plan.ranges)
     if plan.limit and not any(call.transforms for call in plan.calls):

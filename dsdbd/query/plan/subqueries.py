@@ -48,7 +48,7 @@ def _stored(sources: list[SourcePlan]) -> list[SourcePlan]:
 
 def has_subqueries(select: ast.Select) -> bool:
     """Return whether a statement reads a subquery."""
-    return any(type(source) is ast.SubQuery for source in select.sources)
+    return ast.SubQuery in map(type, select.sources)
 
 
 def resolve_select(select: ast.Select, schemas: Schemas, now_ns: int) -> ResolvedSelect:

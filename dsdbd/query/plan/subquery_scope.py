@@ -88,7 +88,7 @@ class OuterScope(msgspec.Struct, frozen=True):
 
 def read_range(plan: SelectPlan) -> tuple[int, int]:
     """Return the inclusive time range that a plan reads, including the extra buckets for its transformations."""
-    if len(plan.calls) < 2:
-        return plan.call_range(plan.calls[0]) if plan.calls else (plan.min_ns, plan.max_ns)
+    if len(calls := plan.calls) < 2:
+        return plan.call_range(calls[0]) if calls else (plan.min_ns, plan.max_ns)
     lows, highs = zip(*map(plan.call_range, plan.calls), strict=True)
     return min(lows), max(highs)

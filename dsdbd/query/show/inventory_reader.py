@@ -68,6 +68,8 @@ class InventoryReader:
         return names
 
     def _prefers_inventory(self, reader: CatalogReader, names: Sequence[str], *, has_time: bool) -> bool:
+        if isinstance(self._statement, show.ShowMeasurements) and self._statement.condition is None:
+            return False
         if len(names) < _MIN_LOADED_MEASUREMENTS or self._question is None:
             return False
         if has_time or self._question.condition is not None:

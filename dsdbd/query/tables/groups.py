@@ -22,6 +22,8 @@ from dsdbd.query.tables.sorting import (
 from dsdbd.system.process.query_job import checkpoint
 
 _MAX_SERIES_WITHOUT_ARROW = 64
+_MAX_GROUPINGS, _MAX_CACHED_KEY_BYTES = 3, 128
+"""The number of groupings that a cached series set keeps, and their maximum size per series."""
 _STRING = pa.string()
 _CACHED_NAMES = 256
 """The number of measurement names whose single-element Arrow arrays are cached.
@@ -55,7 +57,7 @@ class GroupSet(msgspec.Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the memory used by the keys, in bytes."""
-        text_bytes: int = sum(texts.nbytes for texts in self.texts)
+        text_bytes: int = sum([texts.get_total_buffer_size() for texts in self.texts])
         return text_bytes + self.name_codes.nbytes * (1 + len(self.codes))
 
     def key(self, position: int) -> GroupKey:
@@ -71,7 +73,21 @@ class GroupSet(msgspec.Struct, frozen=True):
 
 
 def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
-    """Group series by the given tag keys, and return the groups and the group index of each series."""
+    """Group series by the given tag keys, and return the groups and the group index of each series.
+
+    Callers must not modify the result.
+    """
+    if (known := series.groupings) is None:
+        return _group(series, dimensions)
+    found: tuple[GroupSet, Int32s] | None = known.get(key := tuple(dimensions))
+    if found is None:
+        found = _group(series, dimensions)
+        if len(known) < _MAX_GROUPINGS and found[0].size_bytes() <= _MAX_CACHED_KEY_BYTES * len(series):
+            known[key] = found
+    return found
+
+
+def _group(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
     size = len(series)
     if series.of_many is None:
         names, of_series = _name_array(series.measurement), np.zeros(size, dtype=np.int32)
@@ -163,6 +179,11 @@ def merge_groups(parts: Sequence[GroupSet]) -> tuple[GroupSet, list[Int32s]]:
     if all(part is first for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)
     names, name_maps = merge_sorted_dictionaries([part.names for part in parts])
+    if len(names) == 1 and len(first.texts) == 1 and all(len(one.texts[0]) == len(one) for one in parts):
+        # Each tag value is one group.
+        values, maps = merge_sorted_dictionaries([part.texts[0] for part in parts])
+        numbers = np.arange(len(values), dtype=np.int32)
+        return GroupSet(names, np.zeros(len(values), np.int32), (values,), (numbers,)), maps
     columns = [np.concatenate([places[part.name_codes] for places, part in zip(name_maps, parts, strict=True)])]
     texts = []
     for dimension in range(len(first.texts)):

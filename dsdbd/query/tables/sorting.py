@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,6 +15,7 @@ from dsdbd.system.memory import query_memory
 from dsdbd.system.process.query_job import checkpoint
 
 _KEY_BOUND = 1 << 62
+_MAX_STRINGS_WITHOUT_ARROW = 128
 _STRINGS_PER_BATCH = 10_000
 _MAX_UNMEASURED_STRINGS, _SAMPLED_STRINGS, _MAX_UNRESERVED_BYTES = 2000, 16, 16 << 20
 
@@ -145,6 +147,10 @@ def merge_sorted_dictionaries(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
     first = parts[0]
     if all(part is first or part.equals(first) for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)
+    if sum(map(len, parts)) <= _MAX_STRINGS_WITHOUT_ARROW:
+        lists = [part.to_pylist() for part in parts]
+        ranks = dict(zip(sorted(set().union(*lists)), itertools.count()))
+        return pa.array(list(ranks), first.type), [np.fromiter(map(ranks.get, one), np.int32) for one in lists]
     union, places = sorted_dictionary(pa.concat_arrays(parts))
     return union, np.split(places, np.cumsum([len(part) for part in parts])[:-1])
 

@@ -23,6 +23,7 @@ from dsdbd.query.tables.sorting import (
 )
 from dsdbd.system.process.query_job import checkpoint
 
+_MAX_ROWS_WITHOUT_NUMPY = 100
 _KEY_BYTES = 24
 """The bytes per row for the group, bucket, timestamp and series columns."""
 _MAX_KEYS_BUILT_INDIVIDUALLY = 8
@@ -72,12 +73,14 @@ class Table(msgspec.Struct, frozen=True):
 
     def where(self, mask: Bools) -> Table:
         """Return the rows for which ``mask`` is True."""
-        return self if bool(mask.all()) else self.take(np.flatnonzero(mask))
+        return self if mask.all() else self.take(mask.nonzero()[0])
 
     def size_bytes(self) -> int:
         """Return the memory used by the rows in bytes, excluding the dictionaries that tables share."""
-        arrays = (column.values.indices if is_dictionary(column) else column.values for column in self.columns.values())
-        return _KEY_BYTES * len(self) + int(sum(array.nbytes for array in arrays))
+        size_bytes = _KEY_BYTES * len(self.time)
+        for column in self.columns.values():
+            size_bytes += (column.values.indices if is_dictionary(column) else column.values).nbytes
+        return size_bytes
 
     def with_columns(self, columns: Mapping[str, Column]) -> Table:
         """Return a copy of the table with its value columns replaced."""
@@ -131,6 +134,9 @@ def _is_sorted(*keys: Any) -> bool:
     """Return True if the rows are sorted lexicographically by the given keys."""
     if len(keys[0]) < 2:
         return True
+    if len(keys[0]) <= _MAX_ROWS_WITHOUT_NUMPY:
+        rows = list(zip(*[key.tolist() for key in keys], strict=True))
+        return rows == sorted(rows)
     equal: Any = True
     for key in keys:
         if bool((equal & (key[1:] < key[:-1])).any()):
@@ -144,6 +150,8 @@ def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int
 
     ``numbers`` holds the index in ``keys`` of each row's series.
     """
+    if len(numbers) == 1:
+        return pa.array([keys[int(numbers[0])]], NO_SERIES_KEYS.type), np.zeros(1, np.int32)
     representatives, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
     distinct = numbers[representatives]
     reserve_strings(keys, distinct)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ctypes
 import os
-from pathlib import Path
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 """The parameter IDs for ``mallopt``, which tunes the C library's memory allocator."""
@@ -54,7 +53,11 @@ def physical_memory_bytes() -> int:
 def private_memory_bytes(pid: int) -> int:
     """Return a process's resident memory excluding mapped files, or 0 if the system does not report it."""
     try:
-        _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
+        descriptor = os.open(f"/proc/{pid}/statm", os.O_RDONLY)  # Each system call lets another thread take the GIL.
+        try:
+            _, resident, shared, *_ = os.read(descriptor, 256).split()
+        finally:
+            os.close(descriptor)
     except (OSError, ValueError):
         return 0
     return (int(resident) - int(shared)) * os.sysconf("SC_PAGE_SIZE")

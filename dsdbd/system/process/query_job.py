@@ -90,7 +90,7 @@ class Step:
 
 def current_step() -> Step | None:
     """Return the step that the current thread is running, or None if it is not a query thread."""
-    return _steps.get(threading.get_ident())
+    return _steps.get(threading.get_ident()) if _steps else None
 
 
 def checkpoint() -> None:

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from dsdbd.query.execution import aggregate_scan, fill
+from dsdbd.query.execution import aggregate_scan, aggregate_state, fill, finish
 from dsdbd.query.tables import groups
 from tests.helpers.examples import by_profile
 from tests.helpers.tools import NOT_COMPILED
@@ -19,7 +19,8 @@ KERNEL = aggregate_scan.compiled_buckets
 pytestmark = pytest.mark.skipif(KERNEL is None, reason=NOT_COMPILED)
 
 SECOND_NS = 10**9
-QUERIES = by_profile(quick=100, full=250)
+QUERIES = by_profile(quick=200, full=500)
+KERNELS = ("aggregate", "lay_out", "take_or_missing", "means", "finish")
 FUNCTIONS = ("count", "sum", "mean", "min", "max", "spread", "first", "last")
 
 
@@ -68,15 +69,15 @@ def test_kernel_equals_numpy(monkeypatch, seed):
 
         return call
 
-    kernel = SimpleNamespace(aggregate=counted("aggregate"), lay_out=counted("lay_out"))
+    kernel = SimpleNamespace(**{name: counted(name) for name in KERNELS})
     nodes = [[random_shard(rng)]]
     for _ in range(QUERIES):
         text, results = random_query(rng), []
         for compiled, few_series in ((kernel, 64), (None, 0)):
-            for module in (aggregate_scan, fill):
+            for module in (aggregate_scan, aggregate_state, fill, finish):
                 monkeypatch.setattr(module, "compiled_buckets", compiled)
                 monkeypatch.setattr(module, "IS_COMPILED", compiled is not None)
             monkeypatch.setattr(groups, "_MAX_SERIES_WITHOUT_ARROW", few_series)
             results.append(json_answer(text, nodes, 100 * SECOND_NS))
         assert same_json(*results), text
-    assert used["aggregate"] > 0.4 * QUERIES and used["lay_out"] > 0.16 * QUERIES, used
+    assert used["aggregate"] > 0.4 * QUERIES and all(used[name] > 0.02 * QUERIES for name in KERNELS), used

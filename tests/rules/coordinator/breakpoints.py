@@ -27,7 +27,7 @@ _STEPS = {
     "finish": [(Rewriter, "finish")],
     "send-points": [(ReplicaWriter, "store")],
     "send-tombstones": [(Deleter, "_delete_at_owners")],
-    "read-rows": [(ClusterReader, "_gather"), (RowReader, "scan")],
+    "read-rows": [(ClusterReader, "_gather"), (ClusterReader, "_run"), (RowReader, "scan")],
     "list-rewrites": [(RewritesHandler, "__call__")],
 }
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+from operator import attrgetter, methodcaller
 from typing import TYPE_CHECKING, Any, cast
 
 import re2
@@ -16,7 +17,7 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
-from dsdbd.coordinator.reads.local.shards import FoundShards, shard_readers
+from dsdbd.coordinator.reads.local.shards import FoundShards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
@@ -44,11 +45,12 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.influxql import ast_show
-    from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.storage import Store, StoredReader
 
 log = structlog.get_logger("query")
+_DAMAGES = attrgetter("shard_id", "damages")
+_MAX_CACHED_SCHEMAS = 32
 _NODE_WIDE_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})
 
 
@@ -59,17 +61,10 @@ class LocalExecutor:
         self._node = node
         self._storage = storage
 
-    def shards(self, places: Sequence[ShardPlace]) -> FoundShards:
-        """Return readers for the given shards. Raises ShardUnavailable while storage is still opening."""
-        store = self._storage.opened
-        if store is None:
-            raise ShardUnavailable(self._storage.refusal)
-        return FoundShards(tuple(places), shard_readers(store, places))
-
     def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
-        with self._require_complete(request, None, shards):
-            return query.shard_schema(shards.readers.open(), _measurement_filters(request))
+        with _CompletenessCheck(self._node, self._storage.opened, request, None, shards):
+            return _read_schema(request, shards)
 
     def run(
         self,
@@ -85,14 +80,32 @@ class LocalExecutor:
         ``plan`` is the request's plan, if it is already decoded. If ``salvages`` is true, corrupt files are skipped.
         Raises NotOwner, ShardUnavailable, RequestError or QueryCancelled.
         """
-        with self._require_complete(request, plan, shards, salvages=salvages):
+        with _CompletenessCheck(self._node, self._storage.opened, request, plan, shards, salvages=salvages):
+            if request.kind == "select":
+                return self._run_plan(request, plan or requested_plan(request), shards.readers.open(), cancelled)
+            if request.kind == "query":
+                return self._schema_and_result(request, plan or requested_plan(request), shards, cancelled)
             return self._read(request, shards.readers.open(), cancelled, plan)
+
+    def _schema_and_result(
+        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+    ) -> query.SchemaAndPartial:
+        argument, readers = decode_request(request.argument, SchemaAndSelect), shards.readers.open()
+        if (within := _between(readers, argument.min_ns, argument.max_ns)) == readers:
+            schema = shards.cached_schema(request) or _read_schema(request, shards)
+        else:
+            schema = query.shard_schema(within, request.names)
+        try:
+            result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
+        except NeedsRawPoints:
+            result = NoResult.DECLINED  # The plan is a guess; the plan for the actual field types may succeed.
+        return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
 
     def stream(
         self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
     ) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
-        with (check := self._require_complete(request, plan, shards)):
+        with (check := _CompletenessCheck(self._node, self._storage.opened, request, plan, shards)):
             source = (plan.sources[0].database, plan.sources[0].policy)
             readers = self._with_limits(plan, source, shards.readers.open(), cancelled)
             for batch in query.scan_batches(plan, source, readers, cancelled):
@@ -105,14 +118,6 @@ class LocalExecutor:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
-        if request.kind == "query":
-            argument, plan = decode_request(request.argument, SchemaAndSelect), plan or requested_plan(request)
-            schema = query.shard_schema(_between(readers, argument.min_ns, argument.max_ns), request.names)
-            try:
-                result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
-            except NeedsRawPoints:
-                result = NoResult.DECLINED  # The plan is a guess; the plan for the actual field types may succeed.
-            return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
         if request.kind.removeprefix("review ") in ("select", "groups", "rows", "aggregates"):
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
@@ -160,7 +165,7 @@ class LocalExecutor:
                 return query.read_batches(plan, source, limited, cancelled, request.most_rows)
             run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
             names = [one.name for part in plan.sources for one in part.measurements]
-            with_summaries = any(reader.may_have_summaries(names) for reader in readers)
+            with_summaries = any(map(methodcaller("may_have_summaries", names), readers))
             return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
             return NoResult.DECLINED
@@ -181,11 +186,6 @@ class LocalExecutor:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
 
-    def _require_complete(
-        self, request: ReadRequest, plan: SelectPlan | None, shards: FoundShards, *, salvages: bool = False
-    ) -> _CompletenessCheck:
-        return _CompletenessCheck(self._node, self._storage.opened, request, plan, shards, salvages=salvages)
-
 
 class _CompletenessCheck:
     """A context manager that rejects a read if its result may be missing rows. Only a failure accesses the disk.
@@ -195,7 +195,7 @@ class _CompletenessCheck:
     missing from shards that were dropped during the read are not an error.
     """
 
-    __slots__ = ("_damages", "_node", "_plan", "_request", "_salvages", "_shards", "_shared", "_store")
+    __slots__ = ("_damages", "_node", "_plan", "_request", "_salvages", "_shards", "_store")
 
     def __init__(
         self,
@@ -205,13 +205,11 @@ class _CompletenessCheck:
         plan: SelectPlan | None,
         shards: FoundShards,
         *,
-        salvages: bool,
+        salvages: bool = False,
     ) -> None:
         self._node, self._store, self._shards, self._salvages = node, store, shards, salvages
         self._request, self._plan = request, plan
-        places = shards.places if shards.sole_owner_in is None else ()
-        self._shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        self._damages = self._count_corruptions()
+        self._damages = self._count_corruptions() if shards.replicated else {}
 
     def _count_corruptions(self) -> dict[int, int]:
         """Return a counter of the corrupt files found in each replicated shard, keyed by shard ID.
@@ -219,25 +217,25 @@ class _CompletenessCheck:
         A counter that increases during a read means that the result may be missing rows, even if repair has already
         filled the gap.
         """
-        if not self._shared or self._store is None or self._salvages:
+        if self._store is None or self._salvages:
             return {}
-        return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}
+        return dict(map(_DAMAGES, filter(None, map(self._store.shard, self._shards.replicated))))
 
     def __enter__(self) -> None:
         self._verify_gaps()
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        node, own = self._node, self._node.data_id
-        if isinstance(error, OSError):
-            self._reject_unreadable(error)
         if error is not None:
+            if isinstance(error, OSError):
+                self._reject_unreadable(error)
             return
+        node = self._node
         if self._shards.sole_owner_in is node.metadata.state:
             self._verify_gaps()
             return
         # A moved shard's files are removed only after the metadata has changed, so ownership is checked after the read.
         for place in lookups.current_places(node.metadata.state, self._shards.places):
-            if own not in place.shard.owners:
+            if node.data_id not in place.shard.owners:
                 raise node.shards.not_owner(place.shard.id)
         self.verify_files()
 
@@ -275,8 +273,18 @@ class _CompletenessCheck:
                 )
 
 
+def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+    version = shards.readers.version()  # If this read finds a corrupt file, the version changes.
+    found = query.shard_schema(shards.readers.open(), _measurement_filters(request))
+    if version and len(request.names) == 1 and not request.patterns and query.is_small_schema({("", ""): found}):
+        if len(shards.schemas) >= _MAX_CACHED_SCHEMAS:
+            shards.schemas.clear()
+        shards.schemas[tuple(request.names)] = version, found.copy()
+    return found
+
+
 def _measurement_filters(request: ReadRequest) -> list[Any]:
-    return [*request.names, *(re2.compile(pattern) for pattern in request.patterns)]
+    return [*request.names, *map(re2.compile, request.patterns)]
 
 
 def _between(readers: Iterable[StoredReader], min_ns: int, max_ns: int) -> list[StoredReader]:

@@ -5,34 +5,50 @@ Without the cache, a small query over years of weekly shards would spend most of
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+import msgspec
 
 from dsdbd.coordinator.reads.queried_shards import shards_between
+from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state import lookups
 from dsdbd.storage import ShardReaders
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
+    from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.query import MeasurementSchema
     from dsdbd.storage import Store
 
 _MAX_CACHED_LOOKUPS = 64
+_SHARD, _GROUP = attrgetter("shard"), attrgetter("group")
 
 
-class FoundShards(NamedTuple):
+class FoundShards(msgspec.Struct, frozen=True):
     """The shards that a query covers, with readers for the shards that contain points.
 
     ``sole_owner_in`` caches the metadata state for which this node was found to be the only owner of all these shards.
+    ``replicated`` holds the IDs of the shards with several owners.
+    ``schemas`` holds recent responses to schema requests by measurement names, with the ``version`` of the readers.
     """
 
     places: tuple[ShardPlace, ...]
     readers: ShardReaders
     sole_owner_in: MetaState | None = None
+    replicated: list[int] = []
+    schemas: dict[tuple[str, ...], tuple[object, dict[str, MeasurementSchema]]] = {}
+
+    def cached_schema(self, request: ReadRequest) -> dict[str, MeasurementSchema] | None:
+        """Return the response to a schema request if no row has changed since the same request, and otherwise None."""
+        known = self.schemas.get(tuple(request.names))
+        return known[1].copy() if known and not request.patterns and known[0] == self.readers.version() else None
 
 
 class LocalShards:
@@ -50,18 +66,18 @@ class LocalShards:
         Raises NotFound.
         """
         state, store = self._node.metadata.state, self._storage.opened
-        groups = lookups.groups_overlapping(lookups.policy(state, database, policy), min_ns, max_ns)
-        if store is None:
-            return None
-        if not groups:
-            return FoundShards((), ShardReaders(store, ()))
-        cache = self._cache(state, store)
-        key = database, policy, groups[0].id, groups[-1].id
-        known = cache.get(key)
-        if known is None:
-            places = shards_between(state, database, policy, min_ns, max_ns)
-            are_only_here = all(place.shard.owners == (self._node.data_id,) for place in places)
-            known = cache[key] = FoundShards(places, shard_readers(store, places), state if are_only_here else None)
+        cache = {} if store is None else self._cache(state, store)
+        known = cache.get((database, policy))  # Successive queries usually read the same single shard group.
+        if known is None or not (group := known.places[0].group).start_ns <= min_ns <= max_ns < group.end_ns:
+            groups = lookups.groups_overlapping(lookups.policy(state, database, policy), min_ns, max_ns)
+            if store is None:
+                return None
+            if not groups:
+                return FoundShards((), ShardReaders(store, ()))
+            if (known := cache.get(key := (database, policy, groups[0].id, groups[-1].id))) is None:
+                known = cache[key] = self._found(store, shards_between(state, database, policy, min_ns, max_ns))
+            if len(groups) == 1 and known.places:
+                cache[database, policy] = known
         if not self._health.are_read_locally(known.places, are_only_here=known.sole_owner_in is not None):
             return None
         return known
@@ -74,8 +90,26 @@ class LocalShards:
         # ShardPruner returns the same tuple for the same shards. The entry keeps the tuple, so its ID is not reused.
         cache = self._cache(self._node.metadata.state, store)
         if (known := cache.get(id(places))) is None:
-            known = cache[id(places)] = FoundShards(places, shard_readers(store, places))
+            known = cache[id(places)] = self._found(store, places)
         return known
+
+    def requested(self, places: Sequence[ShardPlace]) -> FoundShards:
+        """Return shards that the caller has chosen to read here. Raises ShardUnavailable while storage is opening."""
+        if (store := self._storage.opened) is None:
+            raise ShardUnavailable(self._storage.refusal)
+        cache = self._cache(self._node.metadata.state, store)
+        key = *map(id, map(_SHARD, places)), *map(id, map(_GROUP, places))  # The entry keeps these objects alive.
+        if (known := cache.get(key)) is None:
+            known = cache[key] = self._found(store, tuple(places))
+        return known
+
+    def _found(self, store: Store, places: tuple[ShardPlace, ...]) -> FoundShards:
+        state, alone = self._node.metadata.state, (self._node.data_id,)
+        are_only_here = all(
+            one.shard.owners == alone and state.databases.get(one.database.name) is one.database for one in places
+        )
+        replicated = [one.shard.id for one in places if len(one.shard.owners) > 1]
+        return FoundShards(places, shard_readers(store, places), state if are_only_here else None, replicated)
 
     def _cache(self, state: MetaState, store: Store) -> dict[object, FoundShards]:
         cache = store.shard_lookups

@@ -7,14 +7,17 @@ pruned schema is enough only if it resolves each name in the statement as the co
 
 from __future__ import annotations
 
-from itertools import chain
+from itertools import chain, repeat
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
+import msgspec
 import re2
 
 from dsdbd.coordinator.reads.pruning.predicates import of_condition
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import field_of, has_changed_types
+from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.schema import matching_names
@@ -24,9 +27,17 @@ if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
 
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+    from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state import FieldTypes, RetentionPolicy, ShardGroup
     from dsdbd.model.predicate import TagPredicate
     from dsdbd.query import MeasurementSchema
+
+_PATTERNS = (ast.Wildcard, ast.RegexLiteral)
+_PARTITION, _TAG = attrgetter("partition"), attrgetter("tag")
+_BYTES_PER_ENCODED_BYTE = 10
+_select_lists: LimitedDict[tuple[int, int], tuple[object, frozenset[str] | None, frozenset[str]]]
+_select_lists = LimitedDict(MemoLimit(1 << 20))
+"""The names in recent select lists and GROUP BY clauses, which statements of the same shape share as objects."""
 
 
 class SchemaUse(NamedTuple):
@@ -64,10 +75,14 @@ class PrunedLookup:
 
     def may_suffice(self) -> bool:
         """Return False if no shard is skipped, or if a referenced field has had several types."""
-        tags = {group.partition.tag for group in self._groups if group.partition is not None}
-        if all(required_values(self._series, tag) is None for tag in tags):
-            return False
-        return not any(_has_retyped(known, self._use.names) for known in self._registered.values())
+        for tag in set(map(_TAG, filter(None, map(_PARTITION, self._groups)))):
+            if required_values(self._series, tag) is not None:
+                return self.has_stable_types()
+        return False
+
+    def has_stable_types(self) -> bool:
+        """Return False if a referenced field has had several types."""
+        return not any(map(_has_retyped, self._registered.values(), repeat(self._use.names)))
 
     def suffices(self, found: Mapping[str, MeasurementSchema]) -> bool:
         """Return True if the schemas of the other shards cannot change the statement's result or its warnings."""
@@ -123,21 +138,33 @@ def _without_fields(predicate: TagPredicate, registered: Collection[FieldTypes])
     return type(predicate)(tuple([_without_fields(part, registered) for part in predicate.parts]))
 
 
-def use_of_select(select: ast.Select) -> SchemaUse | None:
-    """Return what a SELECT and its subqueries need from the schemas, or None if they need all fields or tags."""
+def _listed_names(select: ast.Select) -> tuple[frozenset[str] | None, frozenset[str]]:
+    """Return the names in the select list and GROUP BY (None for a wildcard), and those in the select list alone."""
+    if (known := _select_lists.get(key := (id(select.fields), id(select.dimensions)))) is None:
+        columns: set[str] = set()
+        tags: set[str] = set()
+        has_pattern = add_names([field.expr for field in select.fields], columns, are_columns=True)
+        names = None if has_pattern or add_names(select.dimensions, tags) else frozenset(columns | tags)
+        known = (select.fields, select.dimensions), names, frozenset(columns)
+        _select_lists.put(key, known, _BYTES_PER_ENCODED_BYTE * len(msgspec.msgpack.encode(known)))
+    return known[1:]
+
+
+def use_of_select(select: ast.Select, times: Sequence[TimePart] = ()) -> SchemaUse | None:
+    """Return what a SELECT and its subqueries need from the schemas, or None if they need all fields or tags.
+
+    ``times`` is the result of ``time_parts`` for the statement, if the caller has already computed it.
+    """
     if select.target is not None:
         return None  # SELECT INTO is split according to the types of all columns.
-    columns: set[str] = set()
-    names: set[str] = set()
-    if add_names([field.expr for field in select.fields], columns, are_columns=True) or add_names(
-        select.dimensions, names
-    ):
+    listed, columns = _listed_names(select)
+    if listed is None:
         return None
-    add_names([select.condition], names)
-    names |= columns
+    condition = times[0].condition if len(times) == 1 else select.condition
+    add_names([condition], names := set(listed))
+    if ast.SubQuery not in map(type, select.sources):
+        return SchemaUse(of_condition(condition), names, columns)
     inner = [use_of_select(source.statement) for source in select.sources if type(source) is ast.SubQuery]
-    if not inner:
-        return SchemaUse(of_condition(select.condition), names, columns)
     uses = [use for use in inner if use is not None]
     if len(uses) < len(select.sources):
         return None
@@ -155,7 +182,9 @@ def add_names(expressions: Iterable[ast.Expr | None], names: set[str], *, are_co
     """
     pending, has_pattern = list(expressions), False
     for expr in pending:
-        if type(expr) is ast.BinaryExpr:
+        if type(expr) in _PATTERNS:
+            has_pattern = True
+        elif type(expr) is ast.BinaryExpr:
             pending += expr.lhs, expr.rhs
         elif type(expr) is ast.VarRef or type(expr) is ast.Distinct:
             names.add(expr.name)
@@ -164,7 +193,5 @@ def add_names(expressions: Iterable[ast.Expr | None], names: set[str], *, are_co
             pending += expr.args
         elif type(expr) is ast.ParenExpr:
             pending.append(expr.expr)
-        elif type(expr) in (ast.Wildcard, ast.RegexLiteral):
-            has_pattern = True
     names.discard("time")
     return has_pattern

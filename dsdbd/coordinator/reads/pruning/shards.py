@@ -41,6 +41,7 @@ class ShardPruner:
 
     def __init__(self) -> None:
         self._state: MetaState | None = None
+        self._last: tuple[object, tuple[ShardPlace, ...] | None] = None, None
         self._layouts: dict[_Groups, set[_Layout]] = {}
         self._selections: dict[tuple[object, ...], tuple[ShardPlace, ...] | None] = {}
 
@@ -57,7 +58,10 @@ class ShardPruner:
             return None
         if self._state is not state or len(self._selections) >= _MAX_SELECTIONS:
             self._state, self._layouts, self._selections = state, {}, {}
+            self._last = None, None
         span, predicate = (database, policy_name, groups[0].id, groups[-1].id), wanted()
+        if (span, predicate) == self._last[0]:  # The steps of one query repeat the selection.
+            return self._last[1]
         if span not in self._layouts:
             self._layouts[span] = set(map(_layout, groups))
         positions = {layout: tuple(matching_positions(*layout, predicate)) for layout in self._layouts[span]}
@@ -69,7 +73,8 @@ class ShardPruner:
             )
             skips = any(len(chosen) < count for (_, count), chosen in positions.items())
             self._selections[key] = tuple(places) if skips else None
-        return self._selections[key]
+        self._last = (span, predicate), self._selections[key]
+        return self._last[1]
 
 
 def _layout(group: ShardGroup) -> _Layout:

@@ -23,7 +23,7 @@ from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, reject_cross_site
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient, Client
-from dsdbd.http.server.responses import no_content
+from dsdbd.http.server.responses import MSGPACK, no_content
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
@@ -165,8 +165,8 @@ class QueryHandler:
             with (
                 self._track(client, statements, query.text, context.database, cancelled),
                 client.cancel_when_gone(cancelled),
-                self._msgpack_bytes.held() as hold,
             ):
+                hold = self._msgpack_bytes.held() if client.content_type == MSGPACK else None
                 stream = ResponseStream(client, form, self._reader, cancelled, len(statements), hold=hold)
                 try:
                     if is_chunked(form):
@@ -174,6 +174,8 @@ class QueryHandler:
                     max_rows = self._node.config.http.max_row_limit
                     return await stream.send_document(limit_rows(events, max_rows) if max_rows else events)
                 finally:
+                    if hold is not None:
+                        hold.release()
                     await events.aclose()
         except QueryCancelled as error:
             if client.is_streaming:

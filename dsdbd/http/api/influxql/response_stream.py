@@ -23,7 +23,6 @@ from dsdbd.query import (
     Chunker,
     CsvDocument,
     CsvWriter,
-    Indenter,
     JsonDocument,
     MsgpackDocument,
     QueryCancelled,
@@ -33,6 +32,7 @@ from dsdbd.query import (
     encode_results_msgpack,
     in_any_order,
 )
+from dsdbd.query.output.documents import IndentedJsonDocument
 from dsdbd.query.tables.series_rows import iterate_series
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class WholeChunker:
 
 def is_chunked(form: Mapping[str, str]) -> bool:
     """Return True if the request has ``chunked=true`` or a positive ``chunk_size``, which implies chunking."""
-    return form.get("chunked") == "true" or _chunk_rows(form) > 0
+    return form.get("chunked") == "true" or ("chunk_size" in form and _chunk_rows(form) > 0)
 
 
 def _chunk_rows(form: Mapping[str, str]) -> int:
@@ -95,6 +95,10 @@ def _chunk_rows(form: Mapping[str, str]) -> int:
 
 class ResponseStream(Generic[_Response]):
     """The response to one query request."""
+
+    _csv: CsvWriter | None = None
+    _escaped = _has_stale_header = False
+    _warning = ""
 
     def __init__(
         self,
@@ -116,26 +120,27 @@ class ResponseStream(Generic[_Response]):
         self._body = BlockResponse(client, self._content_type, stall_timeout_s=stall_timeout_s)
         self._pretty = self._content_type == JSON and form.get("pretty") == "true"
         self._epoch = form.get("epoch") or None
-        self._escaped = self._content_type == CSV and escapes_formulas(form)
-        self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped) if self._content_type == CSV else None
-        self._warning = ""
-        self._has_stale_header = False
+        if self._content_type == CSV:
+            self._escaped = escapes_formulas(form)
+            self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped)
         if problem := epoch_problem(form):
             self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
 
-    def _with_warning(self, event: ResultEvent) -> ResultEvent:
-        """Add the warning about an invalid request parameter to the messages in the first statement's result.
+    def _messages(self, begin: ResultBegin) -> tuple[tuple[str, str], ...]:
+        """Return a result's messages. The first statement also gets the warning about an invalid request parameter.
 
         Only JSON responses get the message: hand-written MessagePack decoders cannot be relied on to skip an unexpected
         key.
         """
-        if self._warning and self._content_type == JSON and isinstance(event, ResultBegin) and event.statement_id == 0:
-            return msgspec.structs.replace(event, messages=(*event.messages, ("warning", self._warning)))
-        return event
+        if self._warning and self._content_type == JSON and begin.statement_id == 0:
+            return (*begin.messages, ("warning", self._warning))
+        return begin.messages
 
     # --- one document
 
     def _new_document(self) -> Document:
+        if self._pretty:
+            return IndentedJsonDocument(epoch=self._epoch)
         if self._escaped:
             return CsvDocument(epoch=self._epoch, escape_formulas=True)
         return DOCUMENTS[self._content_type](epoch=self._epoch)
@@ -143,25 +148,26 @@ class ResponseStream(Generic[_Response]):
     async def send_document(self, events: AsyncIterator[ResultEvent]) -> _Response:
         """Send all results as one document. Raises DSDBError if the query fails before any data has been sent."""
         document = self._new_document()
-        indenter = Indenter() if self._pretty else None
         statement_id = mark = 0
         partial = False
         try:
-            async for produced in events:
-                event = self._with_warning(produced) if self._warning else produced
+            async for event in events:
                 if isinstance(event, ResultBegin):
                     statement_id, partial = event.statement_id, event.partial
-                    self._add_headers(event)
-                    self._body.hold(_indented(indenter, document.begin(statement_id, event.messages)))
-                    mark = self._mark(document, indenter)
+                    if partial or event.warning:
+                        self._add_headers(event)
+                    self._body.hold(document.begin(statement_id, self._messages(event)))
+                    document.mark()  # If the statement fails, its rows are removed unless they have been sent.
+                    mark = -1 if self._body.is_begun else self._body.held_bytes
                 elif isinstance(event, ResultPart):
-                    await self._add_part(_all_indented(indenter, document.part(event)), event.series)
-                    self._hold_document(document)
+                    await self._add_part(document.part(event), event.series)
+                    if self._hold is not None:
+                        self._hold_document(document)
                 else:
                     if event.error is not None:
-                        self._drop_rows(document, indenter, mark, event.error)
+                        self._drop_rows(document, mark, event.error)
                         self._add_error_header(event.error, is_skipped=event.is_skipped)
-                    await self._body.add(_indented(indenter, document.end(event.error, partial=partial)))
+                    await self._body.add(document.end(event.error, partial=partial))
                     self._end_statement()
         except DSDBError as error:
             if not self._body.is_begun or not document.can_tell_errors:
@@ -170,9 +176,9 @@ class ResponseStream(Generic[_Response]):
             ends = [document.end(reason)]
             for later in range(statement_id + 1, self._statement_count):
                 ends += [document.begin(later), document.end(NOT_EXECUTED)]
-            await self._body.add(_indented(indenter, b"".join(ends)))
+            await self._body.add(b"".join(ends))
         for piece in document.pieces():
-            await self._body.add(_indented(indenter, piece))
+            await self._body.add(piece)
         return await self._body.finish()
 
     def _add_headers(self, begin: ResultBegin) -> None:
@@ -227,20 +233,11 @@ class ResponseStream(Generic[_Response]):
             if self._body.is_begun:
                 self._cancelled.check()
 
-    def _mark(self, document: Document, indenter: Indenter | None) -> int:
-        """Record the current position in the response, so that a failed statement's rows can be removed if unsent."""
-        document.mark()
-        if indenter is not None:
-            indenter.mark()
-        return -1 if self._body.is_begun else self._body.held_bytes
-
-    def _drop_rows(self, document: Document, indenter: Indenter | None, mark: int, error: str) -> None:
+    def _drop_rows(self, document: Document, mark: int, error: str) -> None:
         """Remove the rows of a failed statement from the response, unless some of them have already been sent."""
         if not self._body.is_begun and mark >= 0:
             self._body.cut(mark)
             document.back()
-            if indenter is not None:
-                indenter.back()
         elif not document.can_tell_errors:
             raise DSDBError(error)
         else:
@@ -266,14 +263,14 @@ class ResponseStream(Generic[_Response]):
         chunker: Chunker | WholeChunker = WholeChunker(ResultBegin(0))
         statement_id = 0
         try:
-            async for produced in events:
-                match event := self._with_warning(produced):
-                    case ResultBegin(statement_id, messages, Chunking.ROWS):
+            async for event in events:
+                match event:
+                    case ResultBegin(statement_id, _, Chunking.ROWS):
                         self._add_headers(event)
-                        chunker = Chunker(statement_id, messages, rows)
+                        chunker = Chunker(statement_id, self._messages(event), rows)
                     case ResultBegin(statement_id):
                         self._add_headers(event)
-                        chunker = WholeChunker(event)
+                        chunker = WholeChunker(msgspec.structs.replace(event, messages=self._messages(event)))
                     case ResultPart():
                         await self._add_chunks(chunker.part(event), event.series)
                     case ResultEnd(error=None):
@@ -320,15 +317,10 @@ class ResponseStream(Generic[_Response]):
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
     """Return True if encoding the rows on the event loop is faster than handing them to a thread."""
-    return sum([len(one) * len(one.columns) for one in in_any_order(series)]) <= SMALL_RESPONSE_CELLS
-
-
-def _indented(indenter: Indenter | None, text: bytes) -> bytes:
-    return text if indenter is None else indenter.text(text)
-
-
-def _all_indented(indenter: Indenter | None, pieces: Iterator[bytes]) -> Iterator[bytes]:
-    return pieces if indenter is None else map(indenter.text, pieces)
+    cells = 0
+    for one in in_any_order(series):
+        cells += len(one) * len(one.columns)
+    return cells <= SMALL_RESPONSE_CELLS
 
 
 def _flatten(parts: Iterable[Iterator[bytes]]) -> Iterator[bytes]:

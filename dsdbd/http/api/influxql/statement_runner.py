@@ -65,7 +65,9 @@ class StatementRunner:
                 yield ResultEnd(number, NOT_EXECUTED, is_skipped=True)
                 continue
             begun, reason = False, None
-            options.begin_statement(stores_result=isinstance(statement, ast.Select) and statement.target is not None)
+            stores_result = isinstance(statement, ast.Select) and statement.target is not None
+            if number or stores_result:
+                options.begin_statement(stores_result=stores_result)
             try:
                 context.cancelled.check()
                 if audit is not None:
