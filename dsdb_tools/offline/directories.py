@@ -21,7 +21,7 @@ from dsdb_cli.importing.node_directories import (
     subdirectories,
 )
 from dsdbd.cluster.disks.identity import MARK_FILE, Kind, Mark
-from dsdbd.config.processes import PROCESSES_DIR, process_directory
+from dsdbd.config.processes import process_directory
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError
 from dsdbd.meta.identity import load_identity
@@ -29,7 +29,7 @@ from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
 from dsdbd.storage.wal.format import HEADER_BYTES
 from dsdbd.storage.wal.log import log_files
-from dsdbd.system.disk.directories import is_locked
+from dsdbd.system.disk.directories import PROCESSES_DIR, is_locked
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:

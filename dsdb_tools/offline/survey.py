@@ -23,6 +23,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.storage import ShardKey
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE, ShardInfo
+from dsdbd.storage.shard.host_links import is_host_link
 from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
@@ -116,6 +117,8 @@ def _directories(path: Path, depth: int, findings: Findings) -> Iterator[Path]:
             findings.unreadable(path, error)
         return
     for child in children:
+        if is_host_link(child):
+            continue
         if child.is_symlink() and not os.access(child, os.F_OK):
             findings.problem(f"{child} was not read: it is a link to {child.readlink()}, which does not exist")
         elif is_directory(child) and not child.name.startswith(".") and not child.name.endswith(TEMPORARY_SUFFIX):

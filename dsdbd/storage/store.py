@@ -37,6 +37,7 @@ from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
 from dsdbd.storage.shard.directory import ShardResources, remove_empty_parents
 from dsdbd.storage.shard.discovery import find_shards
+from dsdbd.storage.shard.host_links import repair_links
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.shard.shard import Shard
@@ -251,6 +252,7 @@ class Store:
 
     def _find_shards(self) -> None:
         found = list(find_shards(self._data_dir, self._directory, self._report))
+        repair_links(self._data_dir, (directory for _, directory in found))
         newest = max((number for number, _ in log_files(self._wal_dir)), default=0)
         self._log_id = open_checkpoints(self._wal_dir, newest, [directory for _, directory in found])
         for key, directory in found:

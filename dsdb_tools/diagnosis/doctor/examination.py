@@ -33,9 +33,10 @@ from dsdb_tools.diagnosis.processes import (
 from dsdbd.cluster.disks.marks import DiskMarks
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
 from dsdbd.config import HostProcess, directories_of, readable_secret_warnings, split_address
-from dsdbd.config.processes import PROCESSES_DIR, process_config, process_count, stored_processes
+from dsdbd.config.processes import process_config, process_count, stored_processes
 from dsdbd.errors import ConfigError, SecretError, StartError
 from dsdbd.meta.identity import load_identity
+from dsdbd.system.disk.directories import PROCESSES_DIR
 from dsdbd.system.installation.config_discovery import ACCOUNT, find_service
 
 if TYPE_CHECKING:

@@ -43,6 +43,7 @@ from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.generations import FileRef
+from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
@@ -508,6 +509,7 @@ class ShardDirectory:
                 os.utime(path, (path.stat().st_ctime - 2,) * 2)
             if self._resources.roster is not None:
                 self._resources.roster.add(self._key.shard_id, path)
+        update_link(self.path)
 
     def unlist(self) -> None:
         """Durably record that the directory is about to be removed on purpose. Raises OSError."""

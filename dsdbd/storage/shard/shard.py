@@ -37,6 +37,7 @@ from dsdbd.storage.shard.disk_files import DiskFiles
 from dsdbd.storage.shard.file_exchange import FileExchange
 from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
+from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.merge import SegmentMerger
 from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.state import ShardState
@@ -452,6 +453,7 @@ class Shard:
                 durable_files.fsync_dir(self.directory.parent)
             self.state.generations.dropped = True
             durable_files.remove_tree(self.directory)
+            update_link(self.directory)
         # Disk space is freed only after all open handles to the files are closed.
         for segment in self.state.files():
             segment.close()

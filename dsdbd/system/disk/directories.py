@@ -19,6 +19,8 @@ from dsdbd.errors import StartError, StorageFull
 from dsdbd.system.disk.free_space import FULL_ERRNOS
 from dsdbd.system.installation.config_discovery import STATE_DIR_VARIABLE
 
+PROCESSES_DIR = ".processes"
+"""The subdirectory of each configured directory that holds the files of the processes after the first."""
 _FSTAB = Path("/etc/fstab")
 _OCTAL = re.compile(r"\\([0-7]{3})")
 _UNUSABLE_ERRNOS = {errno.EACCES, errno.EPERM, errno.EROFS, *FULL_ERRNOS}

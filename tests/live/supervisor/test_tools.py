@@ -32,6 +32,7 @@ def test_tools_cover_all_processes(cluster, tmp_path):
     fill_wal = "\n".join(f"m,host=h{n} v=1 1" for n in range(40))
     assert service.write(fill_wal, db="d", timeout_s=90).status == 204
     kill_service(service)
+    assert any(service.root.glob("data/d/autogen/*.link/*/*.parquet"))
     target = cluster.add(settings=PATIENT).start()
     must_run("restore", "-host", target.address, tmp_path / "backup")
     wait_count(target, 40)
