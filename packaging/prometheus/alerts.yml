@@ -23,6 +23,17 @@ groups:
           description: Prometheus cannot scrape the node. Its peers queue the writes it misses for a limited time.
           runbook: docs/guides/troubleshoot.md#a-node-does-not-start
 
+      - alert: DSDBProcessDown
+        # The other processes of the service still answer the scrape, so DSDBNodeDown does not fire.
+        expr: dsdb_process_up == 0 unless on (job, instance) dsdb_pause_end_timestamp_seconds > time()
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: Process {{ $labels.process }} of DSDB node {{ $labels.instance }} is down
+          description: The process is not responding or keeps crashing. The daemon log shows the reason for each exit.
+          runbook: docs/guides/nodes-per-host.md#failures-and-signals
+
       - alert: DSDBRestarts
         # Restarts are expected during a pause for maintenance.
         expr: |

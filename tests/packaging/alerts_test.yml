@@ -141,3 +141,20 @@ tests:
           - {labels: '{alertname="DSDBLoopLag", instance="a"}', value: 1}
           - {labels: '{alertname="DSDBWritesFail", instance="a"}', value: 1}
           - {labels: '{alertname="DSDBDiskFull", instance="a"}', value: 1}
+
+  - name: hosts with several processes, of which b is paused
+    interval: 1m
+    input_series:
+      - {series: 'dsdb_process_up{job="d", instance="a", process="1"}', values: '1x10'}
+      - {series: 'dsdb_process_up{job="d", instance="a", process="3"}', values: '0x10'}
+      - {series: 'dsdb_process_up{job="d", instance="b", process="2"}', values: '0x10'}
+      - {series: 'dsdb_pause_end_timestamp_seconds{job="d", instance="b", process="1"}', values: '1500x10'}
+      - {series: 'dsdb_hints_bytes{job="d", instance="a", process="1", peer="b:8102"}', values: '100x10'}
+      - {series: 'dsdb_hints_bytes{job="d", instance="a", process="2", peer="b:8102"}', values: '900x10'}
+      - {series: 'dsdb_hints_max_bytes{job="d", instance="a"}', values: '1000x10'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance, process) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="DSDBProcessDown", instance="a", process="3"}', value: 1}
+          - {labels: '{alertname="DSDBHintsFull", instance="a", process="2"}', value: 1}

@@ -94,6 +94,7 @@ def selectors(rules: str) -> set[tuple[str, str]]:
 def test_alerts_use_only_exported_metrics_and_labels(page: str) -> None:
     rules = (REPOSITORY / "packaging" / "prometheus" / "alerts.yml").read_text()
     served, used = labels_of(page), selectors(rules)
+    used.remove(("dsdb_process_up", ""))  # Only a service with several processes has it.
     assert len(used) > 15
     assert sorted(pair for pair in used if pair[0] not in served or (pair[1] and pair[1] not in served[pair[0]])) == []
 
