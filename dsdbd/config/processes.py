@@ -15,6 +15,7 @@ from dsdbd.config.schema.table import SECTIONS
 from dsdbd.config.values import join_address, split_address
 from dsdbd.errors import ConfigError
 from dsdbd.limits import MAX_PROCESSES, MIN_MEMORY_BYTES
+from dsdbd.system.disk.directories import PROCESSES_DIR
 from dsdbd.system.memory.memory_budget import MemoryBudget
 from dsdbd.system.process.control_group import usable_cpus
 
@@ -23,18 +24,22 @@ if TYPE_CHECKING:
 
     from dsdbd.config.schema.sections import Config, HostProcess
 
-PROCESSES_DIR = ".processes"
 _BASE_PORT_OFFSET, _MAX_PORT = 12, 65535
 _AUTO_BYTES_PER_PROCESS, _MAX_AUTO = 1 << 30, 16
 _DIVIDED = {
     "data": ("cache-max-memory-size", "read-cache-size", "compact-throughput"),
-    "sql": ("max-memory", "max-temp-size"),
+    "cluster": ("max-concurrent-queries",),
+    "sql": ("max-concurrent-queries", "max-memory", "max-temp-size"),
     "hinted-handoff": ("max-size", "retry-rate-limit"),
     "anti-entropy": ("max-throughput",),
     "transfer": ("max-throughput",),
     "http": ("max-connection-limit",),
 }
-"""The limits that the processes share if the operator has changed them. A default applies to each process."""
+"""The limits that the processes share."""
+_DEFAULT_FOR_EACH = frozenset(
+    ("cache-max-memory-size", "read-cache-size", "compact-throughput", "max-concurrent-queries", "max-memory")
+)
+"""The limits whose defaults are not divided, because a process's share of the memory and the cores bounds them."""
 
 
 def process_directory(path: Path, kind: str, number: int) -> Path:
@@ -147,8 +152,10 @@ def _divided(config: Config, count: int) -> Config:
         values = getattr(config, section.attribute)
         shares = {
             setting.attribute: max(math.ceil(value / count), int(setting.minimum or 0))
-            for setting in (section.settings[key] for key in keys)
-            if (value := getattr(values, setting.attribute)) not in (setting.default, setting.maximum)
+            for key, setting in section.settings.items()
+            if key in keys
+            and (value := getattr(values, setting.attribute)) != setting.maximum
+            and (value != setting.default or key not in _DEFAULT_FOR_EACH)
         }
         config = replace(config, **{section.attribute: replace(values, **shares)})
     data = replace(

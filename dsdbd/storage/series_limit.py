@@ -136,31 +136,42 @@ class SeriesLimit:
         limit: int,
         skipped: Bools | None = None,
         established: Sequence[Scope] = (),
+        elsewhere: int = 0,
     ) -> tuple[Bools, Bools]:
         """Reserve capacity for new series. Return masks of the already stored series and the rejected series.
 
         ``skipped`` marks the keys that need no reservation. The series in the ``established`` scopes do not count until
-        they are written again, but then take precedence. Those scopes are read only near the limit. Raises OSError.
+        they are written again, but then take precedence. Those scopes are read only near the limit. ``elsewhere`` is
+        the part of the limit that other stores have used. Raises OSError.
         """
         series, hashes = self._track(scope, limit), _hashes(keys)
+        room, established_room = limit - elsewhere, _ESTABLISHED_FACTOR * limit - elsewhere
         known = series.contains(hashes)
-        if known.all() and not (series.is_stale and series.is_near(limit, known)):
+        if known.all() and not (series.is_stale and series.is_near(room, known)):
             return known, ~known
         with series.counting:
             self._count(series)
-            if series.is_stale and series.is_near(limit, series.contains(hashes)):
+            if series.is_stale and series.is_near(room, series.contains(hashes)):
                 self._count_exactly(series)
             known = series.contains(hashes)
-            if known.all() or not series.is_near(limit + 1, known):
-                return series.admit(hashes, limit, skipped)
+            if known.all() or not series.is_near(room + 1, known):
+                return series.admit(hashes, room, skipped)
         is_new = ~known
         for other in (self._track(one, limit) for one in established):
             with other.counting:
                 self._count_exactly(other)
                 is_new &= ~other.contains(hashes)
         with series.counting:
-            series.admit(hashes, _ESTABLISHED_FACTOR * limit, is_new if skipped is None else is_new | skipped)
-            return series.admit(hashes, limit, skipped)
+            series.admit(hashes, established_room, is_new if skipped is None else is_new | skipped)
+            return series.admit(hashes, room, skipped)
+
+    def used(self, scope: Scope, limit: int) -> int:
+        """Return the number of stored and reserved series in a scope. Raises OSError."""
+        series, now_s = self._track(scope, limit), time.monotonic()
+        with series.counting:
+            self._count_exactly(series)
+            with series.lock:
+                return len(series.stored) + sum(until_s >= now_s for until_s in series.reserved.values())
 
     def _track(self, scope: Scope, limit: int) -> _ScopeSeries:
         name, shard_ids = scope[:2], scope.shard_ids

@@ -56,6 +56,15 @@ def test_a_process_gets_its_share() -> None:
     assert {service.meta.dir, service.data.dir} <= set(hidden_paths(third))
 
 
+def test_limits_do_not_multiply() -> None:
+    service = configured(cluster_max_concurrent_queries="10", sql_max_concurrent_queries="8")
+    own = process_config(service, HostProcess(1, 4))
+    assert (own.cluster.max_concurrent_queries, own.sql.max_concurrent_queries) == (3, 2)
+    assert own.hinted_handoff.max_size_bytes * 4 == service.hinted_handoff.max_size_bytes
+    assert own.sql.max_temp_size_bytes * 4 == service.sql.max_temp_size_bytes
+    assert process_config(configured(), HostProcess(1, 4)).cluster.max_concurrent_queries == 0
+
+
 def test_the_cluster_file_sets_the_number_for_all_hosts_or_one(tmp_path: Path) -> None:
     path = tmp_path / "cluster.toml"
     path.write_text('processes = 2\n[machines.a]\n[machines.b]\nprocesses = 3\n[machines.c]\nroles = ["meta"]\n')

@@ -6,6 +6,8 @@ never be delivered. Instead, the coordinator asks the owners first, and drops th
 repair, shard moves and restores are not checked, and neither are series that the owners are known to have
 (``known_series``).
 
+The processes of a host share the limit within each shard group, where no two of them have the same series.
+
 Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
 """
 
@@ -29,11 +31,11 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints
 from dsdbd.coordinator.writes.known_series import KnownSeries, SeriesSet
 from dsdbd.coordinator.writes.offload import run_or_offload
-from dsdbd.coordinator.writes.series_scopes import scopes_of
+from dsdbd.coordinator.writes.series_scopes import group_scope, scopes_of
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import hosts, lookups
 from dsdbd.model.point_sets import columns_of, count_rows, drop_matching, series_by_measurement, series_keys, times_of
 from dsdbd.system.memory.fair_share import over_fair_share
 from dsdbd.system.memory.memory_budget import Share
@@ -111,13 +113,14 @@ class SeriesRequest(msgspec.Struct, frozen=True):
 
     ``series`` holds the series keys by measurement, and ``index`` is the coordinator's metadata index. ``rejected`` has
     a one-byte flag for each key that marks whether another owner has rejected it, or is empty. Rejected keys do not
-    count toward the limits.
+    count toward the limits. With ``wants_usage``, another process of the owner's host asks only for ``used``.
     """
 
     shard_id: int
     index: int
     series: dict[str, list[bytes]]
     rejected: bytes = b""
+    wants_usage: bool = False
 
 
 class SeriesVerdict(msgspec.Struct, frozen=True):
@@ -125,13 +128,14 @@ class SeriesVerdict(msgspec.Struct, frozen=True):
 
     ``known`` flags the series that the owner already has, and ``rejected`` flags the series that it rejects. Each has
     one byte per series key in the request, or is empty. ``cause`` and ``reason`` explain the rejection. With the cause
-    ``MEMORY``, new fields are also rejected.
+    ``MEMORY``, new fields are also rejected. ``used`` is the number of the owner's series in the shard's group.
     """
 
     known: bytes = b""
     rejected: bytes = b""
     cause: str = ""
     reason: str = ""
+    used: int = 0
 
 
 class _ShardSeries(NamedTuple):
@@ -209,7 +213,10 @@ class SeriesAdmission:
         by_shard = await (asyncio.to_thread(select) if known and known.is_busy else run_or_offload(rows, select))
         if not by_shard:
             return points, []
-        found = await asyncio.gather(*(self._check_shard(part, restricting, known) for part in by_shard))
+        checks = (self._check_shard(part, restricting, known) for part in by_shard)
+        # The processes of a host decide in turn. Otherwise, each would give the host's remaining room to this write.
+        is_shared = hosts.have_siblings(self._node.metadata.state)
+        found = [await check for check in checks] if is_shared else await asyncio.gather(*checks)
         verdicts = [verdict for _, verdict in found if verdict is not None]
         if not verdicts:
             return points, []
@@ -325,12 +332,31 @@ class SeriesAdmission:
             self._metadata_index = state.index
             store.index.limit.keep_only(state.databases)
         try:
-            return await asyncio.to_thread(self._verdict, store, place, request, self._node.clock.now_ns())
+            if request.wants_usage:
+                scope, limit = group_scope(place.database.name, place.group), self._node.config.data.series_limit
+                return SeriesVerdict(used=await asyncio.to_thread(store.index.limit.used, scope, limit))
+            elsewhere = await self._used_by_siblings(store, place, request)
+            return await asyncio.to_thread(self._verdict, store, place, request, elsewhere)
         except OSError:
             # A disk error on one owner must not fail a write that the other owners can store.
             return SeriesVerdict()
 
-    def _verdict(self, store: Store, place: lookups.ShardPlace, request: SeriesRequest, now_ns: int) -> SeriesVerdict:
+    async def _used_by_siblings(self, store: Store, place: lookups.ShardPlace, request: SeriesRequest) -> int | None:
+        """Return the number of series that the host's other processes have in the shard's group, if it matters."""
+        node = self._node
+        siblings = hosts.process_ids(node.metadata.state, node.data_id) - {node.data_id}
+        shards = {owner: shard.id for shard in place.group.shards for owner in shard.owners if owner in siblings}
+        if not shards or not node.config.data.series_limit:
+            return None
+        if (await asyncio.to_thread(store.indexed_series, key_of(place), request.series)).all():
+            return None
+        questions = {owner: SeriesRequest(one, request.index, {}, wants_usage=True) for owner, one in shards.items()}
+        answers = await asyncio.gather(*itertools.starmap(self._request_verdict, questions.items()))
+        return sum(answer.used for answer in answers)
+
+    def _verdict(
+        self, store: Store, place: lookups.ShardPlace, request: SeriesRequest, elsewhere: int | None
+    ) -> SeriesVerdict:
         memory, limit = store.index.memory, self._node.config.data.series_limit
         # Read this first, because the series on disk are only looked up if the database has no room.
         cause = memory.full_databases.get(database := place.database.name)
@@ -346,15 +372,19 @@ class SeriesAdmission:
         if not limit:
             return SeriesVerdict(known.tobytes())
         keys = [one for some in request.series.values() for one in some]
-        scope, established = scopes_of(place, now_ns)
-        known, rejected = store.index.limit.admit(
-            scope, keys, limit, _union([request.rejected], len(keys)), established
-        )
+        scope, established = scopes_of(place, self._node.clock.now_ns())
+        skipped, beyond_host = _union([request.rejected], len(keys)), np.zeros(len(keys), np.bool_)
+        group, owner = group_scope(database, place.group), f"data node {self._node.data_id}"
+        if elsewhere is not None:
+            _, beyond_host = store.index.limit.admit(group, keys, limit, skipped, [scope, *established], elsewhere)
+        known, rejected = store.index.limit.admit(scope, keys, limit, skipped | beyond_host, established)
+        if beyond_host.any():
+            rejected, scope, owner = rejected | beyond_host, group, f"the host of {owner}"
         if not rejected.any():
             return SeriesVerdict(known.tobytes())
         where = "its current shard groups" if scope.group_id is None else f"shard group {scope.group_id}"
         reason = (
-            f'database "{scope.database}" has reached the limit of {limit} series on data node {self._node.data_id} '
+            f'database "{scope.database}" has reached the limit of {limit} series on {owner} '
             f"in {where}; raise [data] series-limit, write fewer distinct tag values, or shorten the SHARD DURATION so "
             "that ended series stop counting sooner"
         )

@@ -24,10 +24,10 @@ def scopes_of(place: ShardPlace, now_ns: int) -> tuple[Scope, list[Scope]]:
     database, current = place.database.name, _current_scope(place.database, now_ns)
     previous = lookups.group_for_time(place.policy, place.group.start_ns - 1)
     is_separate = previous is not None and current.shard_ids.isdisjoint(shard.id for shard in previous.shards)
-    established = [_group_scope(database, previous)] if previous is not None and is_separate else []
+    established = [group_scope(database, previous)] if previous is not None and is_separate else []
     if place.shard.id in current.shard_ids:
         return current, established
-    return _group_scope(database, place.group), [*established, current]
+    return group_scope(database, place.group), [*established, current]
 
 
 def _current_scope(database: Database, now_ns: int) -> Scope:
@@ -39,5 +39,6 @@ def _current_scope(database: Database, now_ns: int) -> Scope:
     return Scope(database.name, None, frozenset(shard_ids))
 
 
-def _group_scope(database: str, group: ShardGroup) -> Scope:
+def group_scope(database: str, group: ShardGroup) -> Scope:
+    """Return the scope of one shard group."""
     return Scope(database, group.id, frozenset(shard.id for shard in group.shards))

@@ -127,7 +127,7 @@ def _limits(config: Config, budget: MemoryBudget) -> InstanceLimits:
     fitting_bytes = max(budget.limit_bytes(Share.SQL) // slots - WORKER_BYTES, _MIN_STATEMENT_BYTES)
     share_bytes = min(sql.max_memory_bytes // slots, fitting_bytes)
     # Reserve half of the free disk space for stored data.
-    total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
+    total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2 // config.host_process.count)
     return InstanceLimits(
         memory_bytes=share_bytes,
         threads=max(min(cpu_count() // 2, share_bytes // _MIN_BYTES_PER_THREAD), 1),

@@ -281,3 +281,17 @@ def test_summaries_and_dropped_data_survive_lowering(cluster):
     host.start(1).wait_retired()
     host.first.rows("UNDROP DATABASE d")
     assert count(host.first) == SERIES
+
+
+@pytest.mark.parametrize("is_current", [False, True])
+def test_the_series_limit_applies_to_the_whole_host(cluster, is_current):
+    (host,) = start_hosts(cluster, 3, settings={"data": [f"series-limit = {SERIES + 1}"]})
+    cluster.advance(6)
+    time_ns = time.time_ns() if is_current else 1
+    fill(host.first, time_ns=time_ns)
+    for node in host.processes:
+        answer = node.write(points(time_ns).replace("=h", "=new"), db="d")
+        assert answer.status == 400
+        assert f"limit of {SERIES + 1} series on the host of data node" in answer.json["error"]
+        assert node.write(points(time_ns), db="d").status == 204
+    assert count(host.first) == SERIES + 1
