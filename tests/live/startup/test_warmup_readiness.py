@@ -16,7 +16,7 @@ def test_a_node_becomes_ready_despite_a_stalled_warmup(cluster):
     path = node.root / "data" / LIST_FILE
     path.parent.mkdir(parents=True)
     os.mkfifo(path)
-    node.start()
+    assert node.start().get("/ready").json["status"] == "ready"
 
     def open_if_read():
         with contextlib.suppress(OSError):
