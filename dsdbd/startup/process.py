@@ -44,7 +44,7 @@ def read_config(invocation: Invocation) -> Config:
 
 
 def _run(invocation: Invocation, config: Config, serve: Serve) -> None:
-    marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data))
+    marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data, config.host_process.number))
     try:
         # The runner is deliberately not closed, because closing it would wait for worker threads.
         asyncio.Runner(loop_factory=uvloop.new_event_loop).run(serve(config, marks))

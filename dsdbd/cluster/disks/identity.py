@@ -188,13 +188,23 @@ def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> 
     return situation in ACCEPTABLE and number in accepted
 
 
-def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str) -> str:
+def flag_for(number: int, process: int) -> str:
+    """Return the option that accepts a loss. It names the process, because another can reach that number later."""
+    return f"{FLAG}={number}" if process == 1 else f"{FLAG}={process}:{number}"
+
+
+def problem(
+    paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str, process: int = 1
+) -> str:
     """Return a message that explains why storage directories are unusable and what to do, or "" if they are usable.
 
     All directories in ``paths`` must have the same problem, ``situation``.
     """
     where, many = _listed(paths), len(paths) > 1
-    flag = f"start once with {FLAG}={number} (for a package installation, add it to DSDB_OPTS in /etc/default/dsdb)"
+    flag = f"start once with {flag_for(number, process)}"
+    if process > 1:
+        flag += " or, if process 1 reports the same, with only its flag, which covers all processes"
+    flag += " (for a package installation, add it to DSDB_OPTS in /etc/default/dsdb)"
     match situation:
         case Situation.EMPTY:
             disk, given = ("their disks", "the disks are") if many else ("its disk", "the disk is")

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from dsdbd.cluster.disks import shared_loss
 from dsdbd.cluster.disks.contents import has_points, has_user_points, set_statistics_aside
 from dsdbd.cluster.disks.identity import (
     FLAG,
@@ -29,6 +30,7 @@ from dsdbd.cluster.disks.identity import (
     Restoration,
     Situation,
     classify_directory,
+    flag_for,
     foreign_data_message,
     is_accepted,
     problem,
@@ -75,6 +77,7 @@ class DiskMarks:
         if config.hinted_handoff.enabled:
             self._paths[Kind.HH] = config.hinted_handoff.dir
         self._accepted = accepted
+        self._process = config.host_process.number
         self._record: Record | None = None
         self._taken: set[Kind] = set()
         self._lock = threading.Lock()
@@ -168,8 +171,12 @@ class DiskMarks:
         return (
             f"[meta] dir {self._meta_dir} is an older copy: this node cannot vote until it has caught up with the "
             "leader. If there is no leader, start the missing nodes or restore the newest copy; if both are "
-            f"lost, start once with {FLAG}={self._record.number}"
+            f"lost, start once with {self.flag(self._record.number)}"
         )
+
+    def flag(self, number: int) -> str:
+        """Return the option with which the operator accepts the loss of a generation of this node's directories."""
+        return flag_for(number, self._process)
 
     @property
     def number(self) -> int:
@@ -201,6 +208,7 @@ class DiskMarks:
         with self._lock:
             self._reclaim(identity)
             self._open(identity, remembered)
+            shared_loss.forget(self._meta_dir)
 
     def _reclaim(self, identity: Identity) -> None:
         """Take back the directories that a start without the metadata disk has marked, unless it stored points."""
@@ -239,12 +247,15 @@ class DiskMarks:
         seen = {kind: _inspect(kind, path) for kind, path in self._paths.items() if kind not in self._taken}
         situations = self._judge(seen, record, identity, had_points=had_points)
         numbers = dict(record.numbers)
+        shared = [kind for kind in shared_loss.received(self._meta_dir) if kind in situations]
+        self._accepted |= {numbers.get(kind, 0) for kind in shared if situations[kind] not in USABLE}
         refill, older = record.refill, record.older
         usable: list[Kind] = []
         refused: list[Kind] = []
         for kind, situation in situations.items():
             if situation not in USABLE and is_accepted(situation, record.numbers.get(kind, 0), self._accepted):
                 log.warning("loss of points accepted", directory=str(self._paths[kind]), was=situation.value, flag=FLAG)
+                shared_loss.pass_on(self._meta_dir, kind)
                 refill = refill or kind is not Kind.HH
                 older = older or (kind is not Kind.HH and situation is not Situation.EMPTY)
             elif situation not in USABLE:
@@ -310,7 +321,7 @@ class DiskMarks:
             alike.setdefault((situation, numbers[kind], mark), {})[kind] = str(self._paths[kind])
         problems: dict[str, str] = {}
         for (situation, number, mark), paths in alike.items():
-            sentence = problem(paths, situation, mark, number, uuid)
+            sentence = problem(paths, situation, mark, number, uuid, self._process)
             problems |= dict.fromkeys(map(str, paths), sentence)
             if sentence not in self.problems.values():
                 log.error("directories not used", directories=list(paths.values()), reason=sentence)
@@ -457,7 +468,12 @@ class DiskMarks:
 
     def accept_copy(self, number: int, *, abstains: bool) -> bool:
         """Return True if the operator has accepted the copy. With ``abstains``, it votes only after catching up."""
+        if Kind.DATA in shared_loss.received(self._meta_dir):
+            self._accepted |= {number}
         self.is_accepted_copy, self._abstains = number in self._accepted, abstains
+        if self.is_accepted_copy:
+            for kind in self._paths:
+                shared_loss.pass_on(self._meta_dir, kind)
         return self.is_accepted_copy
 
     def require_directories_of(self, uuids: Collection[str]) -> None:
@@ -571,6 +587,7 @@ def _unreadable(path: Path, error: OSError) -> StartError:
     return refusal(error, (path.parent,)) or StartError(f"cannot read {path}: {error.strerror}; check the disk")
 
 
-def parse_accepted(text: str) -> frozenset[int]:
-    """Parse the comma-separated numbers of ``-accept-lost-data``, ignoring anything that is not a number."""
-    return frozenset(int(one) for one in re.split(r"[,\s]+", text) if one.isascii() and one.isdecimal())
+def parse_accepted(text: str, process: int) -> frozenset[int]:
+    """Return a process's numbers in the comma-separated list of ``-accept-lost-data``, ignoring anything else."""
+    entries = (re.fullmatch(r"(?:([0-9]+):)?([0-9]+)", one) for one in re.split(r"[,\s]+", text))
+    return frozenset(int(one[2]) for one in entries if one and int(one[1] or 1) == process)

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.disks.identity import DETACH_ADVICE, FLAG
+from dsdbd.cluster.disks.identity import DETACH_ADVICE
 from dsdbd.cluster.membership.disk_memory import probe
 from dsdbd.cluster.membership.messages import AddressChange
 from dsdbd.cluster.membership.renaming.announcement import addresses_of_others, announce, reject_duplicate
@@ -83,7 +83,7 @@ async def confirm_move(node: LocalNode, marks: DiskMarks) -> None:
             return
         last_resort = (
             f". Only if the other voters are permanently lost, and the original never ran after these directories were "
-            f"copied, start once with {FLAG}={marks.generation[0]}"
+            f"copied, start once with {marks.flag(marks.generation[0])}"
         )
         node.progress.say(
             f"this node's address was {node.identity.tcp_addr}, and other members must confirm that its directories "
@@ -136,7 +136,7 @@ async def _judge(node: LocalNode, marks: DiskMarks, answers: list[ProbeResponse]
         f"these directories are an outdated copy of node {original}, which kept running after they were copied, so "
         f"they cannot join its cluster as {node.addresses.tcp}. To move that node, stop it and use its current "
         f"directories. {DETACH_ADVICE}. Only if the original is permanently lost, and this copy must replace it in "
-        f"its cluster, start once with {FLAG}={number}"
+        f"its cluster, start once with {marks.flag(number)}"
     )
 
 
