@@ -32,7 +32,7 @@ _UNESCAPED = re.compile(rb"[#\x80-\xff]+")
 _decode_value = operator.methodcaller("decode", "utf-8", "replace")
 _FOLD = re.compile(rb"\n[ \t]+")
 _HEADER_NAME = re.compile(rb"[A-Za-z0-9-]{1,40}(?=:)")
-_BARE_CHUNK_LINE = re.compile(rb"[0-9A-Fa-f]* *\n")
+_LOOSE_CHUNK_LINE = re.compile(rb"([0-9A-Fa-f]* *)\n|([0-9A-Fa-f]+);[^\r\n]*\r\n")
 _MAX_CHUNK_LINE_BYTES = 4096
 _MAX_METHOD_BYTES = 16
 _HTTP_2 = (
@@ -223,7 +223,8 @@ class BodyReader:
         if len(line) > _MAX_CHUNK_LINE_BYTES:
             raise HttpParserError("A chunk size or trailer is too long")
         if line.endswith(b"\n"):
-            self._consume(line[:-1] + b"\r\n" if _BARE_CHUNK_LINE.fullmatch(line) else line)
+            loose = _LOOSE_CHUNK_LINE.fullmatch(line)
+            self._consume((loose[2] or loose[1]) + b"\r\n" if loose else line)
             self._line = b""
 
     def _begin_chunk(self) -> None:

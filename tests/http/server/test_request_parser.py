@@ -13,7 +13,7 @@ def test_chunked_body_ends_exactly_however_it_is_split() -> None:
     choice = random.Random(56)
     for _ in range(300):
         chunks = [bytes(choice.choices(b"0a\r\n", k=choice.randrange(1, 30))) for _ in range(choice.randrange(4))]
-        ends = [b"\r\n", b"\n", b" \r\n", b";a=b\r\n"]
+        ends = [b"\r\n", b"\n", b" \r\n", b";a=b\r\n", b";a=b c\r\n"]
         data = b"".join(b"%X%b%b\r\n" % (len(one), choice.choice(ends), one) for one in chunks)
         data += b"0\r\n" + choice.choice([b"", b"A: b\r\n"]) + b"\r\nGET /"
         parts: list[bytes] = []
