@@ -345,7 +345,12 @@ async def _run_member(
         # Store nothing until the node has an identity, so that every data directory can be attributed to a node.
         node.identity = await bootstrap.choose()
         await asyncio.to_thread(marks.open, node.identity)
-    elif node.join and node.config.cluster_file is None and node.identity.tcp_addr == node.addresses.tcp:
+    elif (
+        node.join
+        and node.config.host_process.is_first
+        and node.config.cluster_file is None
+        and node.identity.tcp_addr == node.addresses.tcp
+    ):
         log.info(
             "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
         )

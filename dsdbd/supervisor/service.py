@@ -65,6 +65,8 @@ class _Process(msgspec.Struct):
     pause_s: float = 0.0
     is_retired: bool = False
     missed_reload: bool = False
+    is_outdated: bool = False
+    """Whether the supervisor has stopped the process in order to start it again."""
 
 
 def run(invocation: Invocation, config: Config, count: int) -> int:
@@ -125,6 +127,7 @@ class _Supervisor:
         if process.is_retired:
             work = partial(retirement.delete_directories, self._config, process.number)
         process.started_s, process.failure, process.roster = self._loop.time(), "", None
+        process.is_outdated = False
         try:
             process.pid, process.link = child.fork(work, self._inherited)
         except OSError as error:
@@ -148,6 +151,9 @@ class _Supervisor:
             service_manager.notify(service_manager.READY, os.environ)
         elif (before.tcp_address, before.has_secret) != (report.tcp_address, report.has_secret):
             # The first process has restarted with a new host name or secret, which the others inherit when they start.
+            log.info("restarting the other processes with the new address or secret of process 1")
+            for process in self._processes.values():
+                process.is_outdated = process.number > 1
             self._signal(signal.SIGTERM, lowest=2)
         if report.status != before.status:
             service_manager.notify(service_manager.status(report.status), os.environ)
@@ -258,6 +264,8 @@ class _Supervisor:
         elif process.is_retired and code == 0:
             log.info("drained process deleted", process=number)
             del self._processes[number]
+        elif process.is_outdated and code == 0:
+            self._start(process)
         elif number > 1 and code == errors.ProcessRetired.exit_code:
             process.is_retired = True
             self._start(process)

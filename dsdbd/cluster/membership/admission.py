@@ -480,9 +480,14 @@ class Admission:
                 if dropped
                 else ""
             )
+            remedy = (
+                f"set processes below {data.process} and restart its service"
+                if data.first_uuid
+                else f'use "dsdb node remove {data.id}"'
+            )
             raise MetaRejected(
                 f"{error.message}: data node {data.id} has the only replica of these shards. If that node is "
-                f'running, use "dsdb node remove {data.id}", which first moves the shards to another node. If '
+                f"running, {remedy}, which first moves the shards to another node. If "
                 'the node cannot start, keep its data directory, use FORCE, and load the points with "sudo dsdb '
                 'import DIRECTORY". Without that directory or a backup, FORCE loses them, unless the handover '
                 f"check of /health lists an older copy on another node.{kept}"
