@@ -27,6 +27,8 @@ _INTERVAL_S = 5.0
 _MIN_INTERVAL_S = 0.2
 _MAX_REMOVALS = 100
 """The maximum number of surplus replicas removed per run, so that their nodes can continue to serve requests."""
+_START_GRACE_S = 60.0
+"""How long a surplus process that is down is assumed to be starting, so that its waiting shards are not an error."""
 _DRAIN_GRACE_S = 30.0
 """How long automatic re-replication is suspended after a node starts draining.
 
@@ -128,9 +130,11 @@ class ReplicationFactor(LeaderJob):
             closed=self._closed_nodes(),
             now_ns=self._node.clock.now_ns(),
         )
-        if plan.refusals and plan.refusals != self._logged_reasons:
-            log.error("missing replicas cannot be restored", reason="; ".join(plan.refusals))
-        self._logged_reasons = plan.refusals
+        awaited = (node.id for node in state.data_nodes if node.is_surplus and node.id in down)
+        if all((self._detector.down_for_s(one) or 0) >= _START_GRACE_S for one in awaited):
+            if plan.refusals and plan.refusals != self._logged_reasons:
+                log.error("missing replicas cannot be restored", reason="; ".join(plan.refusals))
+            self._logged_reasons = plan.refusals
         ordered = plan.first(replica_counts.transfers_to_assign(plan.sizes, room))
         for command in ordered.commands():
             if await self.propose(command):

@@ -295,3 +295,13 @@ def test_the_series_limit_applies_to_the_whole_host(cluster, is_current):
         assert f"limit of {SERIES + 1} series on the host of data node" in answer.json["error"]
         assert node.write(points(time_ns), db="d").status == 204
     assert count(host.first) == SERIES + 1
+
+
+def test_a_surplus_process_gets_time_to_start(cluster):
+    (host,) = start_hosts(cluster, 2)
+    fill(host.first)
+    host.processes.pop().kill()
+    host.start(1)
+    cluster.advance(15)
+    assert "cannot be restored" not in host.first.log
+    wait_until(lambda: "cannot be restored" in host.first.log, "its absence is reported", 120, 1)
