@@ -45,6 +45,11 @@ class LocalStore:
         return "the storage is still opening" + (f": {self.progress}" if self.progress else "")
 
     @property
+    def lacks_disk(self) -> bool:
+        """Whether the data or WAL directory is unusable."""
+        return any(kind != "hh" for kind in self._marks.problems)
+
+    @property
     def refusal(self) -> str:
         """The error message for requests that need the storage engine while it is not open."""
         if self.waiting and self._marks.problems:

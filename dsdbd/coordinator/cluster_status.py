@@ -86,6 +86,7 @@ class ClusterStatus:
             voters=() if status is None else status.voters,
             balancing=self.balancing(),
             slow=self._detector.slow_problems(),
+            lacks_disk=self._checks.lacks_disk,
         )
 
     async def whole(self, *, with_activity: bool = False) -> dict[str, Any]:
@@ -105,6 +106,8 @@ class ClusterStatus:
         notes = [*recovery.notices(state, now_ns), *nodes_without_zone(state), *backfill_notices(state), *notes]
         problems += [check.message for check in node.health.failed() if not rows]
         down = {row["data_id"] for row in rows.values() if row["state"] == "down" and row["data_id"] is not None}
+        diskless = {one.uuid for one in responses if isinstance(one, StatusResponse) and one.lacks_disk}
+        down |= {one.id for one in state.data_nodes if one.uuid in diskless}
         shards = count_shards(state, down, {row["data_id"] for row in rows.values() if row["paused_s"]})
         # Unreachable nodes are listed first, because they cause most of the other problems.
         zones = shortages(state, full_nodes(node, self._detector))

@@ -150,6 +150,11 @@ class HealthChecks:
         self._detector = detector
         node.health.register(self._checks)
 
+    @property
+    def lacks_disk(self) -> bool:
+        """Whether this node's data or WAL directory is unusable."""
+        return self._storage.lacks_disk
+
     def _checks(self) -> Iterator[Check]:
         node = self._node
         if not node.is_member:

@@ -242,6 +242,8 @@ class StatusResponse(msgspec.Struct, frozen=True):
     """Only the leader reports the progress of balancing."""
     slow: dict[str, str] = {}
     """A message about each peer that the node finds slow, keyed by address."""
+    lacks_disk: bool = False
+    """Whether the node cannot serve its shards because its data or WAL directory is unusable."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

@@ -71,6 +71,7 @@ def test_unmounted_disk_is_reported_and_used_once_mounted(cluster: InProcessClus
     assert str(disk) in said and "mount its disk" in said
     assert str(disk) in count(node), "an error, and no empty answer"
     assert f"{node.address} reports: this node cannot" in count(node)
+    assert node.status()["shards"]["unavailable"] == 1
     assert node.write("m v=1i 99", db="d").status == 503
     assert node.get("/ready").status == 503
     assert list(disk.iterdir()) == [], "nothing is written to a directory that is not this node's"
