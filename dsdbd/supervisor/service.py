@@ -273,6 +273,9 @@ class _Supervisor:
             log.error("process was removed from the cluster, its directories are kept", process=number, reason=reason)
             self._removed.add(number)
             del self._processes[number]
+        elif code == errors.ConfigError.exit_code and process.pause_s and process.best is not Stage.DOWN:
+            # The same configuration has worked before, so a file that it names has changed, such as a certificate.
+            self._restart(process, reason)
         elif code in _PERMANENT or (code > 0 and process.best is Stage.DOWN and not process.is_retired):
             if number > 1 and code == errors.AddressError.exit_code:
                 reason += " The setting process-base-port chooses the ports of the processes."

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import urllib.parse
+import urllib.request
 from typing import TYPE_CHECKING
 
 import pytest
 
 from benchmarks.tsbs.processes import process_family
+from tests.helpers.certificates import make_certificate
 from tests.live.daemons import free_port, request, wait_until
 from tests.live.preloaded import DSDBD
 from tests.live.released import released_environ
@@ -76,6 +80,31 @@ def test_a_reload_reaches_every_process_and_outlasts_a_crash(cluster: Cluster) -
         assert all("credentials" in ask(one, "SHOW DATABASES")["error"] for one in connections)
     os.kill(service.process_ids()[1], signal.SIGKILL)  # With authentication, it generates a secret when it starts.
     wait_until(lambda: len(list(service.root.glob("meta/**/cluster.secret"))) == 2, "both have the secret", 60)
+
+
+def test_a_crash_during_a_failed_certificate_renewal_spares_the_others(cluster: Cluster) -> None:
+    service = cluster.add(processes=2)
+    pem = service.write_config().with_name("server.pem")
+    make_certificate(pem)
+    service.settings = {"http": ["https-enabled = true", f'https-certificate = "{pem}"']}
+    service.start(wait=False)
+    context = ssl.create_default_context(cafile=pem)
+
+    def is_ready() -> bool:
+        url = f"https://{service.address}/ready"
+        with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=60, context=context):
+            return True
+        return False
+
+    wait_until(is_ready, "both processes are ready", 90)
+    pids, valid = service.process_ids(), pem.rename(pem.with_name("valid.pem"))
+    pem.write_text("junk")
+    os.kill(pids[2], signal.SIGKILL)
+    wait_until(lambda: "cannot use the certificate" in service.log, "the restart fails", 90)
+    offset = len(service.log)
+    valid.replace(pem)
+    wait_until(lambda: '"event": "ready", "process": 2' in service.log[offset:], "process 2 returns", 90)
+    assert is_running(pids[1])
 
 
 def test_a_port_in_use_ends_the_service(cluster: Cluster) -> None:
