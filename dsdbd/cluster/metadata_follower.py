@@ -60,6 +60,7 @@ class MetadataFollower:
         first_nodes: tuple[str, ...],
         join: tuple[str, ...] = (),
         on_fatal: Callable[[DSDBError], None],
+        is_stopping: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create a follower; ``join`` lists fallback addresses in case all known meta nodes have moved."""
         self.raft = None
@@ -70,6 +71,7 @@ class MetadataFollower:
         self._first_nodes = first_nodes
         self._join = join
         self._on_fatal = on_fatal
+        self._is_stopping = is_stopping
         self._leader = ""
         self._received = TaggedState()
         self._task: asyncio.Task[None] | None = None
@@ -154,7 +156,7 @@ class MetadataFollower:
                     return
                 except DSDBError as error:
                     self._leader = ""
-                    if error.message not in said and not isinstance(error, NotAVoter):
+                    if error.message not in said and not isinstance(error, NotAVoter) and not self._is_stopping():
                         said.add(error.message)
                         log.warning("waiting for the metadata", reason=error.message)
             else:

@@ -197,6 +197,7 @@ class OwnVote:
             first_nodes=first_nodes,
             join=node.join,
             on_fatal=node.fail,
+            is_stopping=node.fatal.done,
         )
         return follower
 

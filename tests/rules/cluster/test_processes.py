@@ -303,5 +303,6 @@ def test_a_surplus_process_gets_time_to_start(cluster):
     host.processes.pop().kill()
     host.start(1)
     cluster.advance(15)
+    assert "waiting for a process of this service" in host.first.log
     assert "cannot be restored" not in host.first.log
     wait_until(lambda: "cannot be restored" in host.first.log, "its absence is reported", 120, 1)

@@ -768,7 +768,11 @@ class FailureDetector:
                 self._check_link(watched, now_s)
         if state.tick(now_s):
             reason = state.reason or "it is unreachable"
-            log.warning("node is down", address=watched.address, data_id=watched.data_id, reason=reason)
+            if watched.host == self._host and not watched.started_ns:
+                # It has not answered a probe yet. The supervisor reports a process that fails to start.
+                log.info("waiting for a process of this service", address=watched.address, reason=reason)
+            else:
+                log.warning("node is down", address=watched.address, data_id=watched.data_id, reason=reason)
             self._node.peers.set_down(watched.address, reason)
             self._note_series_epoch(watched)
             watched.downs += 1
