@@ -57,7 +57,7 @@ class Head:
         self._numbers = numbers
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
         """For each measurement, a table with a copy of its values from ``values``, and the position copied up to."""
-        self._backlogs: dict[str, tuple[int, Extent | None, bytes]] = {}
+        self._backlogs: dict[str, tuple[int, Extent | None, dict[int, bytes]]] = {}
         """For each measurement, the position in ``values`` that ``backlog`` has reached, and what it has found."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
@@ -92,27 +92,28 @@ class Head:
         if known is not None and known[0] == total:
             return known[1]
         copied = self._copies.get(measurement, (None, 0))[1]
-        checked, extent, values = known or (copied, None, b"")
+        checked, extent, values = known or (copied, None, {})
         if checked == total:
             self._backlogs[measurement] = total, extent, values
             return extent
         found = None
         if IS_COMPILED and total - copied <= _MAX_BACKLOG_VALUES:
-            found = compiled_scan.backlog_of(self.values.newest(checked), self._numbers.of(measurement), series.mask())
+            new = self.values.newest(checked)
+            found = compiled_scan.backlog_of(new, self._numbers.of(measurement), series.mask(), values)
         if found is None:
             self._copy(measurement, series)
             return None
-        rows, low, high, new = found
+        rows, low, high, values = found
         if extent is not None:
             extent = Extent(rows + extent.rows, min(low, extent.min_ns), max(high, extent.max_ns))
         elif rows:
             extent = Extent(rows, low, high)
-        self._backlogs[measurement] = total, extent, values + new
+        self._backlogs[measurement] = total, extent, values
         return extent
 
-    def uncopied(self, measurement: str) -> bytes:
+    def uncopied(self, measurement: str) -> dict[int, bytes]:
         """Return the values that the last call of ``backlog`` has described, for the compiled scan."""
-        return self._backlogs[measurement][2] if measurement in self._backlogs else b""
+        return self._backlogs[measurement][2] if measurement in self._backlogs else {}
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:
         """Return a measurement's in-memory tables without first copying new values from the shard's shared store.

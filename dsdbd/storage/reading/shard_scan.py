@@ -64,7 +64,7 @@ class _PinnedRows(msgspec.Struct):
     sources: list[ScanSource]
     loose: list[Rows]
     tombstones: MeasurementTombstones
-    values: list[bytes]
+    values: list[dict[int, bytes]]
     shared_blocks: Sequence[MemoryBlock]
 
 
@@ -225,7 +225,7 @@ def _in_memory(
     loose: list[Rows],
     join_small: bool,
     with_backlog: bool,
-) -> tuple[list[HeadTable], list[bytes]]:
+) -> tuple[list[HeadTable], list[dict[int, bytes]]]:
     """Collect a measurement's unflushed rows for a scan, after ``ShardState.find`` and under the same lock.
 
     Return the in-memory tables to read as sorted blocks, and the new values that are still in the store that all small
@@ -233,7 +233,7 @@ def _in_memory(
     """
     name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
     tables: list[HeadTable] = []
-    values: list[bytes] = []
+    values: list[dict[int, bytes]] = []
     for head in state.heads():
         if with_backlog and (backlog := head.uncopied(name)):
             values.append(backlog)
@@ -331,7 +331,7 @@ class SelectedSeries:
         types: dict[str, FieldType],
         settings: StoreSettings,
         loose: list[Rows],
-        values: list[bytes],
+        values: list[dict[int, bytes]],
         fields: list[int],
     ) -> list[ScanChunk] | None:
         """Read the rows with the compiled scan, or return None if it cannot be used. Tombstones are not applied."""

@@ -13,7 +13,7 @@ def read(
     numbers: Int64s,
     sources: list[ScanSource],
     loose: list[Rows],
-    values: list[bytes],
+    values: list[dict[int, bytes]],
     fields: list[int],
     max_values: int,
 ) -> tuple[Int32s, Int64s, Int64s, dict[str, Column]] | tuple[()] | None:
@@ -27,9 +27,9 @@ def read(
     """
 
 def backlog_of(
-    tables: list[ValueTable], fields: Sequence[int], known_series: Bools
-) -> tuple[int, int, int, bytes] | None:
-    """Return the count and time range of the given fields' values, and the values in the form that ``read`` takes.
+    tables: list[ValueTable], fields: Sequence[int], known_series: Bools, earlier: dict[int, bytes]
+) -> tuple[int, int, int, dict[int, bytes]] | None:
+    """Return the count and time range of the given fields' values, and ``earlier`` extended with these values.
 
-    Returns None if a value belongs to an unknown series.
+    The values are packed by field ID, for ``read``. Returns None if a value belongs to an unknown series.
     """

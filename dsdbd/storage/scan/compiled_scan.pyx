@@ -67,7 +67,7 @@ class _Declined(Exception):
 
 cdef struct Written:
     # One value of a measurement's backlog.
-    int64_t column
+    int64_t series
     int64_t time
     int64_t word
 
@@ -153,17 +153,18 @@ cdef class SmallScan:
                         word = values[row] if self.widths[field] == 1 else (<int64_t*> values)[row]
                         self.add_value(position, times[row], word, field)
 
-    cdef add_values(self, bytes backlog, list numbers):
-        cdef const Written* values = <const Written*> <const char*> backlog
-        cdef int64_t count = len(backlog) // sizeof(Written), row, position, number
-        cdef int64_t low = self.wanted[0], high = self.wanted[self.series - 1]
+    cdef add_values(self, dict backlog, list numbers):
+        cdef const Written* values
+        cdef int64_t row, position, low = self.wanted[0], high = self.wanted[self.series - 1]
         cdef size_t field
+        cdef bytes packed
         for field in range(self.widths.size()):
-            number = <int64_t> numbers[field] << 32
-            for row in range(count):
-                if <size_t> (values[row].column - number - low) <= <size_t> (high - low):
-                    position = find(self.wanted, self.series, values[row].column - number)
-                    if position >= 0 and self.min_ns <= values[row].time <= self.max_ns:
+            packed = backlog.get(numbers[field], b"")
+            values = <const Written*> <const char*> packed
+            for row in range(<int64_t> (len(packed) // sizeof(Written))):
+                if low <= values[row].series <= high and self.min_ns <= values[row].time <= self.max_ns:
+                    position = find(self.wanted, self.series, values[row].series)
+                    if position >= 0:
                         self.add_value(position, values[row].time, values[row].word, field)
 
     cdef inline add_value(self, int64_t position, int64_t time, int64_t word, size_t field):
@@ -380,14 +381,15 @@ def read(object request, dict types, object numbers, list sources, list loose, l
         return None
 
 
-def backlog_of(list tables, object fields, object known_series):
+def backlog_of(list tables, object fields, object known_series, dict earlier):
     cdef vector[int64_t] numbers = sorted(fields)
     cdef int64_t known = len(known_series), rows = 0, low = INT64_MAX, high = INT64_MIN, count, row, series
     cdef int64_t* columns
     cdef int64_t* times
     cdef int64_t* words
     cdef uint8_t* marks
-    cdef vector[Written] found
+    cdef vector[vector[Written]] found = vector[vector[Written]](numbers.size())
+    cdef int64_t field
     try:
         marks = <uint8_t*> address(known_series, known)
         for table in tables:
@@ -395,12 +397,18 @@ def backlog_of(list tables, object fields, object known_series):
             columns, times = integers(table.column, count), integers(table.time_ns, count)
             words = integers(table.words, count)
             for row in range(count):
-                if find(numbers.data(), numbers.size(), columns[row] >> 32) >= 0:
+                field = find(numbers.data(), numbers.size(), columns[row] >> 32)
+                if field >= 0:
                     series = columns[row] & 0xFFFFFFFFU
                     if series >= known or not marks[series]:
                         return None
                     rows, low, high = rows + 1, min(low, times[row]), max(high, times[row])
-                    found.push_back(Written(columns[row], times[row], words[row]))
+                    found[field].push_back(Written(series, times[row], words[row]))
     except _Declined:
         return None
-    return rows, low, high, (<char*> found.data())[: rows * sizeof(Written)] if rows else b""
+    backlog = earlier.copy()  # Scans in other threads may still read the earlier values.
+    for field in range(<int64_t> numbers.size()):
+        if found[field].size():
+            added = (<char*> found[field].data())[: found[field].size() * sizeof(Written)]
+            backlog[numbers[field]] = earlier.get(numbers[field], b"") + added
+    return rows, low, high, backlog
