@@ -32,6 +32,7 @@ from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.coordinator.reads.summary_review import StatementReview, is_downsampling
 from dsdbd.errors import RequestError
+from dsdbd.influxql import ast
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import ResultPart
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.pruning.shards import WantedSeries
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-    from dsdbd.influxql import ast
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
@@ -96,7 +96,8 @@ class SelectExecutor:
         """Return the result of a statement that has already been analyzed, like ``select``."""
         await self._threads.wait_for_turn(cancelled)
         statement = parsed.statement
-        if parsed.is_small and not statement.dimensions and (emit := await self._latest(parsed, cancelled)):
+        has_buckets = ast.Call in map(type, statement.dimensions)
+        if parsed.is_small and not has_buckets and (emit := await self._latest(parsed, cancelled)):
             return self._stream(None, emit, cancelled)
         found = await self._schemas(parsed, cancelled)
         plans = await self._plans(parsed, found, cancelled)
@@ -123,7 +124,9 @@ class SelectExecutor:
         if not cancelled.options.prunes or (use := use_of_select(parsed.statement, parsed.times)) is None:
             return None
         lookup = PrunedLookup(use, request, policy, groups)
-        for since_ns in newest.attempt_starts(groups, parsed.now_ns) if lookup.has_stable_types() else ():
+        if not lookup.has_stable_types() or not (most := newest.max_groups(parsed.statement, lookup.series())):
+            return None
+        for since_ns in newest.attempt_starts(groups, parsed.now_ns):
             recent = replace(parsed, use=None, since_ns=since_ns)
             await self.cluster.confirm_shards(request, (since_ns, times[1]), cancelled.options)
             found = await self._look_up(recent, request, (since_ns, times[1]), cancelled, lookup.series)
@@ -132,7 +135,7 @@ class SelectExecutor:
                 plan = plans[0].plan
                 result = await self._prefetched(plans, found, cancelled)
                 result = result or await self.fetch(query.Fetch(plan), cancelled, found.local)
-                if result is not None and newest.has_all_values(plan, result):
+                if result is not None and newest.has_all_values(plan, result, most):
                     if plan.demands is not None:
                         review = StatementReview(self.cluster, plans, found.schemas, is_stored=False)
                         await review.update(self._node.metadata.state, cancelled)

@@ -106,7 +106,11 @@ class PartialCollector(msgspec.Struct):
             self.state_bytes, self.key_bytes = self.states[0].size_bytes(), _key_bytes(self.states[0])
 
     def _fold_states(self) -> AggregateStates:
-        return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)
+        joined = concat_states(self.states)
+        if len(joined.groups) == sum([len(one.groups) for one in self.states]):
+            # No group is in two parts, as is usual for partitioned shards.
+            return joined.take(joined.group.argsort(kind="stable"))
+        return fold_states(self.plan.calls, joined, self.plan.grid_ns)
 
     def result(self) -> PartialResult:
         """Merge the collected aggregate states and points, and return the partial result."""

@@ -61,6 +61,8 @@ def decode_dictionary(column: Column) -> Column:
 
 def concat(parts: Sequence[Column]) -> Column:
     """Concatenate one or more columns of the same type, which may differ in their string encoding."""
+    if parts[0].type is not FieldType.STRING:
+        return concat_columns(list(parts))
     if exceeds_string_array(parts):
         parts = [encode_dictionary(part) for part in parts]
     elif len(parts) > 1 and len({is_dictionary(part) for part in parts}) > 1:

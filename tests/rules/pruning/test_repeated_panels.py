@@ -34,6 +34,8 @@ PANELS = [
     "SELECT last(v) FROM \"{m}\" WHERE status != 'ok'",
     'SELECT last(v), count(w) FROM "{m}"',
     'SELECT last(v) FROM "{m}" GROUP BY host',
+    'SELECT last(v) FROM "{m}" WHERE host =~ /^({host}|c)$/ GROUP BY host',
+    'SELECT last(v), last(w) FROM "{m}" WHERE host =~ /^({host}|c)$/ GROUP BY host',
     'SELECT last(*) FROM "{m}"',
 ]
 
@@ -97,5 +99,5 @@ def test_last_reads_only_the_newest_shards(cluster, monkeypatch, host, value, sh
     pin, only_shared = shard_scan._pin_shard, ShardSchema.only_shared
     monkeypatch.setattr(shard_scan, "_pin_shard", lambda one, *a, **k: touched.add(one) or pin(one, *a, **k))
     monkeypatch.setattr(ShardSchema, "only_shared", lambda one, name: touched.add(one.state) or only_shared(one, name))
-    assert node.rows(f"SELECT last(v) FROM m WHERE host = '{host}'", db="d")[0][1] == value
+    assert node.rows(f"SELECT last(v) FROM m WHERE host = '{host}' GROUP BY host", db="d")[0][1] == value
     assert 0 < len(touched) <= shards

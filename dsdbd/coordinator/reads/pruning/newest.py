@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from dsdbd.influxql import ast
+from dsdbd.model.predicate import TagPredicate, required_values
 from dsdbd.query.functions.math_functions import ARGUMENT_COUNTS
 
 if TYPE_CHECKING:
@@ -20,8 +21,8 @@ _GROWTH = 8
 
 
 def selects_latest_values(select: ast.Select) -> bool:
-    """Return True if a statement only calls ``last()``. With GROUP BY, any older shard could add a group."""
-    if select.dimensions or len(select.sources) > 1:
+    """Return True if a statement only calls ``last()``."""
+    if len(select.sources) > 1:
         return False
     pending, has_call = [field.expr for field in select.fields], False
     for expr in pending:
@@ -38,6 +39,14 @@ def selects_latest_values(select: ast.Select) -> bool:
     return has_call
 
 
+def max_groups(select: ast.Select, series: TagPredicate) -> int:
+    """Return the number of groups that the condition allows, or 0 if any older shard could add another group."""
+    count = 1
+    for dimension in select.dimensions:
+        count *= len(required_values(series, dimension.name) or ()) if type(dimension) is ast.VarRef else 0
+    return count
+
+
 def attempt_starts(groups: Sequence[ShardGroup], now_ns: int) -> Iterator[int]:
     """Yield ever earlier times from which to read, short of all groups. Future groups are usually still empty."""
     begun, count = bisect_right(groups, now_ns, key=attrgetter("start_ns")), 1
@@ -46,8 +55,8 @@ def attempt_starts(groups: Sequence[ShardGroup], now_ns: int) -> Iterator[int]:
         count *= _GROWTH
 
 
-def has_all_values(plan: SelectPlan, result: PartialResult) -> bool:
-    """Return True if every call has found a value, so that no older point can change the result."""
+def has_all_values(plan: SelectPlan, result: PartialResult, groups: int) -> bool:
+    """Return True if every call has a value in every group, so that no older point can change the result."""
     if (states := result.states) is None:
-        return all(result.tables)
-    return all(states.counts(position).any() for position in range(len(plan.calls)))
+        return all(table is not None and len(table) == groups for table in result.tables)
+    return len(states) == groups and all(states.counts(position).all() for position in range(len(plan.calls)))
