@@ -49,7 +49,7 @@ class BackupRoutes:
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
         self._bodies = ByteBudget(limits.MAX_RESTORE_BYTES_HELD, "points that are being restored")
         self._bodies.fit_into(services.node.memory, Share.REQUESTS)
-        self._listed: WeakKeyDictionary[asyncio.Task[None], int | None] = WeakKeyDictionary()
+        self._listed: WeakKeyDictionary[object, int | None] = WeakKeyDictionary()
         """The metadata index at which each connection last listed the shards, or None if it accepts stale data."""
         self._counters = {"completed": 0, "lastCompleted": 0}
         self._node.statistics.register("backup", self._counters)
@@ -81,7 +81,7 @@ class BackupRoutes:
         scope = Scope(query.get("database", ""), query.get("retention", ""), _number(request, "shard"))
         log_operation(request, "backup manifest", database=query.get("database", ""))
         now_ns, state = self._node.clock.now_ns(), self._node.metadata.state
-        self._listed[request.task] = None if query.get("stale") == "true" else state.index
+        self._listed[request.transport or request.task] = None if query.get("stale") == "true" else state.index
         return json_response(await asyncio.to_thread(describe, state, scope, VERSION, now_ns))
 
     async def _find_unchanged(self, request: web.Request) -> web.StreamResponse:
@@ -96,7 +96,7 @@ class BackupRoutes:
     async def _open(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)
         shard_id = int(request.match_info["shard_id"])
-        index = self._listed.get(request.task, self._node.metadata.state.index)
+        index = self._listed.get(request.transport or request.task, self._node.metadata.state.index)
         opened = await self._source.open_shard(shard_id, _number(request, "prefer"), _number(request, "suspect"))
         # Clients before 0.4.0 do not check for schema changes or corrupt files themselves.
         is_unchecked = request.query.get("checked") != "true"
