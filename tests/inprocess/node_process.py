@@ -15,6 +15,7 @@ from dsdbd.config import Config, load_config
 from dsdbd.errors import DSDBError
 from dsdbd.node import serve
 from dsdbd.startup import command_line, process
+from dsdbd.startup.service import service_process
 from tests.inprocess.scheduler import Process
 from tests.inprocess.simulation import new_singletons
 
@@ -50,7 +51,8 @@ class NodeProcess(Process):
                 return replace(config, host_process=self._host_process)
 
             node = functools.partial(serve, read_config, environ, on_created=self._note)
-            return process.run(invocation, read_config(), node)
+            with service_process(invocation, config := read_config()):
+                return process.run(invocation, config, node)
         except DSDBError as error:
             self.write_log(f"dsdbd: {error.message}\n")
             return getattr(error, "exit_code", 1)
