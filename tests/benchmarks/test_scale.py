@@ -29,6 +29,14 @@ def test_a_small_run_reports_every_pass(tmp_path: Path) -> None:
     assert "FailureDetector.run" not in done.stdout
 
 
+@pytest.mark.slow
+def test_a_host_panel_stays_cheap(tmp_path: Path) -> None:
+    done = run_main(main, "--out", tmp_path, "--workloads", "host-panel", "--sizes", "1", "--passes", "counts")
+    assert done.returncode == 0, done.stdout + done.stderr
+    (count,) = json.loads((tmp_path / "scale.json").read_text())["samples"]["bytecodes"]["host-panel"]["1"]
+    assert 1_000 < count < 10_000  # On a busy host, the count includes more background work.
+
+
 @pytest.mark.parametrize(
     ("workload", "status", "document"),
     [
