@@ -136,7 +136,7 @@ class SeriesListing:
                 f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
             )
         tags = {key: series.tags[key] for key in used}
-        series = msgspec.structs.replace(series, tags=tags)
+        series = msgspec.structs.replace(series, tags=tags, groupings=None)
         first = self._sets.get(name)
         if first is None:
             self._sets[name] = series
