@@ -19,7 +19,7 @@ from dsdbd.limits import MAX_RUNNING_QUERIES
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
 from dsdbd.query.cancel import StopReason
-from dsdbd.query_tracking.slow_queries import SLOW_S, SlowQueries
+from dsdbd.query_tracking.slow_queries import SlowQueries
 from dsdbd.system.process.query_job import Tenant
 from dsdbd.text.redaction import redact
 
@@ -123,9 +123,7 @@ class RunningQueries:
         if self._queries.pop(query.qid, None) is not None:
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
-            if now_s - query.started_s > SLOW_S:
-                ended = _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done")
-                self.slow.add(query, ended, now_s, now_ns)
+            self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
 
     def process_of(self, qid: int) -> int:
         """Return the number of the process that has issued a query ID, or 0 if the service has one process."""

@@ -155,15 +155,14 @@ class SelectExecutor:
     async def _start(
         self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
     ) -> AsyncGenerator[ResultPart, None]:
-        if found.prefetched and (result := await self._prefetched(plans, found, cancelled)) is not None:
+        if (result := await self._prefetched(plans, found, cancelled)) is not None:
             return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
-        results = []
-        for nested in plans:
-            if nested.inner:
-                results.append(subqueries.parts(self, nested, found.schemas, cancelled))
-            else:
-                steps = query.paginate(nested.plan, found.schemas)
-                results.append(self._stream(steps, await self._advance(steps, cancelled, found.local), cancelled))
+        results = [
+            subqueries.parts(self, nested, found.schemas, cancelled)
+            if nested.inner
+            else await self.run(query.paginate(nested.plan, found.schemas), cancelled, found.local)
+            for nested in plans
+        ]
         return results[0] if len(results) == 1 else interleave(results, ascending=plans[0].plan.ascending)
 
     async def _prefetched(
@@ -205,9 +204,11 @@ class SelectExecutor:
                 return typed._replace(plans=list(map(with_demands, typed.plans)))
         return typed
 
-    async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
+    async def run(
+        self, steps: Steps, cancelled: Cancellation, local: LocalSchemas | None = None
+    ) -> AsyncGenerator[ResultPart, None]:
         """Execute the steps of a paginated query plan, and return a generator that yields the result in chunks."""
-        return self._stream(steps, await self._advance(steps, cancelled), cancelled)
+        return self._stream(steps, await self._advance(steps, cancelled, local), cancelled)
 
     async def _stream(
         self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation
