@@ -11,7 +11,8 @@ from dsdbd.errors import DSDBError, RequestError
 from dsdbd.system.process.supervision import Roster, SupervisorLink
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    import socket
+    from collections.abc import Awaitable, Callable, Coroutine
 
     from dsdbd.cluster.rpc.client import PeerClient
 
@@ -25,15 +26,17 @@ class Siblings:
     Attributes:
         link: The link to the supervisor, if there is one.
         roster: The supervisor's latest list of all processes, including this one.
+        on_sockets: Receives the arguments of ``connect``.
     """
 
     def __init__(self, number: int, peers: PeerClient) -> None:
         self.number = number
         self.link: SupervisorLink | None = None
         self.roster = Roster()
+        self.on_sockets: Callable[[str, socket.socket, socket.socket], Coroutine[None, None, None]] | None = None
         self._peers = peers
         self._handlers: dict[str, Callable[..., Awaitable[object]]] = {}
-        self._telling: set[asyncio.Task[Any]] = set()
+        self._tasks: set[asyncio.Task[Any]] = set()
 
     @property
     def others(self) -> dict[int, str]:
@@ -68,6 +71,14 @@ class Siblings:
     def tell(self, topic: str, *arguments: object) -> None:
         """Send a request to the other processes without waiting for them."""
         if self.others:
-            task = asyncio.create_task(self.ask(topic, object, *arguments))
-            self._telling.add(task)
-            task.add_done_callback(self._telling.discard)
+            self._spawn(self.ask(topic, object, *arguments))
+
+    def connect(self, address: str, asking: socket.socket, answering: socket.socket) -> None:
+        """Accept the private sockets for queries to and from the process with the given node-to-node address."""
+        assert self.on_sockets is not None, "the supervisor connects only processes that serve queries"
+        self._spawn(self.on_sockets(address, asking, answering))
+
+    def _spawn(self, work: Coroutine[None, None, object]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)

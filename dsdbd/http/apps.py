@@ -67,6 +67,7 @@ class Applications:
         self.catch_up = catch_up = services.reader.health.metadata.catch_up
         self._write = WriteHandler(node, intake, self.auth, catch_up, self._stats)
         self._query = QueryHandler(services, self.auth, catch_up)
+        self.relay = self._query.relay
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)

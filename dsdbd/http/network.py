@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dsdbd.config import Config
+    from dsdbd.http.api.influxql.relay.router import Router
     from dsdbd.http.apps import Applications
     from dsdbd.http.internal.node_connection import NodeConnections
     from dsdbd.meta.raft import RaftNode
@@ -56,6 +57,7 @@ class Network:
         self._endpoints: dict[frozenset[Service], Endpoint] = {}
         self._runners: list[web.AppRunner] = []
         self._servers: list[HttpServer] = []
+        self._relay: Router | None = None
         self._node_connections: NodeConnections | None = None
         self._accepting = AcceptThread()
         self._certificates = certificates
@@ -174,7 +176,7 @@ class Network:
         if endpoint.takes_raft and not self._config.meta.cluster_tracing:
             # The node connections that bypass aiohttp write no access log, so they are not used if cluster-tracing is
             # enabled.
-            self._node_connections = applications.node_connections
+            self._node_connections, self._relay = applications.node_connections, applications.relay
             endpoint.node_factory = functools.partial(NodeConnection, applications.node_connections, factory)
         return endpoint
 
@@ -231,6 +233,8 @@ class Network:
         if self._node_connections is not None:
             stopping.append(self._node_connections.stop(_STOP_TIMEOUT_S))
         await asyncio.gather(*stopping)
+        if self._relay is not None:
+            await self._relay.stop(_STOP_TIMEOUT_S)
         await asyncio.gather(*(runner.cleanup() for runner in self._runners))
 
     def _close_idle(self) -> None:

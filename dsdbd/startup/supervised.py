@@ -45,7 +45,11 @@ def follow_supervisor(node: LocalNode, link: SupervisorLink) -> None:
         node.memory.source = f"1/{count} of the service's budget"
 
     def receive() -> None:
-        siblings.roster = link.receive() or siblings.roster
+        for message, sockets in link.receive():
+            if isinstance(message, Roster):
+                siblings.roster = message
+            elif len(sockets) == 2:  # At the limit on open files, some are missing.
+                siblings.connect(message.tcp_address, *sockets)
         # Surplus processes use a part of the budget until they are drained.
         node.memory.restrict(count / max(count, len(siblings.roster.addresses)))
 

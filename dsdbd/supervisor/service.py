@@ -21,7 +21,7 @@ from dsdbd.startup.service import service_process, start_logging
 from dsdbd.supervisor import child, retirement
 from dsdbd.supervisor.ports import Ports
 from dsdbd.system.process import service_manager
-from dsdbd.system.process.supervision import MAX_MESSAGE_BYTES, Failure, Listen, Report, Roster, Stage
+from dsdbd.system.process.supervision import MAX_MESSAGE_BYTES, Failure, Listen, Report, Roster, Sibling, Stage
 
 if TYPE_CHECKING:
     from dsdbd.config import Config
@@ -59,6 +59,8 @@ class _Process(msgspec.Struct):
     """The roster that the process has last been sent."""
     best: Stage = Stage.DOWN
     """The highest stage since the start of the service."""
+    introduced_as: str = ""
+    """The address of the running process, once it has been connected to the others."""
     failure: str = ""
     started_s: float = 0.0
     reported_s: float = 0.0
@@ -187,9 +189,11 @@ class _Supervisor:
         if process.link is not None:
             self._loop.remove_reader(process.link.fileno())
             process.link.close()
-            process.link = None
+            process.link, process.introduced_as = None, ""
 
     def _on_report(self, process: _Process, report: Report) -> None:
+        if report.stage >= Stage.QUERIES and not process.introduced_as:
+            self._introduce(process, report.tcp_address)
         process.report, process.reported_s = report, self._loop.time()
         process.best = max(process.best, report.stage)
         if process.missed_reload and process.pid:
@@ -198,6 +202,18 @@ class _Supervisor:
         if process.number == 1 and report.stage is not Stage.DOWN and self._exit is None:
             self._follow_first(report)
         self._publish()
+
+    def _introduce(self, process: _Process, address: str) -> None:
+        """Give a process private sockets to each of the others. If that fails, they read like ordinary nodes."""
+        for other in self._processes.values():
+            if not (other.introduced_as and other.link and process.link):
+                continue
+            with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+                there, back = ([stack.enter_context(end).fileno() for end in socket.socketpair()] for _ in range(2))
+                socket.send_fds(other.link, [msgspec.msgpack.encode(Sibling(address))], [back[0], there[1]])
+                message = msgspec.msgpack.encode(Sibling(other.introduced_as))
+                socket.send_fds(process.link, [message], [there[0], back[1]])
+        process.introduced_as = address
 
     def _publish(self) -> None:
         processes = self._processes.values()

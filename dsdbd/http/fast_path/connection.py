@@ -158,6 +158,8 @@ class FastPathConnection(HttpConnection):
             headers.response_type,
             headers.accepts_gzip,
         )
+        if self._is_lost:
+            client.connection_lost()
         self.task = self._loop.create_task(self._run_query(client, head, query))
         return True
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd.http.api.block_response import gzip_compressor
+from dsdbd.http.server.client import CancelledWithClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -18,7 +19,7 @@ _INLINE_GZIP_BYTES = 64 << 10
 """The maximum size of a block that is compressed on the event loop. Larger blocks are compressed in a thread."""
 
 
-class QueryClient(msgspec.Struct, eq=False):
+class QueryClient(CancelledWithClient, eq=False):
     """Sends the response to one query directly on the connection, without aiohttp.
 
     This is the fast path's implementation of ``Client``. ``size_bytes`` counts the response body bytes sent so far.
@@ -36,7 +37,6 @@ class QueryClient(msgspec.Struct, eq=False):
     is_streaming: bool = False
     size_bytes: int = 0
     _compressor: Any = None
-    _cancelled: Cancellation | None = None
     _resumed: asyncio.Event | None = None
 
     def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> None:
@@ -95,23 +95,3 @@ class QueryClient(msgspec.Struct, eq=False):
         if self._resumed is not None:
             self._resumed.set()
             self._resumed = None
-
-    def connection_lost(self) -> None:
-        """Cancel the query because the client has disconnected."""
-        self.resume_writing()
-        if self._cancelled is not None:
-            self._cancelled.cancel()
-
-    def cancel_when_gone(self, cancelled: Cancellation) -> QueryClient:
-        """Return this object as a context manager that cancels the query on disconnect or on an exception."""
-        self._cancelled = cancelled
-        return self
-
-    def __enter__(self) -> None:
-        if self._transport.is_closing():
-            self.connection_lost()
-
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if error is not None and self._cancelled is not None:
-            self._cancelled.cancel()
-        self._cancelled = None

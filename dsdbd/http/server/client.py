@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
+import msgspec
 from aiohttp import web
 
 from dsdbd.http.server.client_disconnect import cancel_when_gone
@@ -53,6 +54,38 @@ class Client(Protocol[_Response_co]):
 
     def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
         """Return a context manager that cancels the query if the client disconnects or an exception is raised."""
+
+
+class CancelledWithClient(msgspec.Struct, eq=False, kw_only=True):
+    """The base of a ``Client`` that is told when its connection is lost."""
+
+    _cancelled: Cancellation | None = None
+    _is_gone: bool = False
+
+    def resume_writing(self) -> None:
+        """Unblock ``write``."""
+        raise NotImplementedError
+
+    def connection_lost(self) -> None:
+        """Cancel the query because the client has disconnected."""
+        self._is_gone = True
+        self.resume_writing()
+        if self._cancelled is not None:
+            self._cancelled.cancel()
+
+    def cancel_when_gone(self, cancelled: Cancellation) -> CancelledWithClient:
+        """Return this object as a context manager that cancels the query on disconnect or on an exception."""
+        self._cancelled = cancelled
+        return self
+
+    def __enter__(self) -> None:
+        if self._is_gone:
+            self.connection_lost()
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None and self._cancelled is not None:
+            self._cancelled.cancel()
+        self._cancelled = None
 
 
 class AiohttpClient:

@@ -6,10 +6,11 @@ import contextlib
 import enum
 import os
 import socket
+from collections.abc import Iterator
 
 import msgspec
 
-from dsdbd.decoding import decode_msgpack
+from dsdbd.decoding import msgpack_decoder
 from dsdbd.system.network.listening import ListenAddress
 from dsdbd.system.network.shared_ports import SharedPort
 
@@ -54,13 +55,22 @@ class Failure(msgspec.Struct, frozen=True, tag=True):
     message: str
 
 
-class Roster(msgspec.Struct, frozen=True):
+class Roster(msgspec.Struct, frozen=True, tag=True):
     """The state of the service, which the supervisor sends to every process when it changes."""
 
     addresses: dict[int, str] = {}
     """The node-to-node address of each process by number, or "" while the process is not serving."""
     starting: tuple[int, ...] = ()
     """The processes for which the service still waits after its start."""
+
+
+class Sibling(msgspec.Struct, frozen=True, tag=True):
+    """Introduces another process. It carries a socket for queries to that process, and one for queries from it."""
+
+    tcp_address: str
+
+
+_FROM_SUPERVISOR = msgpack_decoder(Roster | Sibling)
 
 
 def socket_pair() -> tuple[socket.socket, socket.socket]:
@@ -79,13 +89,14 @@ class SupervisorLink:
         with contextlib.suppress(OSError):
             self.sock.send(msgspec.msgpack.encode(message), socket.MSG_DONTWAIT)
 
-    def receive(self) -> Roster | None:
-        """Return the newest roster that has arrived since the last call."""
-        roster = None
+    def receive(self) -> Iterator[tuple[Roster | Sibling, list[socket.socket]]]:
+        """Yield the messages that have arrived since the last call, each with its sockets."""
         with contextlib.suppress(OSError):
-            while data := self.sock.recv(MAX_MESSAGE_BYTES, socket.MSG_DONTWAIT):
-                roster = decode_msgpack(data, Roster)
-        return roster
+            while self.sock.recv(1, socket.MSG_DONTWAIT | socket.MSG_PEEK):  # ``recv_fds`` ignores its flags.
+                data, descriptors, _, _ = socket.recv_fds(self.sock, MAX_MESSAGE_BYTES, 2)
+                for descriptor in descriptors:
+                    os.set_inheritable(descriptor, False)
+                yield _FROM_SUPERVISOR.decode(data), [socket.socket(fileno=one) for one in descriptors]
 
     def listen(
         self,

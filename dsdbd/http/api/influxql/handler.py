@@ -17,6 +17,8 @@ from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
 from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
+from dsdbd.http.api.influxql.relay.asking import NotAnswered
+from dsdbd.http.api.influxql.relay.router import Router
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_audit import audit_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
@@ -32,7 +34,7 @@ from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Mapping
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 
     from aiohttp import web
 
@@ -40,7 +42,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
-    from dsdbd.influxql import ast
+    from dsdbd.http.api.influxql.relay.messages import Request
 
     _Audit = Callable[[ast.Statement, str], None]
 
@@ -61,6 +63,7 @@ class Query(msgspec.Struct, frozen=True):
     text: str
     statements: tuple[ast.Statement, ...]
     user: str | None
+    is_relayed: bool = False
 
 
 class QueryHandler:
@@ -77,6 +80,7 @@ class QueryHandler:
         self._login = FormLogin(auth, self._node.memory)
         self._msgpack_bytes = ByteBudget(MAX_MSGPACK_BYTES_HELD, "MessagePack responses")
         self._msgpack_bytes.fit_into(services.node.memory, Share.QUERIES)
+        self.relay = Router(services, self._answer_relayed)
         self._async_tasks: set[asyncio.Task[None]] = set()
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
@@ -156,7 +160,14 @@ class QueryHandler:
 
     async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
         """Execute a query and stream its results as they are produced. Raises DSDBError or ConnectionError."""
-        context, form, statements = await self._context(query), query.form, query.statements
+        form, statements = query.form, query.statements
+        may_relay = self.relay.links and not query.is_relayed and len(statements) == 1
+        if may_relay and len(query.text) <= _INLINE_CHARS and (link := self.relay.link_for(statements[0], form)):
+            try:
+                return await link.ask(client, form, query.user, self._node.metadata.state.index)
+            except NotAnswered:
+                pass
+        context = await self._context(query)
         cancelled, can_tell_errors = context.cancelled, DOCUMENTS[client.content_type].can_tell_errors
         events = self._runner.run(statements, context, client.method, audit, can_tell_errors=can_tell_errors)
         if "max_points" in form and (max_points := parse_max_points(form)):
@@ -182,6 +193,14 @@ class QueryHandler:
                 raise
             stream = ResponseStream(client, form, self._reader, Cancellation(), 1)
             return await stream.send_document(_cancelled_result(error))
+
+    def _answer_relayed(self, client: Client[None], request: Request) -> Awaitable[None] | None:
+        """Execute another process's query, unless this process may lack metadata that the client has seen."""
+        if self._node.metadata.state.index < request.metadata_index or not self._catch_up.caught_up:
+            return None
+        text = request.form["q"].strip()
+        statements = parse(text, _bound_params(request.form.get("params", "")))
+        return self.answer(client, Query(request.form, text, statements, request.user, is_relayed=True))
 
     def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
         """Execute the statements in the background, and log their errors. Raises Overloaded."""
