@@ -68,6 +68,51 @@ inline void write_integer(Output& out, int64_t value) {
     out.advance_to(write_digits(at, value < 0 ? 0 - uint64_t(value) : uint64_t(value)));
 }
 
+#ifdef __SIZEOF_INT128__
+inline constexpr auto POWERS_OF_FIVE = [] {
+    std::array<uint64_t, 22> powers{1};
+    for (size_t at = 1; at < powers.size(); ++at) powers[at] = 5 * powers[at - 1];
+    return powers;
+}();
+
+// Writes the shortest decimal for a magnitude from 2^-14 to 2^50, or returns false. In that range, the arithmetic is
+// exact in 128 bits, and several times as fast as std::to_chars.
+inline bool write_moderate(Output& out, double value) {
+    uint64_t bits;
+    std::memcpy(&bits, &value, 8);
+    const uint64_t fraction = bits << 12 >> 12;
+    const int halvings = 1075 - int(bits >> 52 & 0x7ff);
+    if (halvings < 3 || halvings > 66 || !fraction) return false;  // A power of two has unequal gaps to its neighbors.
+    // With this many decimals, neighboring doubles are 1 to 10 units of the last digit apart. `gap` is that distance,
+    // and `exact` is the value, both with `shift` binary places.
+    const int decimals = (halvings * 78'913 >> 18) + 1, shift = halvings - decimals;
+    const uint64_t gap = POWERS_OF_FIVE[decimals], unit = uint64_t(1) << shift;
+    const auto exact = static_cast<unsigned __int128>(fraction | uint64_t(1) << 52) * gap;
+    const uint64_t whole = uint64_t(exact >> shift), rest = uint64_t(exact) & (unit - 1);
+    // At most one multiple of ten rounds to this double. If there is none, take the nearest integer.
+    const uint64_t last = whole % 10, above_ten = last * unit + rest;
+    uint64_t digits = whole + (2 * rest + (whole & 1) > unit);
+    digits = 2 * above_ten < gap ? whole - last : digits;
+    digits = 2 * (10 * unit - above_ten) < gap ? whole - last + 10 : digits;
+    char text[48] = "0000";
+    const int length = std::max(16 + (digits >= 10'000'000'000'000'000), decimals + 1);
+    for (int at = 20; at; at -= 4, digits /= 10'000) std::memcpy(text + at, &FOUR_DIGITS[4 * (digits % 10'000)], 4);
+    char* at = out.room(64);
+    *at = '-';
+    at += bits >> 63;
+    std::memcpy(at, text + 24 - length, 16);
+    at += length - decimals;
+    *at++ = '.';
+    std::memcpy(at, text + 24 - decimals, 24);
+    at += decimals - (text[23] == '0');
+    while (at[-1] == '0') --at;
+    out.advance_to(at - (at[-1] == '.'));
+    return true;
+}
+#else
+inline bool write_moderate(Output&, double) { return false; }
+#endif
+
 // Writes the shortest decimal that round-trips. Magnitudes in [1e-6, 1e21) are written without an exponent.
 inline void write_float(Output& out, double value) {
     const double size = std::fabs(value);
@@ -84,6 +129,7 @@ inline void write_float(Output& out, double value) {
         out.advance_to(at);
         return;
     }
+    if (write_moderate(out, value)) return;
     if (!std::isfinite(value)) {
         out += "null";
         return;

@@ -50,6 +50,16 @@ def test_float_format_matches_go(values: list[float]) -> None:
     assert encode_rows((column,), None, None).decode() == ",".join(f"[{format_float(value)}]" for value in values)
 
 
+def test_floats_of_every_moderate_magnitude_and_precision_match_go() -> None:
+    rng, size = np.random.default_rng(56), 30_000
+    zeros = rng.integers(0, 53, size) * rng.integers(0, 2, size)
+    binary = np.ldexp(rng.integers(-(2**53), 2**53, size) >> zeros << zeros, rng.integers(-70, 2, size))
+    decimal = (rng.integers(0, 2**53, size) >> zeros) / 10.0 ** rng.integers(0, 19, size)
+    values = np.concatenate([binary, decimal, np.nextafter(decimal, 0)])
+    found = encode_rows((Column(FieldType.FLOAT, values),), None, None).decode().split(",")
+    assert found == [f"[{format_float(value)}]" for value in values.tolist()]
+
+
 def test_short_decimals_and_their_neighbours_match_go() -> None:
     rng = np.random.default_rng(56)
     whole = rng.integers(-(10**16), 10**16, 5000) // 10 ** rng.integers(0, 16, 5000)
