@@ -208,13 +208,22 @@ class ClusterReader:
         return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def local_schemas(
-        self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation, wanted: WantedSeries | None = None
+        self,
+        request: ReadRequest,
+        times: tuple[int, int],
+        cancelled: Cancellation,
+        wanted: WantedSeries | None = None,
+        places: tuple[ShardPlace, ...] | None = None,
     ) -> LocalSchemas | None:
-        """Return the result of ``schemas`` if it needs no other node. Call ``confirm_shards`` first."""
+        """Return the result of ``schemas`` if it needs no other node. Call ``confirm_shards`` first.
+
+        ``places`` may hold the result of ``pruned`` for the current metadata.
+        """
         if is_guarded := self.rewrites.is_needed(request.database, cancelled.options):
             await self.rewrites.wait(_scope(request, None, times), cancelled)
         state = self._node.metadata.state
-        places = None if wanted is None else self.pruned(request, None, times, cancelled.options, wanted)
+        if wanted is not None and (places is None or is_guarded):
+            places = self.pruned(request, None, times, cancelled.options, wanted)
         if (shards := self._all_local(request, times, cancelled, places)) is None:
             return None
         if (found := shards.cached_schema(request)) is None:
@@ -228,7 +237,13 @@ class ClusterReader:
         return LocalSchemas(found, shards, times, None if is_guarded else state)
 
     async def gather_again(
-        self, known: LocalSchemas, plan: SelectPlan, cancelled: Cancellation, most_rows: int = 0
+        self,
+        known: LocalSchemas,
+        plan: SelectPlan,
+        cancelled: Cancellation,
+        most_rows: int = 0,
+        *,
+        is_small: bool = False,
     ) -> OwnerResponse | None:
         """Run a plan on the shards whose schemas it was built from. Return None if the caller must use ``gather``."""
         first_ns, last_ns = times = query.read_range(plan)
@@ -241,7 +256,7 @@ class ClusterReader:
         request = ReadRequest("select", plan.sources[0].database, plan.sources[0].policy, [], most_rows=most_rows)
         points = cancelled.points.used
         try:
-            response = await self._run(request, known.shards, plan, cancelled)
+            response = await self._run(request, known.shards, plan, cancelled, is_small=is_small)
         except Unavailable:
             cancelled.points.used = points
             return None
@@ -386,12 +401,14 @@ class ClusterReader:
         plan: SelectPlan | None,
         cancelled: Cancellation,
         when_behind: WhenBehind = WhenBehind.READ,
+        *,
+        is_small: bool = False,
     ) -> OwnerResponse:
         if request.kind in ("show", "samples", "labels"):
             is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
         elif plan is None:
             is_small = request.kind == "schema" and _has_few_measurements(request)
-        else:
+        elif not is_small:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
         read = partial(self._executor.run, request, shards, cancelled, plan, salvages=when_behind is WhenBehind.SALVAGE)
         return await self._threads.step(read, cancelled, may_be_small=is_small)

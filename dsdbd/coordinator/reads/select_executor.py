@@ -19,7 +19,7 @@ from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.cluster_reader import ClusterReader, LocalSchemas
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, merged, size_bytes
-from dsdbd.coordinator.reads.parsed_select import ParsedSelect, analyze
+from dsdbd.coordinator.reads.parsed_select import Panels, ParsedSelect, Pruning, analyze
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.pruning import newest
 from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse, use_of_select
@@ -54,6 +54,9 @@ if TYPE_CHECKING:
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
+_MAX_SHARDS_OF_PANEL = 16
+"""A panel does not keep a larger choice of shards, which would exceed its estimated size."""
+
 
 class _Found(msgspec.Struct, frozen=True):
     """The schemas of a statement, with the results that arrived with them or the local shards that supplied them."""
@@ -74,6 +77,7 @@ class SelectExecutor:
         self.work = threads.run
         self.cluster = cluster = ClusterReader(node, storage, health, repair.read_repair, threads)
         self._recent_schemas = prefetch.RecentSchemas()
+        self.panels = Panels()
         self.show = ShowExecutor(node, cluster, threads)
         self.promql = PromqlExecutor(cluster, threads, node)
         self.rows = RowReader(node, cluster, threads)
@@ -103,9 +107,10 @@ class SelectExecutor:
         plans = await self._plans(parsed, found, cancelled)
         if len(plans) == 1 and not plans[0].inner and (plan := plans[0].plan).demands is None:
             if found.local and plan.sources and is_unpaged(plan):
-                answer = await self.cluster.gather_again(found.local, plan, cancelled)
+                is_small = parsed.panel is not None and parsed.panel.has_small_plan
+                answer = await self.cluster.gather_again(found.local, plan, cancelled, is_small=is_small)
                 if type(answer) is query.PartialResult:
-                    return self._stream(None, query.Emit(plan, answer, last=True), cancelled)
+                    return self._stream(None, query.Emit(plan, answer, last=True), cancelled, has_small_plan=is_small)
                 found = _Found(found.schemas)
             return await self._start(plans, found, cancelled)
         review = StatementReview(self.cluster, plans, found.schemas, is_stored=statement.target is not None)
@@ -211,12 +216,13 @@ class SelectExecutor:
         return self._stream(steps, await self._advance(steps, cancelled, local), cancelled)
 
     async def _stream(
-        self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation
+        self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation, *, has_small_plan: bool = False
     ) -> AsyncGenerator[ResultPart, None]:
         while emit is not None:
             ahead = None if emit.last or steps is None else asyncio.ensure_future(self._advance(steps, cancelled))
             try:
-                is_small = query.is_small_result(emit.plan, emit.partial)
+                is_small = has_small_plan or query.is_small_plan(emit.plan)
+                is_small = is_small and query.is_small_result(emit.plan, emit.partial)
                 part = await self._threads.step(partial(_finish, emit, cancelled), cancelled, may_be_small=is_small)
                 emit = None  # Only this part and the next part are kept in memory.
                 yield part
@@ -292,12 +298,19 @@ class SelectExecutor:
             policy = lookups.policy(self._node.metadata.state, *source)
         if not are_partitioned(groups := lookups.groups_overlapping(policy, *times)) or not cancelled.options.prunes:
             return await self._look_up(parsed, request, times, cancelled, None)
-        use = parsed.use or use_of_select(parsed.statement, parsed.times)
-        if use is None or not (lookup := PrunedLookup(use, request, policy, groups)).may_suffice():
+        state, span, panel = self._node.metadata.state, (groups[0].id, groups[-1].id), parsed.panel
+        if panel is None or (pruning := panel.pruning) is None or pruning.state is not state or pruning.span != span:
+            pruning, use = Pruning(state, span), parsed.use or use_of_select(parsed.statement, parsed.times)
+            if use is not None and (new := PrunedLookup(use, request, policy, groups)).may_suffice():
+                places = self.cluster.pruned(request, None, times, cancelled.options, new.series)
+                pruning = Pruning(state, span, new, places)
+            if panel is not None and len(pruning.places or groups) <= _MAX_SHARDS_OF_PANEL:
+                panel.pruning = pruning
+        if (lookup := pruning.lookup) is None:
             # The plan may still need fewer shards than the schemas.
             return replace(await self._look_up(parsed, request, times, cancelled, None), local=None)
         points = cancelled.points.used
-        found = await self._look_up(parsed, request, times, cancelled, lookup.series)
+        found = await self._look_up(parsed, request, times, cancelled, lookup.series, pruning.places)
         if lookup.suffices(found.schemas[source]):
             return found
         cancelled.points.used = points
@@ -310,9 +323,10 @@ class SelectExecutor:
         times: tuple[int, int],
         cancelled: Cancellation,
         wanted: WantedSeries | None,
+        places: tuple[ShardPlace, ...] | None = None,
     ) -> _Found:
         """Return the schemas of the shards that can hold the wanted series, and any prefetched results."""
-        if (local := await self.cluster.local_schemas(request, times, cancelled, wanted)) is not None:
+        if (local := await self.cluster.local_schemas(request, times, cancelled, wanted, places)) is not None:
             return _Found({(request.database, request.policy): local.schemas}, None, local)
         prefetched = None
         if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from dsdbd.coordinator.continuous.conflicts import policy_warning
 from dsdbd.coordinator.reads.explain import explain
-from dsdbd.coordinator.reads.parsed_select import bind
 from dsdbd.coordinator.schema_changes.edits import Alteration
 from dsdbd.coordinator.statements.backfill import backfill
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
@@ -53,7 +52,9 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     """
     if type(statement) is ast.Select:
         state = context.services.node.metadata.state
-        if parsed := bind(statement, state, context.now_ns, context.database, context.policy):
+        if parsed := context.services.reader.panels.bind(
+            statement, state, context.now_ns, context.database, context.policy
+        ):
             check_calendar_support(state, statement)
             return await context.services.reader.execute(parsed, context.cancelled)
     date = unquoted_date(statement)

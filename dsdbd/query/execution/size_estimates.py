@@ -54,9 +54,7 @@ def is_small_plan(plan: SelectPlan) -> bool:
 
 
 def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
-    """Return True if a partial result produces few final rows, including the rows that ``fill()`` adds."""
-    if not is_small_plan(plan):
-        return False
+    """Return True if a small plan's result has few final rows, including the rows that ``fill()`` adds."""
     lead = rows = groups = size_bytes = 0
     for call in plan.calls:
         for one in call.transforms:

@@ -23,16 +23,33 @@ from dsdbd.query.plan.conditions import split_row_condition
 from dsdbd.query.plan.planner import check_bucket_limit, time_bounds
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable
+    from collections.abc import Callable, Hashable
 
-    from dsdbd.influxql.where import TimePart
+    from dsdbd.influxql.where import TimeRange
     from dsdbd.query.schema import MeasurementSchema
 
 _CLAUSES = attrgetter("fill._value_", "sort", "timezone", "limit", "offset", "slimit", "soffset")
 _COLUMNS = attrgetter("fields", "tags", "mixed_fields")
 _BYTES_PER_ENCODED_BYTE = 20
-_limit = MemoLimit(MAX_STATEMENT_CACHE_BYTES)
-_prepared: LimitedDict[Hashable, PreparedSelect] = LimitedDict(_limit)
+LIMIT = MemoLimit(MAX_STATEMENT_CACHE_BYTES)
+"""The budget of the shapes, and of all caches that refer to them."""
+_prepared: LimitedDict[Hashable, PreparedSelect] = LimitedDict(LIMIT)
+
+
+class PlanTemplate(msgspec.Struct, frozen=True):
+    """A plan for any time range, with the fields and tags for which it is valid."""
+
+    columns: object
+    plan: SelectPlan
+
+    def fits(self, schema: MeasurementSchema) -> bool:
+        """Return True if the plan is valid for a schema."""
+        return bool(self.columns == _COLUMNS(schema))
+
+    def at(self, times: TimeRange, now_ns: int) -> SelectPlan:
+        """Return the plan for a time range. Raises RequestError."""
+        low, high = time_bounds(times, self.plan.interval_ns, now_ns)
+        return check_bucket_limit(replace(self.plan, min_ns=low, max_ns=high))
 
 
 class PreparedSelect:
@@ -40,7 +57,7 @@ class PreparedSelect:
 
     def __init__(self, select: ast.Select) -> None:
         self._select = select  # This keeps the IDs in the cache key from being reused.
-        self._planned: tuple[object, SelectPlan] | None = None
+        self._planned: PlanTemplate | None = None
         self._plan_bytes = 0
         self.condition: ConditionShape | None
         try:
@@ -56,27 +73,26 @@ class PreparedSelect:
             return
         if not all(map(_is_constant, self._select.dimensions)):
             return
-        self._planned = _COLUMNS(replace(schema, fields=dict(schema.fields))), plan
+        self._planned = PlanTemplate(_COLUMNS(replace(schema, fields=dict(schema.fields))), plan)
         size_bytes = _size_bytes((plan, list(schema.fields), schema.tags))
-        _limit.add(max(size_bytes - self._plan_bytes, 0))
+        LIMIT.add(max(size_bytes - self._plan_bytes, 0))
         self._plan_bytes = max(size_bytes, self._plan_bytes)
 
     def plan(
-        self, source: tuple[str, str], name: str, schema: MeasurementSchema, part: TimePart, now_ns: int
-    ) -> SelectPlan | None:
+        self, source: tuple[str, str], name: str, schema: MeasurementSchema, condition: ast.Expr | None
+    ) -> PlanTemplate | None:
         """Return the plan of a statement, or None if the shape has no plan for this schema. Raises RequestError."""
-        if (planned := self._planned) is None or planned[0] != _COLUMNS(schema):
+        if (planned := self._planned) is None or not planned.fits(schema):
             return None
-        plan, rows = planned[1], split_row_condition(part.condition, schema)
+        rows = split_row_condition(condition, schema)
         measurement = MeasurementPlan(name, predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
-        low, high = time_bounds(part.times, plan.interval_ns, now_ns)
-        return check_bucket_limit(replace(plan, min_ns=low, max_ns=high, sources=[SourcePlan(*source, [measurement])]))
+        return PlanTemplate(planned.columns, replace(planned.plan, sources=[SourcePlan(*source, [measurement])]))
 
 
-def prepare(select: ast.Select) -> PreparedSelect:
-    """Return the shape of a short SELECT that reads one measurement and has no INTO clause."""
+def prepare(select: ast.Select, is_short: Callable[[ast.Select], bool]) -> PreparedSelect | None:
+    """Return the shape of a SELECT that reads one measurement and has no INTO clause, or None if it is too long."""
     key = id(select.fields), id(select.dimensions), _CLAUSES(select), repr(select.fill_value)
-    if (prepared := _prepared.get(key)) is None:
+    if (prepared := _prepared.get(key)) is None and is_short(select):
         _prepared.put(key, prepared := PreparedSelect(select), _size_bytes(select))
     return prepared
 

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from dsdbd.coordinator.reads.local.shards import FoundShards
-from dsdbd.coordinator.statements import executor
+from dsdbd.coordinator.reads.parsed_select import Panels
 from dsdbd.query.plan.prepared import PreparedSelect
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.reading import shard_scan
@@ -49,7 +49,7 @@ def random_line(rng):
 
 def plain_result(node, text):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(executor, "bind", lambda *_: None)
+        patch.setattr(Panels, "bind", lambda *_: None)
         patch.setattr(FoundShards, "cached_schema", lambda *_: None)
         patch.setattr(SeriesIndex, "selection", lambda index, name, wanted, select: index.subset(name, select(wanted)))
         return node.get("/query", q=text, db="d", prune="false").json

@@ -15,10 +15,10 @@ from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.max_points import parse_max_points, thin_series
-from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
-from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.relay.asking import NotAnswered
 from dsdbd.http.api.influxql.relay.router import Router
+from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, is_chunked
+from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_audit import audit_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from dsdbd.auth.credentials import HasCredentials
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
-    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.api.influxql.relay.messages import Request
+    from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
     _Audit = Callable[[ast.Statement, str], None]
 

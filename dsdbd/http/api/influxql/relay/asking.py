@@ -52,7 +52,9 @@ class AskingLink(MessageStream):
         self._pending: dict[int, tuple[Client[object], asyncio.Future[Reply]]] = {}
         self._is_watching = self._has_heard = False
 
-    async def ask(self, client: Client[_Response], form: Mapping[str, str], user: str | None, metadata_index: int) -> _Response:
+    async def ask(
+        self, client: Client[_Response], form: Mapping[str, str], user: str | None, metadata_index: int
+    ) -> _Response:
         """Relay an authorized query and its response. Raises NotAnswered, DSDBError or ConnectionError."""
         number = self._last_id = self._last_id + 1
         cancelled, reply = Cancellation(), None

@@ -7,9 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakSet
 
-from dsdbd.coordinator.reads.pruning.single_shard import newest_shard
 from dsdbd.http.api.influxql.relay.answering import Answer, AnsweringLink
 from dsdbd.http.api.influxql.relay.asking import AskingLink
+from dsdbd.http.api.influxql.relay.single_shard import newest_shard
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.coordinator.reads.parsed_select import by_shape
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.queried_shards import time_range
 from dsdbd.influxql import ast, ast_show
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.partitions import matching_positions
-from dsdbd.query.plan.prepared import prepare
 
 if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
@@ -22,12 +22,8 @@ def newest_shard(
 
     The result may be wrong, so use it only to decide where the statement runs.
     """
-    if type(statement) is ast.Select:
-        source = statement.sources[0]
-        if statement.target or len(statement.sources) > 1 or type(source) is not ast.Measurement or source.regex:
-            return None
-        if (shape := prepare(statement).condition) is None or (part := shape.bind(statement, now_ns)) is None:
-            return None
+    if type(statement) is ast.Select and (shaped := by_shape(statement, now_ns)):
+        _, source, part = shaped
         database, policy_name = source.database or database, source.retention_policy or policy_name
         series, times = predicates.of_condition(part.condition), time_range((part,))
     elif type(statement) is ast_show.ShowTagValues:
