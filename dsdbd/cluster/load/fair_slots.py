@@ -62,6 +62,7 @@ class FairQueue:
 
     def __init__(self) -> None:
         self._users: dict[str, dict[str, dict[asyncio.Future[None], float]]] = {}
+        self._tenants: dict[asyncio.Future[None], Tenant] = {}
 
     def __bool__(self) -> bool:
         return bool(self._users)
@@ -74,7 +75,8 @@ class FairQueue:
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         turns = self._users.setdefault(tenant.user, {}).setdefault(tenant.database, {})
         turns[turn] = time.monotonic() if since_s is None else since_s
-        turn.add_done_callback(lambda done: self._remove(tenant, done))
+        turn.add_done_callback(self._remove)
+        self._tenants[turn] = tenant
         return turn
 
     def tenants(self) -> Iterator[Tenant]:
@@ -85,16 +87,18 @@ class FairQueue:
         """Complete a tenant's oldest request, and move the tenant to the end. Return False if it was cancelled."""
         self._users[tenant.user] = databases = self._users.pop(tenant.user)
         databases[tenant.database] = turns = databases.pop(tenant.database)
-        self._remove(tenant, turn := min(turns, key=turns.__getitem__))
+        self._remove(turn := min(turns, key=turns.__getitem__))
         if turn.cancelled():
             return False
+        turn.remove_done_callback(self._remove)
         turn.set_result(None)
         return True
 
-    def _remove(self, tenant: Tenant, turn: asyncio.Future[None]) -> None:
-        databases = self._users.get(tenant.user, {})
-        if (turns := databases.get(tenant.database)) is not None:
-            turns.pop(turn, None)
+    def _remove(self, turn: asyncio.Future[None]) -> None:
+        if (tenant := self._tenants.pop(turn, None)) is not None:
+            databases = self._users[tenant.user]
+            turns = databases[tenant.database]
+            del turns[turn]
             if not turns:
                 del databases[tenant.database]
             if not databases:

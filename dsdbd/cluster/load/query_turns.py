@@ -10,6 +10,7 @@ take all the steps that are ready. The pause is short, so a write that waits for
 from __future__ import annotations
 
 import asyncio
+from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.cluster.load.fair_slots import FairQueue
@@ -48,6 +49,10 @@ class QueryTurns:
         self._queues = [self._for_peers, self._for_clients]
         """The queues alternate, so that a backlog of this node's clients does not stall the queries of other nodes."""
 
+    @cached_property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()  # In Python 3.11, this makes a system call.
+
     def begin_write(self) -> None:
         """Give priority to a write until the matching call of ``end_write``."""
         self._writes += 1
@@ -59,16 +64,15 @@ class QueryTurns:
             self._pause.cancel()
             self._pause = None
             # Let the write send its response first.
-            asyncio.get_running_loop().call_soon(self._start_turn)
+            self._loop.call_soon(self._start_turn)
 
     def request(self, *, is_for_peer: bool = False) -> asyncio.Future[None] | None:
         """Return None if a query may start now, and otherwise a future to await, which may be cancelled."""
-        loop = asyncio.get_running_loop()
         # Queries wait only during a turn.
         if self._started and (self._is_full() or self._for_clients or self._for_peers):
             return (self._for_peers if is_for_peer else self._for_clients).add(current_job.get().tenant)
         if not self._started:
-            loop.call_soon(self._end_turn)
+            self._loop.call_soon(self._end_turn)
         self._started += 1
         return None
 
@@ -82,7 +86,7 @@ class QueryTurns:
 
     def _end_turn(self) -> None:
         if self._writes:
-            self._pause = asyncio.get_running_loop().call_later(self._pace().pause_s, self._start_turn)
+            self._pause = self._loop.call_later(self._pace().pause_s, self._start_turn)
         else:
             self._start_turn()
 
@@ -93,4 +97,4 @@ class QueryTurns:
                 self._started += 1
                 self._queues.reverse()
         if self._started:
-            asyncio.get_running_loop().call_soon(self._end_turn)
+            self._loop.call_soon(self._end_turn)

@@ -25,6 +25,8 @@ log = structlog.get_logger("query")
 _Response = TypeVar("_Response")
 _Result = TypeVar("_Result")
 _BLOCK_BYTES = 1 << 18
+_ONE_PACKET_BYTES = 1024
+"""A body of this size fits into one packet in any case, so it is not worth its own Huffman codes."""
 _GZIP_LEVEL, _GZIP = 1, 16 + isal_zlib.MAX_WBITS
 
 # Use ISA-L, because with zlib, compressing the result of a dashboard query takes longer than computing it.
@@ -105,7 +107,8 @@ class BlockResponse(Generic[_Response]):
         if not self.is_begun:
             if self._compresses:
                 self.headers["Content-Encoding"] = "gzip"
-            body = isal_zlib.compress(self._held, _GZIP_LEVEL, _GZIP) if self._compresses else bytes(self._held)
+            level = _GZIP_LEVEL if len(self._held) > _ONE_PACKET_BYTES else 0
+            body = isal_zlib.compress(self._held, level, _GZIP) if self._compresses else bytes(self._held)
             return self._client.send(self._content_type, self.headers, body)
         if self._held:
             await self.write(bytes(self._held))

@@ -5,15 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-import msgspec
-
 from dsdbd.http.api.block_response import gzip_compressor
 from dsdbd.http.server.client import CancelledWithClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from dsdbd.coordinator.reads.cancellation import Cancellation
 
 _INLINE_GZIP_BYTES = 64 << 10
 """The maximum size of a block that is compressed on the event loop. Larger blocks are compressed in a thread."""

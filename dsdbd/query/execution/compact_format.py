@@ -18,12 +18,14 @@ from dsdbd.model.columns import Column, Int32s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.tables.groups import GroupSet, single_group
+from dsdbd.query.tables.sorting import small_array
 from dsdbd.query.tables.table import Table
 
 MAGIC: Final = b"\xc1"
 """The first byte of the compact format. MessagePack never uses this byte, so it distinguishes the two formats."""
 _MAX_STRINGS: Final = 512
-_INT32, _INT64 = np.dtype("<i4"), np.dtype("<i8")
+_BINARY_ID: Final = pa.binary().id
+_INT32, _UINT32, _INT64 = np.dtype("<i4"), np.dtype("<u4"), np.dtype("<i8")
 _DTYPES: Final[dict[FieldType, np.dtype[Any]]] = {
     FieldType.FLOAT: np.dtype("<f8"),
     FieldType.INTEGER: _INT64,
@@ -112,7 +114,8 @@ def _positions(data: bytes, rows: int, size: int) -> Int32s:
     positions: Int32s = _array(data, _INT32, rows)
     if size and data == bytes(len(data)):
         return positions
-    if rows and int(positions.view(np.uint32).max()) >= size:
+    unsigned = np.frombuffer(data, _UINT32)
+    if rows and unsigned.item(unsigned.argmax()) >= size:
         raise ValueError("a group or series index is out of range")
     return positions
 
@@ -122,7 +125,7 @@ def _groups(part: _Part) -> GroupSet:
         return single_group(part.texts[0][0], 1)
     count = len(part.codes[0]) // _INT32.itemsize
     codes = [_positions(data, count, len(texts)) for data, texts in zip(part.codes, part.texts, strict=True)]
-    texts = [pa.array(one, pa.string()) for one in part.texts]
+    texts = [small_array(tuple(one)) for one in part.texts]
     return GroupSet(texts[0], codes[0], tuple(texts[1:]), tuple(codes[1:]))
 
 
@@ -142,6 +145,6 @@ def _states(part: _Part) -> AggregateStates:
 
 def _table(part: _Part) -> Table:
     rows = _states(part)
-    keys = pa.array(part.series_keys, pa.binary())
+    keys = small_array(tuple(part.series_keys), _BINARY_ID)
     time, series = _array(part.time, _INT64, len(rows)), _positions(part.series, len(rows), len(keys))
     return Table(rows.groups, keys, rows.group, rows.bucket, time, series, rows.columns)

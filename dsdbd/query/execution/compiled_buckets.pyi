@@ -26,5 +26,8 @@ def take_or_missing(column: Column, rows: Int64s) -> Column:
 def means(sums: Column, counts: Int64s) -> Any:
     """Divide numeric sums by their counts, or by 1 for a count of 0. Return None for a huge integer."""
 
+def rates(plan: Any, position: int, states: Any) -> tuple[Int32s, Int64s, Column] | None:
+    """Return the groups, buckets and values of a plain aggregate's derivative, or None for any other call."""
+
 def finish(plan: Any, states: Any, max_rows: int) -> tuple[Any, Any, Any, Any, Any, Any] | None:
     """Return the fields of the ``SeriesBlock`` for a chart of plain aggregates, or None for any other result."""

@@ -2,7 +2,7 @@
 """Compiled kernels for bucket aggregation and for the final rows. The NumPy code is the reference."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
-from libc.math cimport INFINITY
+from libc.math cimport INFINITY, fabs
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
 from libcpp.vector cimport vector
 
@@ -16,6 +16,7 @@ from dsdbd.query.logical_plan import Slot
 
 cdef extern from *:
     bint __builtin_add_overflow(int64_t, int64_t, int64_t*) nogil
+    bint __builtin_sub_overflow(int64_t, int64_t, int64_t*) nogil
 
 ctypedef fused Number:
     double
@@ -38,6 +39,7 @@ cdef dict STATES = {
 cdef dict FINAL_STATES = {"sum": "sum", "mean": "sum", "min": "low", "max": "high", "first": "value", "last": "value"}
 cdef object IRREGULARITIES = attrgetter("refs", "limit", "offset", "slimit", "soffset", "timezone", "parts", "months")
 cdef int64_t LATEST_NS = INT64_MAX // 3
+cdef tuple RATES = ("derivative", "non_negative_derivative")
 cdef tuple NAMES = ("sum", "low", "high", "value", "value")
 cdef object empty = np.empty, zeros = np.zeros, contiguous = np.ascontiguousarray
 cdef object INT64 = np.dtype(np.int64), INT32 = np.dtype(np.int32), FLOAT64 = np.dtype(np.float64)
@@ -255,6 +257,19 @@ def lay_out(object group, object bucket, int64_t first_ns, int64_t interval_ns, 
     return result
 
 
+cdef object last_present(object source, object group):
+    """Replace each index of -1 with the previous index of the same group."""
+    source, group = contiguous(source), contiguous(group, INT32)
+    cdef int64_t row, size = len(source)
+    cdef int64_t* sources = integers(source, size)
+    cdef int32_t* groups = <int32_t*> address(group, 4 * size)
+    result = empty(size, INT64)
+    cdef int64_t* out = integers(result, size)
+    for row in range(size):
+        out[row] = out[row - 1] if sources[row] < 0 and row and groups[row] == groups[row - 1] else sources[row]
+    return result
+
+
 def take_or_missing(object column, object rows):
     values, rows = contiguous(column.values), contiguous(rows)
     cdef int64_t size = len(values), count = len(rows), row, source
@@ -291,7 +306,7 @@ def means(object sums, object counts):
 cdef object final_values(object call, int position, object states):
     """Return a call's values, or None unless they are numbers, exist in every row, and follow from a single state."""
     state = FINAL_STATES.get(call.function)
-    if state is None or call.transforms or f"{position}:n" in states or f"{position}:wraps" in states:
+    if state is None or f"{position}:n" in states or f"{position}:wraps" in states:
         return None
     column = states[f"{position}:{state}"]
     if (column.type is not FLOAT and column.type is not INTEGER) or column.type._value_ != call.ref.type:
@@ -308,9 +323,44 @@ cdef object final_values(object call, int position, object states):
     return Column(kind, values)
 
 
+def rates(object plan, int position, object states):
+    call = plan.calls[position]
+    if not (plan.interval_ns and plan.ascending and plan.fill in ("null", "none")) or any(IRREGULARITIES(plan)):
+        return None
+    if len(call.transforms) != 1 or call.transforms[0].name not in RATES or call.input_time is not None:
+        return None
+    column = final_values(call, position, states.columns)
+    if column is None or not -LATEST_NS < plan.min_ns <= plan.max_ns < LATEST_NS or plan.interval_ns > LATEST_NS // 4:
+        return None
+    group, bucket = contiguous(states.group), contiguous(states.bucket)
+    cdef int64_t row, size = len(group), count = 0
+    cdef int32_t* groups = <int32_t*> address(group, 4 * size)
+    cdef int64_t* buckets = integers(bucket, size)
+    cdef int64_t* words = integers(column.values, size)
+    cdef double* floats = <double*> words
+    cdef double rate, unit = call.transforms[0].arg or plan.interval_ns
+    cdef bint is_float = column.type is FLOAT, keeps_negative = call.transforms[0].name == "derivative"
+    result = empty(size, INT32), empty(size, INT64), empty(size, FLOAT64)
+    cdef int32_t* out_group = <int32_t*> address(result[0], 4 * size)
+    cdef int64_t* out_bucket = integers(result[1], size)
+    cdef double* out = <double*> integers(result[2], size)
+    cdef int64_t change = 0
+    for row in range(1, size):
+        if groups[row] != groups[row - 1]:
+            continue
+        if not is_float and __builtin_sub_overflow(words[row], words[row - 1], &change):
+            return None
+        rate = floats[row] - floats[row - 1] if is_float else <double> change
+        rate /= fabs((buckets[row] - buckets[row - 1]) / unit)
+        if keeps_negative or not rate < 0:
+            out_group[count], out_bucket[count], out[count] = groups[row], buckets[row], rate
+            count += 1
+    return result[0][:count], result[1][:count], Column(FLOAT, result[2][:count])
+
+
 def finish(object plan, object states, int64_t max_rows):
     cdef int64_t interval, first, steps, row, size, count = 0
-    if not (plan.interval_ns and plan.ascending and plan.fill in ("null", "none")) or any(IRREGULARITIES(plan)):
+    if not (plan.interval_ns and plan.ascending and plan.fill in ("null", "none", "previous")) or any(IRREGULARITIES(plan)):
         return None
     if not -LATEST_NS < plan.min_ns <= plan.max_ns < LATEST_NS or plan.interval_ns > LATEST_NS:
         return None
@@ -322,17 +372,19 @@ def finish(object plan, object states, int64_t max_rows):
         return None
     titles, data = [plan.time_name], []
     for column in plan.columns:
-        if type(column.expr) is not Slot:
+        if type(column.expr) is not Slot or plan.calls[column.expr.index].transforms:
             return None
         titles.append(column.name)
         data.append(final_values(plan.calls[column.expr.index], column.expr.index, states.columns))
         if data[len(data) - 1] is None:
             return None
-    if plan.fill == "null" and len(group) != steps * len(states.groups.name_codes):
+    if plan.fill != "none" and len(group) != steps * len(states.groups.name_codes):
         layout = lay_out(group, bucket, first * interval + offset, interval, steps)
         if layout is None:
             return None
         source, group, bucket = layout
+        if plan.fill == "previous":
+            source = last_present(source, group)
         data = [take_or_missing(column, source) for column in data]
     size = len(group)
     cdef int32_t* groups = <int32_t*> address(group, 4 * size)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Mapping
 
 import numpy as np
@@ -57,6 +58,10 @@ def finish(
     finished, positions = [], []
     for position, (call, table) in enumerate(zip(plan.calls, tables, strict=True)):
         folded = aggregates.partial_form(plan, call) == "states"
+        if folded and states and (rates := _compiled_rates(plan, position, states)) is not None:
+            finished.append(rates)
+            positions.append(position)
+            continue
         rows = table if not folded or states is None else _call_table(plan, call, position, states)
         if rows is None or not len(rows):
             continue
@@ -67,6 +72,17 @@ def finish(
         return
     rows, values = _join_calls(plan, finished)
     yield from _series_block(plan, rows, dict(zip(positions, values, strict=True)))
+
+
+def _compiled_rates(plan: SelectPlan, position: int, states: AggregateStates) -> Table | None:
+    if (
+        not IS_COMPILED
+        or len(states) > MAX_COMPILED_ROWS
+        or not (found := compiled_buckets.rates(plan, position, states))
+    ):
+        return None
+    group, bucket, value = found
+    return Table(states.groups, NO_SERIES_KEYS, group, bucket, bucket, np.zeros(len(group), np.int32), {"value": value})
 
 
 def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[Table, dict[int, Column]] | None:
@@ -225,7 +241,7 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
             values = to_column(evaluate(expr, lookup), size)
         titles.append(column.name)
         data.append(nan_to_missing(values))
-    if len(rows.groups.name_codes) == 1:
+    if size == 1 or len(rows.groups.name_codes) == 1:
         starts, group = np.zeros(1, np.int64), rows.group[:1]
     else:
         group = rows.group[starts := run_starts(rows.group)]
@@ -234,7 +250,7 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
 
 def nan_to_missing(column: Column) -> Column:
     """Replace NaN with a missing value, because JSON cannot represent NaN."""
-    if column.type is not FieldType.FLOAT:
+    if column.type is not FieldType.FLOAT or (len(column.values) == 1 and not math.isnan(column.values.item())):
         return column
     bad = np.isnan(column.values)
     if 1 not in bad.tobytes():

@@ -95,7 +95,12 @@ class ScannedRows(msgspec.Struct, frozen=True):
             if points.series is not series:
                 series = points.series
                 groups, group_of_series = group_series(series, plan.dimensions)
-            group = group_of_series.take(points.run_series)
+            runs = points.run_series
+            group = (
+                np.zeros(len(runs), group_of_series.dtype)
+                if len(groups.name_codes) == 1
+                else group_of_series.take(runs)
+            )
             rows = ScannedRows(
                 points, groups, None, points.run_series, group, points.run_starts, points.time_ns, derived
             )

@@ -34,6 +34,7 @@ _COMPARABLE = _NUMBERS | {FieldType.BOOLEAN}
 _ALL = frozenset(FieldType)
 _MIN_ROWS_TO_SORT_PER_RUN = 64
 PartialForm = Literal["states", "selected_point", "top_points", "all_points"]
+_MAX_ROWS_WITHOUT_NUMPY = 256
 _SINGLE_POINT_SELECTORS = frozenset({"min", "max", "first", "last"})
 POINT_ORDER_MATTERS = frozenset({"raw", "integral"})
 """The functions that need their points sorted by timestamp, with ties broken by series."""
@@ -99,6 +100,8 @@ def merge(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
     The result is sorted by GROUP BY group and time bucket, and by time and series if the function needs that order.
     """
     if partial_form(plan, call) == "selected_point":
+        if len(table) <= _MAX_ROWS_WITHOUT_NUMPY and len(set(groups := table.group.tolist())) == len(groups):
+            return table if groups == sorted(groups) else table.take(table.group.argsort())
         table = sort_table(table)
         starts = table.starts()
         if len(starts) == len(table):

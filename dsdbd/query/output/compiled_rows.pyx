@@ -41,9 +41,18 @@ cdef extern from "row_writer.hpp" namespace "json_rows" nogil:
     int64_t write_rows(Output&, vector[Column]&, Series&, int64_t, int64_t, size_t) except +
 
 cdef int64_t CELLS_WITH_GIL = 16_384
-cdef object STRING_ID = pa.string().id, INT64 = np.dtype(np.int64), contiguous = np.ascontiguousarray
+cdef object INT32 = np.dtype(np.int32), INT64 = np.dtype(np.int64)
+cdef object StringArray = pa.StringArray, contiguous = np.ascontiguousarray
 
 _KINDS = {"float": FLOAT, "integer": INTEGER, "boolean": BOOLEAN, "string": TEXT, "time": TIME}
+
+
+cdef const void* address(object data) except? NULL:
+    """Return a pointer to a contiguous buffer, which the caller must keep alive."""
+    cdef Py_buffer view
+    PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
+    PyBuffer_Release(&view)
+    return view.buf
 
 
 cdef class RowWriter:
@@ -73,15 +82,10 @@ cdef class RowWriter:
 
     cdef const void* address(self, object data) except? NULL:
         """Return a pointer to the buffer of ``data``, which is kept alive for the lifetime of this writer."""
-        cdef Py_buffer view
         if data is None:
             return NULL
-        PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
-        cdef const void* found = view.buf
-        # The buffer does not move, and this writer holds a reference to it.
-        PyBuffer_Release(&view)
         self.held.append(data)
-        return found
+        return address(data)
 
     def write(
         self, starts, list heads, bytes tail, int64_t start, int64_t stop, int64_t size, size_t most_bytes,
@@ -108,19 +112,23 @@ cdef quote(string& out, str text):
     write_quoted(out, encoded, len(encoded))
 
 
-cdef add_strings(vector[string]& heads, string& before, object strings, list codes):
+cdef add_strings(vector[string]& heads, string& before, object strings, object all_codes, object chosen):
     """Append ``before`` and a quoted entry of an Arrow string array to each head."""
     cdef Py_buffer offsets, letters
     cdef int64_t code, first = strings.offset, count = len(strings)
     cdef const int32_t* bounds
     cdef size_t at
+    all_codes = contiguous(all_codes, INT32)
+    cdef int64_t group_count = len(all_codes)
+    cdef const int32_t* codes = <const int32_t*> address(all_codes)
+    cdef const int32_t* groups = <const int32_t*> address(chosen)
     buffers = strings.buffers()
     PyObject_GetBuffer(buffers[1], &offsets, PyBUF_SIMPLE)
     PyBuffer_Release(&offsets)
     PyObject_GetBuffer(buffers[2] or b"", &letters, PyBUF_SIMPLE)
     PyBuffer_Release(&letters)
     for at in range(heads.size()):
-        code = codes[at]
+        code = codes[groups[at]] if 0 <= groups[at] < group_count else -1
         if not 0 <= code < count:
             raise IndexError("a group refers to a missing string")
         bounds = <const int32_t*> offsets.buf + first + code
@@ -131,17 +139,17 @@ cdef add_strings(vector[string]& heads, string& before, object strings, list cod
 def series_heads(object block, int64_t first, int64_t last):
     cdef string text = b'{"name":'
     cdef size_t at
-    groups, chosen = block.groups, block.group[first:last]
+    groups, chosen = block.groups, contiguous(block.group[first:last], INT32)
     for strings in (groups.names, *groups.texts):
-        if strings.type.id != STRING_ID:
+        if type(strings) is not StringArray:
             return None
     cdef vector[string] heads = vector[string](len(chosen))
-    add_strings(heads, text, groups.names, [0] * len(chosen) if len(groups.names) == 1 else groups.name_codes.take(chosen).tolist())
+    add_strings(heads, text, groups.names, groups.name_codes, chosen)
     text = b',"tags":{'
     for key, place in sorted({key: place for place, key in enumerate(block.dimensions)}.items()):
         quote(text, key)
         text.push_back(b":")
-        add_strings(heads, text, groups.texts[place], groups.codes[place].take(chosen).tolist())
+        add_strings(heads, text, groups.texts[place], groups.codes[place], chosen)
         text = b","
     text = b',"columns":['
     if block.dimensions:

@@ -49,6 +49,7 @@ from dsdbd.query.show.partial_listing import (
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
+from dsdbd.query.tables.sorting import small_array
 from dsdbd.storage import CatalogReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
@@ -391,9 +392,9 @@ def _small_tables(
             starts.append(start)
     if not listed:
         return None, large
-    data = tuple(Column(FieldType.STRING, pa.array(column, pa.string())) for column in (keys, values)[-len(titles) :])
+    data = tuple(Column(FieldType.STRING, small_array(tuple(column))) for column in (keys, values)[-len(titles) :])
     numbers = np.arange(len(listed), dtype=np.int32)
-    tables = GroupSet(pa.array(listed, pa.string()), numbers, (), ())
+    tables = GroupSet(small_array(tuple(listed)), numbers, (), ())
     return SeriesBlock(tables, numbers, np.array(starts, np.int64), (), titles, data, time_column=None), large
 
 

@@ -15,6 +15,7 @@ from dsdbd.model.scan import SeriesSet
 from dsdbd.query.tables.sorting import (
     merge_sorted_dictionaries,
     number_distinct_rows,
+    small_array,
     sorted_dictionary,
     stable_order,
     take_strings,
@@ -24,12 +25,7 @@ from dsdbd.system.process.query_job import checkpoint
 _MAX_SERIES_WITHOUT_ARROW = 64
 _MAX_GROUPINGS, _MAX_CACHED_KEY_BYTES = 3, 128
 """The number of groupings that a cached series set keeps, and their maximum size per series."""
-_STRING = pa.string()
 _CACHED_NAMES = 256
-"""The number of measurement names whose single-element Arrow arrays are cached.
-
-Creating an Arrow array is slower than grouping a few series.
-"""
 
 
 class GroupKey(NamedTuple):
@@ -90,7 +86,7 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
 def _group(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
     size = len(series)
     if series.of_many is None:
-        names, of_series = _name_array(series.measurement), np.zeros(size, dtype=np.int32)
+        names, of_series = small_array((series.measurement,)), np.zeros(size, dtype=np.int32)
         if not dimensions:
             return single_group(series.measurement, min(size, 1)), of_series
         if 0 < size <= _MAX_SERIES_WITHOUT_ARROW:
@@ -117,21 +113,16 @@ def _group_few(names: Any, series: SeriesSet, dimensions: Sequence[str]) -> tupl
     texts, codes = [], []
     for values in zip(*numbers, strict=True):
         places = {text: place for place, text in enumerate(sorted(set(values)))}
-        texts.append(pa.array(list(places), _STRING))
+        texts.append(small_array(tuple(places)))
         codes.append(np.array([places[text] for text in values], np.int32))
     groups = GroupSet(names, np.zeros(len(numbers), np.int32), tuple(texts), tuple(codes))
     return groups, np.array([numbers[key] for key in keys], np.int32)
 
 
 @lru_cache(maxsize=_CACHED_NAMES)
-def _name_array(measurement: str) -> Any:
-    return pa.array([measurement], pa.string())
-
-
-@lru_cache(maxsize=_CACHED_NAMES)
 def single_group(measurement: str, groups: int = 1) -> GroupSet:
     """Return the cached group set for a query without GROUP BY tags: one group, or none if ``groups`` is 0."""
-    return GroupSet(_name_array(measurement), np.zeros(groups, dtype=np.int32), (), ())
+    return GroupSet(small_array((measurement,)), np.zeros(groups, dtype=np.int32), (), ())
 
 
 def tag_values(series: SeriesSet, tag_key: str, positions: Int32s | None = None) -> tuple[Any, Int32s]:

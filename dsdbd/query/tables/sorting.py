@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Int32s, Int64s
+from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.system.memory import query_memory
 from dsdbd.system.process.query_job import checkpoint
 
@@ -18,6 +19,10 @@ _KEY_BOUND = 1 << 62
 _MAX_STRINGS_WITHOUT_ARROW = 128
 _STRINGS_PER_BATCH = 10_000
 _MAX_UNMEASURED_STRINGS, _SAMPLED_STRINGS, _MAX_UNRESERVED_BYTES = 2000, 16, 16 << 20
+_TYPES = {kind.id: kind for kind in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary())}
+_STRING_ID: int = pa.string().id
+_MAX_CACHED_BYTES = 32 << 10
+_arrays: LimitedDict[tuple[object, int], Any] = LimitedDict(MemoLimit(2 << 20))
 
 
 def run_starts(*keys: Any) -> Int64s:
@@ -142,6 +147,17 @@ def sorted_dictionary(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32
     return encoded.dictionary.take(order), rank[encoded.indices.to_numpy()]
 
 
+def small_array(texts: tuple[str, ...] | tuple[bytes, ...], type_id: int = _STRING_ID) -> Any:
+    """Return a cached Arrow array. Dashboards repeat their names, and Arrow is slow to create even a tiny array."""
+    if len(texts) > _MAX_STRINGS_WITHOUT_ARROW:
+        return pa.array(texts, _TYPES[type_id])
+    if (found := _arrays.get(key := (texts, type_id))) is None:
+        found = pa.array(texts, _TYPES[type_id])
+        if (size_bytes := 1_000 + 64 * len(texts) + 5 * sum(map(len, texts))) <= _MAX_CACHED_BYTES:
+            _arrays.put(key, found, size_bytes)
+    return found
+
+
 def merge_sorted_dictionaries(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
     """Return the union of sorted, duplicate-free string arrays, and for each array the new index of each string."""
     first = parts[0]
@@ -150,7 +166,7 @@ def merge_sorted_dictionaries(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
     if sum(map(len, parts)) <= _MAX_STRINGS_WITHOUT_ARROW:
         lists = [part.to_pylist() for part in parts]
         ranks = dict(zip(sorted(set().union(*lists)), itertools.count()))
-        return pa.array(list(ranks), first.type), [np.fromiter(map(ranks.get, one), np.int32) for one in lists]
+        return small_array(tuple(ranks), first.type.id), [np.fromiter(map(ranks.get, one), np.int32) for one in lists]
     union, places = sorted_dictionary(pa.concat_arrays(parts))
     return union, np.split(places, np.cumsum([len(part) for part in parts])[:-1])
 

@@ -19,6 +19,7 @@ from dsdbd.query.tables.sorting import (
     number_distinct_rows,
     reserve_strings,
     run_starts,
+    small_array,
     sorted_dictionary,
 )
 from dsdbd.system.process.query_job import checkpoint
@@ -31,7 +32,8 @@ _MAX_KEYS_BUILT_INDIVIDUALLY = 8
 
 One bulk call costs as much as building about ten keys.
 """
-NO_SERIES_KEYS = pa.array([b""], pa.binary())
+_BINARY_ID = pa.binary().id
+NO_SERIES_KEYS = small_array((b"",), _BINARY_ID)
 """The placeholder series keys for tables in which the series of a row is irrelevant."""
 
 
@@ -151,7 +153,7 @@ def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int
     ``numbers`` holds the index in ``keys`` of each row's series.
     """
     if len(numbers) == 1:
-        return pa.array([keys[int(numbers[0])]], NO_SERIES_KEYS.type), np.zeros(1, np.int32)
+        return small_array((keys[int(numbers[0])],), _BINARY_ID), np.zeros(1, np.int32)
     representatives, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
     distinct = numbers[representatives]
     reserve_strings(keys, distinct)

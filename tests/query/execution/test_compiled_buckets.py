@@ -19,8 +19,8 @@ KERNEL = aggregate_scan.compiled_buckets
 pytestmark = pytest.mark.skipif(KERNEL is None, reason=NOT_COMPILED)
 
 SECOND_NS = 10**9
-QUERIES = by_profile(quick=200, full=500)
-KERNELS = ("aggregate", "lay_out", "take_or_missing", "means", "finish")
+QUERIES = by_profile(quick=500, full=1000)
+KERNELS = ("aggregate", "lay_out", "take_or_missing", "means", "rates", "finish")
 FUNCTIONS = ("count", "sum", "mean", "min", "max", "spread", "first", "last")
 
 
@@ -47,6 +47,9 @@ def random_query(rng):
     calls = [call() for _ in range(rng.choice([1, 1, 3]))]
     if interval and rng.random() < 0.2:
         calls[0] = f"difference(max({rng.choice('fi')}))"
+    elif interval and rng.random() < 0.4:
+        inner = f"{rng.choice(FUNCTIONS)}({rng.choice(['dense', 'f', 'i', 'huge'])})"
+        calls[0] = f"{rng.choice(['', 'non_negative_'])}derivative({inner}{rng.choice(['', ', 3s'])})"
     low = rng.randrange(-70, 30)
     condition = f"time >= {low}s AND time < {low + rng.randrange(1, 130)}s" + rng.choice(["", "", " AND dense > 1"])
     dimensions = ", ".join(filter(None, [interval, rng.choice(["", "host", "*", "disk, nothing"])]))
