@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakSet
@@ -11,6 +12,7 @@ from dsdbd.http.api.influxql.relay.answering import Answer, AnsweringLink
 from dsdbd.http.api.influxql.relay.asking import AskingLink
 from dsdbd.http.api.influxql.relay.single_shard import newest_shard
 from dsdbd.meta.state import lookups
+from dsdbd.model.memo import LimitedDict, MemoLimit
 
 if TYPE_CHECKING:
     import socket
@@ -18,6 +20,11 @@ if TYPE_CHECKING:
 
     from dsdbd.coordinator.services import Services
     from dsdbd.influxql import ast
+
+_TIME_OF_DAY = re.compile(r"[0-9][0-9]{7}ms")
+"""Matches the end of Grafana's timestamps, which rarely affects the choice of the shard."""
+_FORGET_NS = 600 * 10**9
+_ENTRY_BYTES = 300
 
 
 class Router:
@@ -33,6 +40,8 @@ class Router:
         self._health = services.reader.health
         self._answer = answer
         self._answering: WeakSet[AnsweringLink] = WeakSet()
+        self._version = 0, 0
+        self._shards: LimitedDict[tuple[str, ...], lookups.ShardPlace | None] = LimitedDict(MemoLimit(4 << 20))
         self._node.siblings.on_sockets = self._connect
 
     async def _connect(self, address: str, asking: socket.socket, answering: socket.socket) -> None:
@@ -43,7 +52,14 @@ class Router:
     def link_for(self, statement: ast.Statement, form: Mapping[str, str]) -> AskingLink | None:
         """Return the link to the process that should answer a statement, or None if this process should."""
         node, state = self._node, self._node.metadata.state
-        place = newest_shard(statement, state, node.clock.now_ns(), form.get("db", ""), form.get("rp", ""))
+        now_ns = node.clock.now_ns()
+        if (version := (state.index, now_ns // _FORGET_NS)) != self._version:
+            self._version = version
+            self._shards.clear()
+        key = _TIME_OF_DAY.sub("", form["q"]), form.get("params", ""), form.get("db", ""), form.get("rp", "")
+        if (place := self._shards.get(key)) is None and key not in self._shards:
+            place = newest_shard(statement, state, now_ns, *key[2:])
+            self._shards.put(key, place, _ENTRY_BYTES + sum(map(len, key)))
         if place is None or node.data_id in (owners := place.shard.owners) or not owners:
             return None
         peer = lookups.data_node(state, self._health.preferred_owners(place, owners)[0])
