@@ -82,9 +82,7 @@ class LocalNode(msgspec.Struct, dict=True):
         self._saving_identity = asyncio.Lock()
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.health.register_warnings("memory", self.memory.problems)
-        self.scheduler = QueryScheduler(
-            cpu_count(), lambda: len(self.metadata.state.data_nodes) > self.config.host_process.count
-        )
+        self.scheduler = QueryScheduler(cpu_count(), lambda: len(self.metadata.state.data_nodes) > 1)
         self.query_turns = self.scheduler.turns
         self.siblings = Siblings(self.config.host_process.number, self.peers)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)

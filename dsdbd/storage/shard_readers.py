@@ -40,6 +40,10 @@ class ShardReaders:
             return None
         return list(map(ShardSet.changes, self._sets))
 
+    def only_set(self) -> ShardSet | None:
+        """Return the shared reader of all shards, if there is one and ``version`` is not None. Do not scan it."""
+        return self._sets[0] if self._sets and len(self._sets) == 1 and not self._store.quarantine.unrepaired else None
+
     def open(self) -> list[StoredReader]:
         """Return new readers that together cover the shards. Raises OSError or WouldBlock."""
         if self._sets is not None:

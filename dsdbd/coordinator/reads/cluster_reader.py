@@ -214,6 +214,8 @@ class ClusterReader:
         cancelled: Cancellation,
         wanted: WantedSeries | None = None,
         places: tuple[ShardPlace, ...] | None = None,
+        *,
+        needs_extents: bool = True,
     ) -> LocalSchemas | None:
         """Return the result of ``schemas`` if it needs no other node. Call ``confirm_shards`` first.
 
@@ -226,7 +228,7 @@ class ClusterReader:
             places = self.pruned(request, None, times, cancelled.options, wanted)
         if (shards := self._all_local(request, times, cancelled, places)) is None:
             return None
-        if (found := shards.cached_schema(request)) is None:
+        if (found := shards.cached_schema(request, needs_extents=needs_extents)) is None:
             read = partial(self._executor.schema, request, shards)
             try:
                 found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))

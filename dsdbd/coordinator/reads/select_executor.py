@@ -36,7 +36,7 @@ from dsdbd.influxql import ast
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import ResultPart
-from dsdbd.query.paging.pager import is_unpaged
+from dsdbd.query.paging.pager import is_unpaged, may_be_paged
 from dsdbd.query.select_limits import limit_buckets
 from dsdbd.query.summaries.influxql import with_demands
 
@@ -326,7 +326,9 @@ class SelectExecutor:
         places: tuple[ShardPlace, ...] | None = None,
     ) -> _Found:
         """Return the schemas of the shards that can hold the wanted series, and any prefetched results."""
-        if (local := await self.cluster.local_schemas(request, times, cancelled, wanted, places)) is not None:
+        is_paged = parsed.panel is None or parsed.panel.template is None or may_be_paged(parsed.panel.template.plan)
+        local = await self.cluster.local_schemas(request, times, cancelled, wanted, places, needs_extents=is_paged)
+        if local is not None:
             return _Found({(request.database, request.policy): local.schemas}, None, local)
         prefetched = None
         if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:

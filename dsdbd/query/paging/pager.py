@@ -64,6 +64,11 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
     yield from _raw_point_pages(plan, estimates, goal)
 
 
+def may_be_paged(plan: SelectPlan) -> bool:
+    """Return False if the statement of a plan needs no extents, whatever the fields of its measurements are."""
+    return bool(plan.limit or not plan.calls)
+
+
 def is_unpaged(plan: SelectPlan) -> bool:
     """Return True if a plan always takes a single fetch, without a row limit."""
     # In a raw query, fill(previous) carries values from row to row, including across slice boundaries.

@@ -305,6 +305,10 @@ class SeriesIndex:
         known.put((measurement, predicate), found, size_bytes + 2 * len(repr(predicate)))
         return found
 
+    def has_only_tags(self, keys: frozenset[str]) -> bool:
+        """Return True if no series has any other tag key."""
+        return keys.issuperset(self._columns.dictionaries)
+
     def tag_keys(self, numbers: Numbers) -> set[str]:
         """Return the union of the tag keys of the given series."""
         tables = self._columns.tables

@@ -16,7 +16,7 @@ from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
-from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.reading.measurement_cache import CachedMeasurement, MeasurementCache
@@ -141,6 +141,29 @@ class ShardSet:
     def changes(self) -> tuple[int, ...]:
         """Return a token that changes whenever the rows of any shard change."""
         return (*self._known.ids[:1], *map(_CHANGES, self._known.states))
+
+    def removals(self) -> int | None:
+        """Return a token for ``keeps_columns``, or None if there are many shards. Raises WouldBlock."""
+        if len(self.spans) >= _MIN_SHARDS_TO_CACHE:
+            return None
+        count = 0
+        for state in self._known.states:
+            with locked(state.lock):
+                count += state.changes - state.write_changes
+        return count
+
+    def keeps_columns(self, removals: int, measurement: str, field_count: int, tags: frozenset[str]) -> bool:
+        """Return True if the fields and tag keys that were found after the call of ``removals`` are still exact.
+
+        Writes remove no names, and they cannot add any to shards that already have all the names in the catalog.
+        """
+        for state in self._known.states:
+            # In this order, a concurrent write cannot hide a delete.
+            removals += state.write_changes - state.changes
+        catalog = self._known.states[0].catalog
+        if removals or (entry := catalog.find(measurement)) is None or not entry.has_index:
+            return False
+        return len(catalog.fields.of(measurement)) == field_count and entry.index.has_only_tags(tags)
 
     @property
     def schemas(self) -> list[ShardSchema]:

@@ -10,6 +10,7 @@ from dsdbd.coordinator.reads.parsed_select import Panels
 from dsdbd.query.plan.prepared import PreparedSelect
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.reading import shard_scan
+from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.shard.schema import ShardSchema
 from tests.helpers.examples import by_profile
 from tests.rules.downsampling.history import write
@@ -50,7 +51,7 @@ def random_line(rng):
 def plain_result(node, text):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Panels, "bind", lambda *_: None)
-        patch.setattr(FoundShards, "cached_schema", lambda *_: None)
+        patch.setattr(FoundShards, "cached_schema", lambda *_, **__: None)
         patch.setattr(SeriesIndex, "selection", lambda index, name, wanted, select: index.subset(name, select(wanted)))
         return node.get("/query", q=text, db="d", prune="false").json
 
@@ -88,6 +89,27 @@ def test_panels_match_the_plain_path_while_the_data_changes(cluster, monkeypatch
             text, node = panel.format(low=low, high=high, **values), rng.choice(nodes)
             assert node.get("/query", q=text, db="d").json == plain_result(node, text), text
     assert min(used["plan"], used["cached_schema"]) > 20, used
+
+
+@pytest.mark.parametrize("size", [1, 2])
+def test_a_refreshed_panel_notices_each_new_or_removed_column(cluster, monkeypatch, size):
+    rng, nodes, kept = random.Random(size), data.start(cluster, size), Counter()
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 1 SHARD DURATION 1d PARTITION BY host")
+    keeps = ShardSet.keeps_columns
+    monkeypatch.setattr(ShardSet, "keeps_columns", lambda *a: kept.update([found := keeps(*a)]) or found)
+    panels = ["SELECT count(*) FROM {} GROUP BY *", "SELECT last(v) FROM {} AND k != 'x'", "SELECT * FROM {}"]
+    for step in range(120):
+        name, second = f"m{step // 15}", START + step + rng.choice([0, 0, 0, DAY])
+        tag, field = rng.choice([("", "")] * 6 + [(",k=x", ""), (",t=x", ""), ("", ",w=1"), ("", ',s="x"')])
+        write(nodes[0], [f"{name},host={host}{tag} v={step}{field} {second}" for host in "abcd"], "d")
+        for removal in ["", f"DELETE FROM {name} WHERE time = {second}s"][: 1 + (bool(tag or field) and step % 2)]:
+            if removal:
+                nodes[0].rows(removal, db="d")
+            for panel in panels:
+                text = panel.format(f"{name} WHERE host = 'a' AND time < {START + rng.choice([1, 1, 2]) * DAY}s")
+                results = [node.get("/query", q=text, db="d").json for node in nodes]
+                assert results == [plain_result(nodes[0], text)] * size, text
+    assert min(kept[True], kept[False]) > 10, kept
 
 
 @pytest.mark.parametrize(("host", "value", "shards"), [("new", 19, 1), ("older", 15, 8), ("oldest", 0, 20)])

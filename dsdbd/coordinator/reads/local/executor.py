@@ -17,7 +17,7 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
-from dsdbd.coordinator.reads.local.shards import FoundShards
+from dsdbd.coordinator.reads.local.shards import CachedSchema, FoundShards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
@@ -32,6 +32,7 @@ from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.downsampling.collisions import collisions_with_stored
 from dsdbd.query.execution.shard_runner import review_summaries
 from dsdbd.query.logical_plan import predicate_from_wire
+from dsdbd.query.paging.pager import may_be_paged
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
 from dsdbd.system.memory.large_buffers import packed
@@ -92,7 +93,7 @@ class LocalExecutor:
     ) -> query.SchemaAndPartial:
         argument, readers = decode_request(request.argument, SchemaAndSelect), shards.readers.open()
         if (within := _between(readers, argument.min_ns, argument.max_ns)) == readers:
-            schema = shards.cached_schema(request) or _read_schema(request, shards)
+            schema = shards.cached_schema(request, needs_extents=may_be_paged(plan)) or _read_schema(request, shards)
         else:
             schema = query.shard_schema(within, request.names)
         try:
@@ -275,11 +276,12 @@ class _CompletenessCheck:
 
 def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
     version = shards.readers.version()  # If this read finds a corrupt file, the version changes.
+    removals = only.removals() if (only := shards.readers.only_set()) else None
     found = query.shard_schema(shards.readers.open(), _measurement_filters(request))
     if version and len(request.names) == 1 and not request.patterns and query.is_small_schema({("", ""): found}):
         if len(shards.schemas) >= _MAX_CACHED_SCHEMAS:
             shards.schemas.clear()
-        shards.schemas[tuple(request.names)] = version, found.copy()
+        shards.schemas[tuple(request.names)] = CachedSchema(found.copy(), version, removals)
     return found
 
 

@@ -31,24 +31,40 @@ _MAX_CACHED_LOOKUPS = 64
 _SHARD, _GROUP = attrgetter("shard"), attrgetter("group")
 
 
+class CachedSchema(msgspec.Struct, frozen=True):
+    """The response to a request for one measurement, with the tokens of the readers from before it was read."""
+
+    found: dict[str, MeasurementSchema]
+    version: object
+    removals: int | None
+
+
 class FoundShards(msgspec.Struct, frozen=True):
     """The shards that a query covers, with readers for the shards that contain points.
 
     ``sole_owner_in`` caches the metadata state for which this node was found to be the only owner of all these shards.
     ``replicated`` holds the IDs of the shards with several owners.
-    ``schemas`` holds recent responses to schema requests by measurement names, with the ``version`` of the readers.
+    ``schemas`` holds recent responses to schema requests by measurement names.
     """
 
     places: tuple[ShardPlace, ...]
     readers: ShardReaders
     sole_owner_in: MetaState | None = None
     replicated: list[int] = []
-    schemas: dict[tuple[str, ...], tuple[object, dict[str, MeasurementSchema]]] = {}
+    schemas: dict[tuple[str, ...], CachedSchema] = {}
 
-    def cached_schema(self, request: ReadRequest) -> dict[str, MeasurementSchema] | None:
-        """Return the response to a schema request if no row has changed since the same request, and otherwise None."""
-        known = self.schemas.get(tuple(request.names))
-        return known[1].copy() if known and not request.patterns and known[0] == self.readers.version() else None
+    def cached_schema(self, request: ReadRequest, *, needs_extents: bool) -> dict[str, MeasurementSchema] | None:
+        """Return the previous response to a schema request if it still holds, and otherwise None.
+
+        Every write changes the extents, so they may be out of date unless ``needs_extents`` is true.
+        """
+        if request.patterns or (known := self.schemas.get(tuple(request.names))) is None:
+            return None
+        if not needs_extents and known.removals is not None and (shards := self.readers.only_set()):
+            for name, schema in known.found.items():
+                if shards.keeps_columns(known.removals, name, len(schema.fields), schema.tags):
+                    return {name: schema}
+        return known.found.copy() if known.version == self.readers.version() else None
 
 
 class LocalShards:
