@@ -112,6 +112,11 @@ class RunningQueries:
         self._queries[query.qid] = query
         return query
 
+    @property
+    def is_half_full(self) -> bool:
+        """Whether half of the built-in limit is in use."""
+        return 2 * len(self._queries) >= MAX_RUNNING_QUERIES
+
     def _admits(self, tenant: Tenant, limit: int, spare: int) -> bool:
         held = Holdings()
         for holder, count in Counter(map(attrgetter("tenant"), self._queries.values())).items():

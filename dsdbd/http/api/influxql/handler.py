@@ -195,8 +195,9 @@ class QueryHandler:
             return await stream.send_document(_cancelled_result(error))
 
     def _answer_relayed(self, client: Client[None], request: Request) -> Awaitable[None] | None:
-        """Execute another process's query, unless this process may lack metadata that the client has seen."""
-        if self._node.metadata.state.index < request.metadata_index or not self._catch_up.caught_up:
+        """Execute another process's query, unless this process is crowded or may lack recent metadata."""
+        is_behind = self._node.metadata.state.index < request.metadata_index or not self._catch_up.caught_up
+        if is_behind or self._services.queries.is_half_full:
             return None
         text = request.form["q"].strip()
         statements = parse(text, _bound_params(request.form.get("params", "")))

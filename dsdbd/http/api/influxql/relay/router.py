@@ -52,6 +52,8 @@ class Router:
     def link_for(self, statement: ast.Statement, form: Mapping[str, str]) -> AskingLink | None:
         """Return the link to the process that should answer a statement, or None if this process should."""
         node, state = self._node, self._node.metadata.state
+        if node.config.cluster.max_concurrent_queries:
+            return None  # All panels of a dashboard would compete for one process's share of the limit.
         now_ns = node.clock.now_ns()
         if (version := (state.index, now_ns // _FORGET_NS)) != self._version:
             self._version = version
