@@ -32,6 +32,7 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=10.0, help="duration of the live and report phases")
     parser.add_argument("--warm-up-s", type=float, default=3.0, help="duration of the traffic before the first phase")
     parser.add_argument("--rounds", type=int, default=1, help="measure the systems in turn this often; report medians")
+    parser.add_argument("--alternate", action="store_true", help="keep all systems up between short live phases")
     parser.add_argument("--hosts", type=int, default=50, help="number of monitored hosts")
     parser.add_argument("--days", type=float, default=14.0, help="length of the history")
     parser.add_argument("--address", default="127.0.0.1", help="loopback address on which the servers listen")
@@ -40,6 +41,8 @@ def _parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if min(options.seconds, options.days, options.hosts, options.rounds) <= 0:
         parser.error("--seconds, --days, --hosts and --rounds must be positive")
+    if options.alternate and len({LAYOUTS[name].data_name for name in options.systems}) < len(options.systems):
+        parser.error("--alternate cannot run two variants of one deployment, which share ports; choose with --systems")
     return options
 
 
@@ -94,7 +97,9 @@ def main() -> None:
         loaded = options.keep or scratch
         fleet = _fleet(loaded, options)
         run = Run(Plan(fleet, options.phases, options.seconds, options.warm_up_s, options.address, loaded, scratch))
-        failures = _load_and_measure(run, layouts, options.rounds)
+        failures = _load_and_measure(run, layouts, 0 if options.alternate else options.rounds)
+        if options.alternate and not failures:
+            run.alternate(layouts, options.rounds)
     title = (
         f"{fleet.hosts} hosts, {fleet.days:g} days, {options.rounds} x {options.seconds:g} s; "
         f"{where['processors']} cores, load average {where['load_average']:.1f} before the run, {where['date']}"

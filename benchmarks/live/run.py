@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import shutil
@@ -20,6 +21,7 @@ from benchmarks.tsbs.compare import difference
 from benchmarks.tsbs.systems import Dsdb, Influxdb, ServerFailed
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from pathlib import Path
 
     from benchmarks.live.agents import Fleet
@@ -103,6 +105,21 @@ class Run:
                 metrics["row_cpu_us"] = traffic.write(bodies).server_cpu_s * 1e6 / (len(bodies) * BATCH_ROWS)
         shutil.rmtree(root)
         self._rounds.setdefault(layout.name, []).append(metrics)
+
+    def alternate(self, layouts: Sequence[Layout], rounds: int) -> None:
+        """Start all deployments, and run the live phase on each in turn, so that they see the same host speeds."""
+        plan, running = self._plan, []
+        with contextlib.ExitStack() as stack:
+            for layout in layouts:
+                root = plan.scratch / f"running-{layout.name}"
+                deployment = Deployment.from_copy(layout, plan.loaded / layout.data_name, root, plan.host)
+                running.append((layout, traffic := Traffic(stack.enter_context(deployment), plan.fleet)))
+                traffic.run(plan.warm_up_s, DASHBOARD)
+            for layout, traffic in running * rounds:
+                metrics = _dashboard_metrics("live", traffic.run(plan.seconds, DASHBOARD), plan.seconds)
+                self._rounds.setdefault(layout.name, []).append(metrics)
+            for layout, traffic in running:
+                self._verify(layout, traffic)
 
     def _run_queries(self, traffic: Traffic) -> Metrics:
         phases, seconds = self._plan.phases, self._plan.seconds

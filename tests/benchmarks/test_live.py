@@ -26,9 +26,9 @@ COMPRESSED = gzip.compress(BODY)
 needs_influxdb = needs("influxd")
 
 
-def run_benchmark(directory: Path, systems: str) -> subprocess.CompletedProcess[str]:
+def run_benchmark(directory: Path, systems: str, *options: str) -> subprocess.CompletedProcess[str]:
     size = ["--hosts", "4", "--days", "0.05", "--seconds", "0.3", "--warm-up-s", "0.2"]
-    return run_main(main, "--keep", directory, "--out", directory, "--systems", systems, *size)
+    return run_main(main, "--keep", directory, "--out", directory, "--systems", systems, *size, *options)
 
 
 @pytest.mark.slow
@@ -40,6 +40,9 @@ def test_a_small_run_succeeds_and_a_different_result_fails(tmp_path: Path) -> No
     metrics = json.loads((tmp_path / "live.json").read_text())["metrics"]
     assert list(metrics) == ["influxdb", "dsdb-auth"]
     assert {"live_panels_per_s", "report_write_p99_ms", "query_cpu_ms", "row_cpu_us"} <= metrics["dsdb-auth"].keys()
+
+    done = run_benchmark(tmp_path, "influxdb,dsdb-1", "--alternate", "--rounds", "2")
+    assert f"dsdb-1: {len(DASHBOARD) + 1} results equal InfluxDB's" in done.stdout, done.stderr
 
     for path in tmp_path.glob("influxdb-results-*.json"):
         path.write_text(path.read_text().replace("web003", "web004"))
