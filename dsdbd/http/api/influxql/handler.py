@@ -34,7 +34,7 @@ from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+    from collections.abc import AsyncGenerator, Callable, Mapping
 
     from aiohttp import web
 
@@ -194,14 +194,16 @@ class QueryHandler:
             stream = ResponseStream(client, form, self._reader, Cancellation(), 1)
             return await stream.send_document(_cancelled_result(error))
 
-    def _answer_relayed(self, client: Client[None], request: Request) -> Awaitable[None] | None:
+    async def _answer_relayed(self, client: Client[None], request: Request) -> None:
         """Execute another process's query, unless this process is crowded or may lack recent metadata."""
         is_behind = self._node.metadata.state.index < request.metadata_index or not self._catch_up.caught_up
         if is_behind or self._services.queries.is_half_full:
-            return None
+            client.abort()
+            await self._catch_up.catch_up()  # This process may have no clients of its own.
+            return
         text = request.form["q"].strip()
         statements = parse(text, _bound_params(request.form.get("params", "")))
-        return self.answer(client, Query(request.form, text, statements, request.user, is_relayed=True))
+        await self.answer(client, Query(request.form, text, statements, request.user, is_relayed=True))
 
     def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
         """Execute the statements in the background, and log their errors. Raises Overloaded."""

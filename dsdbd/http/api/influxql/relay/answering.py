@@ -24,8 +24,8 @@ from dsdbd.http.server.client import CancelledWithClient, Client
 from dsdbd.http.server.responses import error_body
 
 log = structlog.get_logger("query")
-Answer = Callable[[Client[None], Request], Awaitable[None] | None]
-"""Executes a query, or returns None to decline it."""
+Answer = Callable[[Client[None], Request], Awaitable[None]]
+"""Executes a query, or declines it with ``abort``."""
 
 
 class _RelayedClient(CancelledWithClient, eq=False):
@@ -95,10 +95,7 @@ class AnsweringLink(MessageStream):
 
     async def _run(self, client: _RelayedClient, request: Request) -> None:
         try:
-            if (answering := self._answer(client, request)) is None:
-                client.abort()
-            else:
-                await answering
+            await self._answer(client, request)
         except Exception as error:  # The other process gets a reply in every case.
             if not isinstance(error, DSDBError | ConnectionError):
                 log.exception("internal error in a request", method=client.method, path="/query")

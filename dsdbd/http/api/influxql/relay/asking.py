@@ -31,7 +31,9 @@ if TYPE_CHECKING:
 
 _Response = TypeVar("_Response")
 _ATTRIBUTES = attrgetter("method", "address", "user", "request_id", "content_type", "accepts_gzip")
-_PING_S = 0.5
+_PING_S = 0.25
+_CHECKS_TO_TAKE_BACK, _CHECKS_TO_BREAK_OFF = 3, 120
+"""The silence after which unanswered queries are taken back, and after which started responses fail."""
 
 
 class NotAnswered(Exception):
@@ -50,14 +52,14 @@ class AskingLink(MessageStream):
         self._loop = asyncio.get_running_loop()
         self._last_id = 0
         self._pending: dict[int, tuple[Client[object], asyncio.Future[Reply]]] = {}
-        self._is_watching = self._has_heard = False
+        self._is_watching, self._silent_checks = False, 0
 
     async def ask(
         self, client: Client[_Response], form: Mapping[str, str], user: str | None, metadata_index: int
     ) -> _Response:
         """Relay an authorized query and its response. Raises NotAnswered, DSDBError or ConnectionError."""
         number = self._last_id = self._last_id + 1
-        cancelled, reply = Cancellation(), None
+        cancelled, is_complete = Cancellation(), False
         if not self._is_watching:
             self._watch()
         try:
@@ -65,17 +67,19 @@ class AskingLink(MessageStream):
                 request = Request(number, metadata_index, dict(form), user, _ATTRIBUTES(client))
                 reply = await cancelled.guard(self._exchange(client, request))
                 if type(reply) is Response:
+                    is_complete = True
                     return client.send(reply.content_type, reply.headers, reply.body)
                 if type(reply) is Failed:
                     raise error_from_body(reply.status, reply.body, "another process")
                 if type(reply) is not Start:
                     raise NotAnswered
-                return await self._stream(client, reply, cancelled)
+                response, is_complete = await self._stream(client, reply, cancelled), True
+                return response
         except QueryCancelled:
             raise ConnectionResetError("the client has disconnected") from None
         finally:
             self._pending.pop(number, None)
-            if type(reply) is not Response:
+            if not is_complete:
                 self.send(Gone(number))
 
     async def _stream(self, client: Client[_Response], start: Start, cancelled: Cancellation) -> _Response:
@@ -103,7 +107,7 @@ class AskingLink(MessageStream):
 
     def receive(self, message: Message) -> None:
         """Pass a reply to the query that waits for it."""
-        self.is_usable = self._has_heard = True
+        self.is_usable, self._silent_checks = True, 0
         if type(message) is Abandoned:
             self._abandon(message.id)
         elif (pending := self._pending.get(message.id)) and not pending[1].done():
@@ -118,19 +122,20 @@ class AskingLink(MessageStream):
                 client.abort()
 
     def _watch(self) -> None:
-        self._is_watching, self._has_heard = True, False
+        self._is_watching = True
+        self._silent_checks += 1
         self.send(Ping(1))
         self._loop.call_later(_PING_S, self._check)
 
     def _check(self) -> None:
         """Take the queries back from a process that has stopped, so that other replicas can answer them."""
         self._is_watching = False
-        if not self._has_heard:
+        if self._silent_checks >= _CHECKS_TO_TAKE_BACK:
             self.is_usable = False
             for number, (client, reply) in list(self._pending.items()):
-                if not (client.is_streaming or reply.done()):
+                if self._silent_checks >= _CHECKS_TO_BREAK_OFF or not (client.is_streaming or reply.done()):
                     self._abandon(number)
-        elif self._pending:
+        if self._pending:
             self._watch()
 
     def connection_lost(self, exc: Exception | None) -> None:
