@@ -81,9 +81,10 @@ def test_a_stalled_query_can_be_killed(service):
 
 def test_a_crash_breaks_the_response_and_the_new_process_is_connected(service):
     with relayed_export(service) as (response, _):
-        os.kill(service.process_ids()[2], signal.SIGKILL)
+        os.kill(pid := service.process_ids()[2], signal.SIGKILL)
         with pytest.raises((http.client.IncompleteRead, ConnectionError)):
             response.read()
+    wait_until(lambda: service.process_ids().get(2, pid) != pid, "the process is restarted", 90)
     with each_process(service), relayed_export(service) as (response, _):
         assert response.status == 200
 
