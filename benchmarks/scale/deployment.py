@@ -94,7 +94,8 @@ class Deployment:
             self._signal(signal.SIGSTOP)
 
     def _signal(self, number: signal.Signals) -> None:
-        for pid in self.pids:
+        # A running supervisor would replace its suspended processes.
+        for pid in {*self.pids, *(node.process.pid for node in self.nodes if node.process)}:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, number)
 

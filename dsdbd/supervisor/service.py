@@ -44,6 +44,7 @@ _STOP_TIMEOUT_S = 27.0
 """Longer than a node's own timeout, and shorter than that of the service managers."""
 _SILENT_S = 5.0
 """A process that has not reported for this long receives connections only if no other process is ready."""
+_CHECK_S, _FROZEN_CHECKS = 5.0, 12
 _HOLD_S = 2.0
 _MESSAGES = msgpack_decoder(Listen | Report | Failure)
 
@@ -64,6 +65,7 @@ class _Process(msgspec.Struct):
     failure: str = ""
     started_s: float = 0.0
     reported_s: float = 0.0
+    silent_checks: int = 0
     pause_s: float = 0.0
     is_retired: bool = False
     missed_reload: bool = False
@@ -101,8 +103,11 @@ class _Supervisor:
         loop.add_signal_handler(signal.SIGCHLD, self._reap)
         log.info("supervising", processes=self._count)
         self._add(1)
+        self._end_frozen()
         loop.run_forever()
         self._ports.close()
+        loop.close()
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
         assert self._exit is not None
         code, message = self._exit
         if message:
@@ -194,7 +199,7 @@ class _Supervisor:
     def _on_report(self, process: _Process, report: Report) -> None:
         if report.stage >= Stage.QUERIES and not process.introduced_as:
             self._introduce(process, report.tcp_address)
-        process.report, process.reported_s = report, self._loop.time()
+        process.report, process.reported_s, process.silent_checks = report, self._loop.time(), 0
         process.best = max(process.best, report.stage)
         if process.missed_reload and process.pid:
             process.missed_reload = False
@@ -240,6 +245,15 @@ class _Supervisor:
         if number > self._count or (number > 1 and stage is Stage.STARTING):
             return Stage.DOWN
         return stage if self._loop.time() - process.reported_s < _SILENT_S else min(stage, Stage.STARTING)
+
+    def _end_frozen(self) -> None:
+        """Kill ready processes that no longer report. Counting checks ignores a pause of the whole host."""
+        for process in self._processes.values():
+            process.silent_checks += 1
+            if process.pid and process.report.stage >= Stage.QUERIES and process.silent_checks > _FROZEN_CHECKS:
+                process.failure = f"it was killed because it had not responded for {_CHECK_S * _FROZEN_CHECKS:g} s"
+                os.kill(process.pid, signal.SIGKILL)
+        self._loop.call_later(_CHECK_S, self._end_frozen)
 
     def _reload(self) -> None:
         with contextlib.suppress(errors.ConfigError):  # The processes log the error.

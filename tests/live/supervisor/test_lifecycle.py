@@ -48,6 +48,18 @@ def test_crashed_processes_restart_behind_an_open_port(cluster: Cluster) -> None
     wait_until(lambda: not any(map(is_running, family)), "neither a node nor an SQL worker survives")
 
 
+def test_a_frozen_process_is_replaced_and_the_service_stops_cleanly(cluster: Cluster) -> None:
+    service = cluster.add(processes=2, settings=PATIENT).start()
+    fill(service)
+    pids = service.process_ids()
+    os.kill(pids[2], signal.SIGSTOP)
+    wait_until(lambda: "had not responded" in service.log, "the process is killed", 150)
+    wait_count(service, 40)
+    assert is_running(pids[1]) and not is_running(pids[2])
+    assert service.stop(60) == 0
+    assert "Traceback" not in service.log
+
+
 def test_the_service_manager_sees_one_process(cluster: Cluster) -> None:
     pidfile, name = cluster.root / "pid", f"dsdb-test-{free_port()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
