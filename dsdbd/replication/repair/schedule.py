@@ -129,6 +129,8 @@ class RepairSchedule:
         self._unequal: set[Pair] = set()
         self._unclean: set[int] = set()
         self._unverified: set[int] = set()
+        self.after_outage: set[int] = set()
+        """The shards that have not been clean since this node last lost contact with a peer."""
 
     def set_pairs(self, others: Mapping[int, Sequence[int]], now_s: float, seldom: Collection[int] = ()) -> None:
         """Set the replicas to compare: the local shards, each with its other owners.
@@ -157,6 +159,7 @@ class RepairSchedule:
                 del self._states[shard, node]
         self._unclean = self._unclean.difference(changed) | {shard for shard in changed if not self.is_clean(shard)}
         self._unverified = self._unclean & (self._unverified if self._is_initialized else self._unclean)
+        self.after_outage &= self._unclean
         self._is_initialized = True
 
     def _set_due(self, pair: Pair, due_s: float) -> None:
@@ -181,6 +184,7 @@ class RepairSchedule:
         if self.is_clean(shard):
             self._unclean.discard(shard)
             self._unverified.discard(shard)
+            self.after_outage.discard(shard)
         else:
             self._unclean.add(shard)
 
@@ -217,6 +221,8 @@ class RepairSchedule:
                 state.failures = state.left_to_handoff = state.stalled_turns = 0
                 state.urgent = True
                 self._mark_suspect(pair, complete=state.complete and lightly)
+        if shards is None and not lightly:
+            self.after_outage = set(self._unclean)
 
     def suspect_after_failed_write(self, shard: int, now_s: float) -> None:
         """Schedule an early comparison of a replica that rejected a write or delete that peers may have stored."""

@@ -173,7 +173,7 @@ class AntiEntropy:
         return frozenset((*shards, *self._takeovers.by_shard))
 
     def problems(self) -> list[str]:
-        """Return a message for ``dsdb status`` while replicas await their first comparison since startup.
+        """Return a message for ``dsdb status`` while replicas await comparison after startup or an outage.
 
         Repair removes later differences routinely, so they are reported only if all other owners are down.
         """
@@ -188,11 +188,12 @@ class AntiEntropy:
                 f"one of those owners returns: {shard_list(sorted(stranded))}"
             )
             return [message]
-        if not shards:
+        event = "started" if shards else "lost contact with other owners"
+        if not (shards := shards or self._schedule.after_outage):
             return []
         count = "1 replica is" if len(shards) == 1 else f"{len(shards)} replicas are"
         message = (
-            f"{count} unverified since this node started and may lack writes; keep the other owners running until "
+            f"{count} unverified since this node {event} and may lack writes; keep the other owners running until "
             f"they have been compared: {shard_list(sorted(shards))}"
         )
         return [message]

@@ -109,6 +109,17 @@ def test_a_replica_is_unverified_only_until_it_is_first_clean() -> None:
     assert plan.unverified() == {2}
 
 
+def test_replicas_are_listed_after_an_outage_until_they_are_clean() -> None:
+    plan = schedule({1: [3], 2: [3], 4: [], 5: [3]})
+    plan.suspect(0.0, shards={1})
+    assert not plan.after_outage
+    plan.suspect(1.0)
+    assert plan.after_outage == {1, 2, 5}
+    plan.record_complete(1)
+    plan.set_pairs({1: [3], 2: [3]}, 2.0)
+    assert plan.after_outage == {2}
+
+
 def test_repair_defers_to_pending_hints_for_limited_time() -> None:
     plan = schedule({1: [3]})
     assert not plan.leave_to_handoff((1, 3), 0, 0.0)
