@@ -123,7 +123,7 @@ class Traffic:
 
     async def _view(self, index: int, panels: Sequence[Panel], seconds: float) -> None:
         """Request panels one at a time, each for randomly chosen hosts and a time range that ends now."""
-        choice = random.Random(index)
+        choice = random.Random(self.now_ms - self._fleet.end_ms + index)  # Repeating a phase would favor caches.
         order = [panel for panel in panels for _ in range(panel.weight)]
         choice.shuffle(order)
         with self._connect(index) as client:
