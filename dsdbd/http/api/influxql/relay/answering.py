@@ -23,7 +23,7 @@ from dsdbd.http.api.influxql.relay.messages import (
 from dsdbd.http.server.client import CancelledWithClient, Client
 from dsdbd.http.server.responses import error_body
 
-log = structlog.get_logger("query")
+log = structlog.get_logger("http")
 Answer = Callable[[Client[None], Request], Awaitable[None]]
 """Executes a query, or declines it with ``abort``."""
 
