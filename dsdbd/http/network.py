@@ -173,10 +173,11 @@ class Network:
         factory = self._connection_factory(applications, application, services, requires_tls=tls is not None)
         loop = asyncio.get_running_loop()
         endpoint = self._endpoints[services] = Endpoint(loop, factory, tls, Service.NODE in services)
+        self._relay = applications.relay
         if endpoint.takes_raft and not self._config.meta.cluster_tracing:
             # The node connections that bypass aiohttp write no access log, so they are not used if cluster-tracing is
             # enabled.
-            self._node_connections, self._relay = applications.node_connections, applications.relay
+            self._node_connections = applications.node_connections
             endpoint.node_factory = functools.partial(NodeConnection, applications.node_connections, factory)
         return endpoint
 

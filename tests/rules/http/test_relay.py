@@ -75,8 +75,11 @@ def test_responses_equal_those_without_the_relay(start):
     assert started_queries(second) > 10
 
 
-def test_only_reads_are_relayed(start):
+@pytest.mark.parametrize("is_misrouted", [False, True])
+def test_only_reads_are_relayed(start, monkeypatch, is_misrouted):
     first, second, remote = start()
+    if is_misrouted:  # Different statements can share a cached route.
+        monkeypatch.setattr(Router, "link_for", lambda router, *_: next(iter(router.links.values())))
     before = started_queries(second)
     assert first.rows(SUM.format(remote).replace("FROM", "INTO copy FROM"), db="d")[0][1] == 1
     assert started_queries(second) == before

@@ -161,7 +161,8 @@ class QueryHandler:
     async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
         """Execute a query and stream its results as they are produced. Raises DSDBError or ConnectionError."""
         form, statements = query.form, query.statements
-        may_relay = self.relay.links and not query.is_relayed and len(statements) == 1
+        # Only statements that make changes are audited, and those must never run twice.
+        may_relay = self.relay.links and audit is None and not query.is_relayed and len(statements) == 1
         if may_relay and len(query.text) <= _INLINE_CHARS and (link := self.relay.link_for(statements[0], form)):
             try:
                 return await link.ask(client, form, query.user, self._node.metadata.state.index)
