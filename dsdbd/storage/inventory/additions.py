@@ -39,7 +39,7 @@ class ShardCursor:
         state.load()
         self.changes = -1
         with state.lock:
-            self._other_changes = state.changes - state.write_changes
+            self._other_changes = state.other_changes
             self.deleted_from = {name for name, one in state.made.items() if one.deleted_from}
             self.deleted_from.update(state.tombstones.measurements)
         self._head: weakref.ref[Head] | None = None
@@ -49,7 +49,7 @@ class ShardCursor:
     def is_valid(self, state: ShardState) -> bool:
         """Return True unless the shard may have lost rows, which a cursor cannot report."""
         with state.lock:
-            is_only_written = self._other_changes == state.changes - state.write_changes
+            is_only_written = self._other_changes == state.other_changes
             # A tombstone that arrives before the first row of its measurement does not count as a change.
             return is_only_written and self.deleted_from.issuperset(state.tombstones.measurements)
 

@@ -149,7 +149,7 @@ class ShardSet:
         count = 0
         for state in self._known.states:
             with locked(state.lock):
-                count += state.changes - state.write_changes
+                count += state.other_changes
         return count
 
     def keeps_columns(self, removals: int, measurement: str, field_count: int, tags: frozenset[str]) -> bool:
@@ -158,8 +158,7 @@ class ShardSet:
         Writes remove no names, and they cannot add any to shards that already have all the names in the catalog.
         """
         for state in self._known.states:
-            # In this order, a concurrent write cannot hide a delete.
-            removals += state.write_changes - state.changes
+            removals -= state.other_changes
         catalog = self._known.states[0].catalog
         if removals or (entry := catalog.find(measurement)) is None or not entry.has_index:
             return False

@@ -28,7 +28,7 @@ class DiskFiles:
         state = self.state
         with locked(state.lock):
             # A flush removes its rows from memory before it counts its files, so that removal must change the version.
-            rows = (state.changes - state.write_changes,) if state.heads() else state.changes
+            rows = (state.other_changes,) if state.heads() else state.changes
             tombstones = len(state.tombstones.all) if state.loaded else 0
             return self._identity, rows, state.file_changes, state.generations.removals, tombstones, state.dropped
 

@@ -47,7 +47,7 @@ class ShardSchema:
         self.changes = SchemaChanges(state)
         self._names: tuple[int, frozenset[str]] | None = None
         self._with_values: dict[str, tuple[int, MeasurementSummary]] = {}
-        """The fields and tag keys that were found to have values after deletes, with the value of ``_removals``."""
+        """The fields and tag keys that were found to have values after deletes, with ``other_changes``."""
 
     def measurements(self) -> frozenset[str]:
         """Return the names of the measurements that have at least one series in this shard."""
@@ -103,7 +103,7 @@ class ShardSchema:
             if not measurement.deleted_from or self._has_all_names(measurement):
                 # The caller reads the summary without the lock, while writes add fields and tags.
                 return MeasurementSummary(dict(measurement.types), frozenset(measurement.series.tags), _extents(parts))
-            removals = self._removals()
+            removals = state.other_changes
             is_cached = any(known is state.tombstones.of(name) for known, _ in measurement.live.values())
         check_may_read()
         # A few rows usually show that the deletes have removed no field or tag key.
@@ -116,14 +116,10 @@ class ShardSchema:
                     break
         return found if series.any() else EMPTY_SUMMARY
 
-    def _removals(self) -> int:
-        """Return a counter that increases whenever the shard may have lost rows. Requires the state's lock."""
-        return self.state.changes - self.state.write_changes
-
     def _has_all_names(self, measurement: Measurement) -> bool:
         """Return True if all fields and tag keys of a measurement are known to have values. Requires the lock."""
         removals, known = self._with_values.get(measurement.name, (-1, EMPTY_SUMMARY))
-        is_current = removals == self._removals() and bool(known.fields)
+        is_current = removals == self.state.other_changes and bool(known.fields)
         return is_current and known.fields == measurement.types and known.tags == set(measurement.series.tags)
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:

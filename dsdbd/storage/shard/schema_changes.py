@@ -55,7 +55,7 @@ class SchemaChanges:
             check_may_read()
             state.load()
         with locked(state.lock):
-            head, other_changes = state.head, state.changes - state.write_changes
+            head, other_changes = state.head, state.other_changes
             changed = state.changed_since(max(self.reported, 0))
             check_may_scan(_MEASUREMENT_COST * len(changed))
             if head is not None and head in self._heads and other_changes == self._other_changes:

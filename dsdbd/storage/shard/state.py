@@ -433,6 +433,12 @@ class ShardState:
         """Return the value of the shard's change counter at the measurement's last change. Requires ``lock``."""
         return self._changed[measurement.series.entry.number_of_measurement]
 
+    @property
+    def other_changes(self) -> int:
+        """How many ``changes`` may have removed rows. Without ``lock``, the count can be too high but never too low."""
+        writes = self.write_changes
+        return self.changes - writes
+
     def changed_since(self, changes: int) -> Int64s:
         """Return the IDs of the measurements changed since the shard's change counter had the given value.
 
