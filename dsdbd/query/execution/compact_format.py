@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import msgspec
 import numpy as np
-import pyarrow as pa
 
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import CorruptData
@@ -18,13 +17,12 @@ from dsdbd.model.columns import Column, Int32s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.tables.groups import GroupSet, single_group
-from dsdbd.query.tables.sorting import small_array
+from dsdbd.query.tables.sorting import BINARY_ID, small_array
 from dsdbd.query.tables.table import Table
 
 MAGIC: Final = b"\xc1"
 """The first byte of the compact format. MessagePack never uses this byte, so it distinguishes the two formats."""
 _MAX_STRINGS: Final = 512
-_BINARY_ID: Final = pa.binary().id
 _INT32, _UINT32, _INT64 = np.dtype("<i4"), np.dtype("<u4"), np.dtype("<i8")
 _DTYPES: Final[dict[FieldType, np.dtype[Any]]] = {
     FieldType.FLOAT: np.dtype("<f8"),
@@ -145,6 +143,6 @@ def _states(part: _Part) -> AggregateStates:
 
 def _table(part: _Part) -> Table:
     rows = _states(part)
-    keys = small_array(tuple(part.series_keys), _BINARY_ID)
+    keys = small_array(tuple(part.series_keys), BINARY_ID)
     time, series = _array(part.time, _INT64, len(rows)), _positions(part.series, len(rows), len(keys))
     return Table(rows.groups, keys, rows.group, rows.bucket, time, series, rows.columns)

@@ -76,7 +76,7 @@ inline constexpr auto POWERS_OF_FIVE = [] {
 }();
 
 // Writes the shortest decimal for a magnitude from 2^-14 to 2^50, or returns false. In that range, the arithmetic is
-// exact in 128 bits, and several times as fast as std::to_chars.
+// exact in 128 bits, and faster than std::to_chars.
 inline bool write_moderate(Output& out, double value) {
     uint64_t bits;
     std::memcpy(&bits, &value, 8);

@@ -20,6 +20,7 @@ _MAX_STRINGS_WITHOUT_ARROW = 128
 _STRINGS_PER_BATCH = 10_000
 _MAX_UNMEASURED_STRINGS, _SAMPLED_STRINGS, _MAX_UNRESERVED_BYTES = 2000, 16, 16 << 20
 _TYPES = {kind.id: kind for kind in (pa.string(), pa.large_string(), pa.binary(), pa.large_binary())}
+BINARY_ID: int = pa.binary().id
 _STRING_ID: int = pa.string().id
 _MAX_CACHED_BYTES = 32 << 10
 _arrays: LimitedDict[tuple[object, int], Any] = LimitedDict(MemoLimit(2 << 20))

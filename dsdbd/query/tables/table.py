@@ -15,6 +15,7 @@ from dsdbd.model.scan import KeyColumn
 from dsdbd.query.tables.column_ops import concat, is_dictionary
 from dsdbd.query.tables.groups import GroupSet, merge_groups
 from dsdbd.query.tables.sorting import (
+    BINARY_ID,
     merge_sorted_dictionaries,
     number_distinct_rows,
     reserve_strings,
@@ -32,8 +33,7 @@ _MAX_KEYS_BUILT_INDIVIDUALLY = 8
 
 One bulk call costs as much as building about ten keys.
 """
-_BINARY_ID = pa.binary().id
-NO_SERIES_KEYS = small_array((b"",), _BINARY_ID)
+NO_SERIES_KEYS = small_array((b"",), BINARY_ID)
 """The placeholder series keys for tables in which the series of a row is irrelevant."""
 
 
@@ -153,7 +153,7 @@ def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int
     ``numbers`` holds the index in ``keys`` of each row's series.
     """
     if len(numbers) == 1:
-        return small_array((keys[int(numbers[0])],), _BINARY_ID), np.zeros(1, np.int32)
+        return small_array((keys[int(numbers[0])],), BINARY_ID), np.zeros(1, np.int32)
     representatives, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
     distinct = numbers[representatives]
     reserve_strings(keys, distinct)

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from dsdbd.query.execution import aggregate_scan, aggregate_state, fill, finish
-from dsdbd.query.tables import groups
+from dsdbd.query.functions import aggregates
+from dsdbd.query.tables import groups, sorting
 from tests.helpers.examples import by_profile
 from tests.helpers.tools import NOT_COMPILED
 from tests.query.influx_reference import same_json
@@ -81,6 +82,8 @@ def test_kernel_equals_numpy(monkeypatch, seed):
                 monkeypatch.setattr(module, "compiled_buckets", compiled)
                 monkeypatch.setattr(module, "IS_COMPILED", compiled is not None)
             monkeypatch.setattr(groups, "_MAX_SERIES_WITHOUT_ARROW", few_series)
+            monkeypatch.setattr(aggregates, "_MAX_ROWS_WITHOUT_NUMPY", few_series)
+            monkeypatch.setattr(sorting, "_MAX_STRINGS_WITHOUT_ARROW", few_series)
             results.append(json_answer(text, nodes, 100 * SECOND_NS))
         assert same_json(*results), text
     assert used["aggregate"] > 0.4 * QUERIES and all(used[name] > 0.02 * QUERIES for name in KERNELS), used
