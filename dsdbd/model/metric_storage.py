@@ -1,7 +1,7 @@
 """How Prometheus and OpenTelemetry data is stored if it does not fit into ordinary fields and tags.
 
 Ordinary float fields hold only finite numbers, and every tag can be written as line protocol. Everything else is stored
-in marker fields, which are float fields with reserved names, and in escaped tag values. The names and codes in this
+in marker fields, which have reserved names, and in escaped tag values. The names and codes in this
 module are part of the stored data and must never change.
 """
 
@@ -37,6 +37,13 @@ The marker is the number of series that hold the buckets of the point, so that a
 them. ``SPARSE_BOUNDS`` is the marker of a point whose buckets are the fields of a single series. Native
 histograms with custom bounds also count as sparse, because their bounds can differ between series and points.
 """
+NATIVE = "__native__"
+"""The marker field that holds a complete native or exponential histogram, as a string.
+
+The string is the padded Base64 form of a valid ``prometheus.Histogram`` message, whose timestamp is ignored. It is part
+of the point that has the marker ``HISTOGRAM``. Such a point of ``NAME_bucket{le="+Inf"}`` has no stored series for its
+other bounds.
+"""
 _NONFINITE = "__nonfinite__"
 
 ESCAPE = "\ufdd0"
@@ -63,7 +70,7 @@ def field_of_nonfinite(marker: str) -> str | None:
 def is_marker(field: str) -> bool:
     """Return True for a marker field. Marker fields are returned only to queries that name them."""
     return field[:2] == "__" and (
-        field in (STALE, HISTOGRAM) or field.startswith(_NONFINITE) or is_summary_field(field)
+        field in (STALE, HISTOGRAM, NATIVE) or field.startswith(_NONFINITE) or is_summary_field(field)
     )
 
 

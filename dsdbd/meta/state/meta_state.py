@@ -18,7 +18,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 9
+FEATURE_LEVEL = 10
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
