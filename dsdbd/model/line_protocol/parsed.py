@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
 from dsdbd.errors import BodyTooLarge
 from dsdbd.limits import MAX_COLUMNS_PER_WRITE, MAX_FIELD_SETS_PER_WRITE, MAX_LINE_BYTES, MAX_REPORTED_LINES
 from dsdbd.model.columns import Points
+from dsdbd.model.metric_description import MetricDescription
 from dsdbd.text.typed_text import visible_in_json
 
 _MAX_REPORTED_CHARS = 200
@@ -48,7 +49,11 @@ class Refused:
             self.first.append(LineError.of(number, line, reason))
 
 
-class Parsed(msgspec.Struct, frozen=True):
+class _Described(msgspec.Struct, frozen=True, kw_only=True):
+    descriptions: Collection[MetricDescription] = ()
+
+
+class Parsed(_Described, frozen=True):
     """The result of parsing a write request body.
 
     Attributes:
@@ -61,6 +66,7 @@ class Parsed(msgspec.Struct, frozen=True):
         rows: The number of rows in ``points``.
         error_count: The total number of invalid lines.
         conflict_count: The total number of lines dropped because of the reserved name.
+        descriptions: The types, help texts and units of metrics, in the formats that have them.
     """
 
     points: Sequence[Points]
