@@ -25,7 +25,7 @@ from pathlib import Path
 import pyarrow as pa
 
 from benchmarks._program import stop_servers_on_signal
-from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
+from dsdbd.model.histograms.messages import TimeSeries, WriteRequest
 from tests.helpers.control_group import ControlGroup
 from tests.live.daemons import Daemon, request
 

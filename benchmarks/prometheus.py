@@ -26,7 +26,7 @@ import pyarrow as pa
 
 from benchmarks._program import print_progress, stop_servers_on_signal
 from benchmarks.tsbs.systems import HOST, SYSTEMS, Dsdb, ServerFailed, VictoriaMetrics
-from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
+from dsdbd.model.histograms.messages import TimeSeries, WriteRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

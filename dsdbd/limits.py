@@ -24,7 +24,9 @@ The memory budget can lower this limit. Labels that are not cached are converted
 times as long as storing the samples.
 """
 MAX_HISTOGRAM_BUCKETS = 1_000
-"""Maximum buckets in a native histogram. Each becomes a series; client libraries default to at most 160."""
+"""Maximum buckets on each side of a histogram whose buckets are stored as separate series or fields."""
+MAX_NATIVE_BUCKETS = 65_536
+"""Maximum buckets on each side of a native histogram. At the highest resolution, they span 77 powers of ten."""
 MAX_NEW_KEY_BYTES = 64 << 20
 """Total size of the series keys built for one Prometheus or OpenTelemetry request.
 

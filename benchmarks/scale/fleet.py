@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pyarrow as pa
 
 from benchmarks.live.agents import DAY_MS, host_name
-from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
+from dsdbd.model.histograms.messages import TimeSeries, WriteRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import re
+import struct
 from typing import TYPE_CHECKING
 
 from dsdbd.model.summary_fields import is_summary_field
@@ -55,6 +56,11 @@ _UNSAFE_START = r"[#{\x00-\x1f\ufeff]"
 _NAME_GUARD = re.compile(rf"\A(?={_UNSAFE_START})|(?<=\\)(?= )")
 _ESCAPED = re.compile(rf"{ESCAPE}([nru]|(?=[ =]|{_UNSAFE_START}|\Z))")
 _CHARACTERS = {"": "", **{code: character for character, code in _CODES.items()}}
+
+
+def is_stale(value: float) -> bool:
+    """Return True if a value is the NaN that Prometheus uses as a stale marker."""
+    return struct.pack("<d", value) == STALE_NAN_BITS.to_bytes(8, "little")
 
 
 def nonfinite_field(field: str) -> str:

@@ -12,7 +12,7 @@ from benchmarks.aged.results import Table, Target
 from benchmarks.aged.samples import ACTIVE_S, bulk, pod_series, values
 from benchmarks.aged.servers import DSDB, VICTORIA
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
+from dsdbd.model.histograms.messages import TimeSeries, WriteRequest
 from tests.benchmarks.programs import run_main
 
 

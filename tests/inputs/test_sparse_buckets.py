@@ -12,8 +12,8 @@ import pytest
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportMetricsServiceRequest as Request
 
 from dsdbd.inputs.otlp.points import points_of
-from dsdbd.inputs.prometheus.messages import TimeSeries
-from dsdbd.inputs.prometheus.native_histogram import classic_samples
+from dsdbd.model.histograms.classic import classic_samples
+from dsdbd.model.histograms.messages import TimeSeries
 
 Buckets = dict[int, int]
 """Counts by bucket index. As in Prometheus, bucket i ends at 2 ** (i / 2 ** schema)."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus import messages
+from dsdbd.model.histograms import messages
 from tests.model_based import queries
 from tests.model_based.system import Difference
 from tests.model_based.workload import MEASUREMENTS

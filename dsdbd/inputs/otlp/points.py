@@ -14,8 +14,8 @@ import numpy as np
 from dsdbd.errors import BodyTooLarge
 from dsdbd.inputs.rows import RowCollector
 from dsdbd.inputs.series_names import series_of_labels
-from dsdbd.inputs.sparse_buckets import Bucket, cumulative_counts
 from dsdbd.limits import MAX_NEW_KEY_BYTES
+from dsdbd.model.histograms.sparse_buckets import Bucket, cumulative_counts
 from dsdbd.model.metric_storage import FIXED_BOUNDS, HISTOGRAM, SPARSE_BOUNDS, STALE, nonfinite_code, nonfinite_field
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ from libcpp.vector cimport vector
 
 import numpy as np
 
-from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.known_series import ENTRY_BYTES, BadSeries, target_of, too_many_labels
 from dsdbd.inputs.prometheus.samples import PlainSamples, marker_of
 from dsdbd.limits import MAX_KEY_BYTES, MAX_NEW_KEY_BYTES
+from dsdbd.model.histograms import messages
 from dsdbd.model.samples import SampledField
 from dsdbd.model.timestamps import MAX_TIME_NS
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
-from dsdbd.inputs.prometheus import messages
+from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import HISTOGRAM, NAME_LABEL, STALE, VALUE, nonfinite_field, original_label, stored_name
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches
 from dsdbd.promql.labels import OPERATORS, Matcher, check_pattern

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.read_request import FIELDS
+from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import HISTOGRAM, VALUE, original_label
 from dsdbd.promql.labels import label_value
 from dsdbd.promql.reading.runs import Runs, sample_values

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import struct
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from dsdbd.model.columns import used_series
 from dsdbd.model.line_protocol.parsed import Parsed, Refused
-from dsdbd.model.metric_storage import HISTOGRAM, STALE, STALE_NAN_BITS, VALUE, nonfinite_code, nonfinite_field
+from dsdbd.model.metric_storage import HISTOGRAM, STALE, VALUE, is_stale, nonfinite_code, nonfinite_field
 from dsdbd.model.samples import SampledField, Samples, Target
 from dsdbd.model.timestamps import MAX_TIME_NS
 
@@ -22,14 +21,7 @@ if TYPE_CHECKING:
 
 _MS = 1_000_000
 _MAX_MS = MAX_TIME_NS // _MS
-_DOUBLE = struct.Struct("<d")
-_STALE_BYTES = STALE_NAN_BITS.to_bytes(8, "little")
 _NONFINITE_VALUE = nonfinite_field(VALUE)
-
-
-def is_stale(value: float) -> bool:
-    """Return True if a value is the NaN that Prometheus uses as a stale marker."""
-    return _DOUBLE.pack(value) == _STALE_BYTES
 
 
 def marker_of(value: float) -> tuple[str, float]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.errors import RequestError
-from dsdbd.inputs.prometheus import messages
 from dsdbd.inputs.prometheus.known_series import BadSeries, KnownSeries, target_of, too_many_labels
-from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bounds_marker, classic_samples
 from dsdbd.inputs.prometheus.samples import RemoteSamples
 from dsdbd.limits import MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
+from dsdbd.model.histograms import messages
+from dsdbd.model.histograms.classic import bounds_marker, classic_samples
+from dsdbd.model.histograms.packing import BadHistogram, validated
+from dsdbd.model.metric_storage import is_stale
 
 if TYPE_CHECKING:
     from dsdbd.inputs.prometheus.samples import RemoteWrite
@@ -116,7 +118,8 @@ class _SeriesReader:
             self.samples.refused.add(number + 1, b"", f"a histogram cannot be stored: {error}")
 
     def _add_histogram(self, number: int, labels: Labels, histogram: Any) -> None:
-        samples = [(self._target(labels, suffix, bound), value) for suffix, bound, value in classic_samples(histogram)]
+        valid = histogram if is_stale(histogram.sum) else validated(histogram)
+        samples = [(self._target(labels, suffix, bound), value) for suffix, bound, value in classic_samples(valid)]
         self.samples.add_histogram(number, histogram.timestamp, samples, bounds_marker(histogram, len(samples)))
 
     def _target(self, labels: Labels, suffix: str = "", bound: str = "") -> Target:

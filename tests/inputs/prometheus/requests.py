@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus.messages import Request2, TimeSeries, WriteRequest
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
+from dsdbd.model.histograms.messages import Request2, TimeSeries, WriteRequest
 from dsdbd.model.series import parse_key
 from tests.helpers.captures import read_capture
 

@@ -5,8 +5,9 @@ import sys
 
 import pytest
 
-from dsdbd.inputs.prometheus.messages import TimeSeries
-from dsdbd.inputs.prometheus.native_histogram import BadHistogram, bound_text, classic_samples
+from dsdbd.model.histograms.classic import bound_text, classic_samples
+from dsdbd.model.histograms.messages import Histogram, TimeSeries
+from dsdbd.model.histograms.packing import BadHistogram, pack
 from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, read, rows, series
 
 MAX = bound_text(sys.float_info.max)
@@ -105,17 +106,17 @@ def test_buckets_are_cumulative(histogram: dict, wanted: dict[str, float]) -> No
 @pytest.mark.parametrize(
     ("histogram", "reason"),
     [
-        ({"schema": 9}, "its schema is 9"),
+        ({"schema": 53}, "its schema is 53"),
         ({"zero_threshold": math.nan}, "zero threshold is nan"),
         ({"schema": -53, "custom_values": [2, 1]}, "not in ascending order"),
-        ({"schema": -53, "custom_values": range(2_000)}, "2000 custom bounds"),
+        ({"schema": -53, "custom_values": range(70_000)}, "70000 custom bounds"),
         ({"positive_spans": [span(0, 2**32 - 1)], "positive_deltas": [1]}, "spans do not match"),
-        ({"positive_spans": [span(0, 2_000)], "positive_deltas": [0] * 2_000}, "2000 buckets"),
+        ({"positive_spans": [span(0, 70_000)], "positive_deltas": [0] * 70_000}, "70000 positive buckets"),
     ],
 )
 def test_invalid_histograms_are_rejected(histogram: dict, reason: str) -> None:
     with pytest.raises(BadHistogram, match=reason):
-        buckets(count_int=1, **histogram)
+        pack(Histogram(count_int=1, **histogram))
 
 
 @pytest.mark.parametrize(
@@ -159,7 +160,7 @@ def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
             {"bucket,le=+Inf": 0, "bucket,le=+Inf __histogram__": 1, "count": 0, "sum __nonfinite__value": 0},
         ),
         (
-            {"schema": -53, "custom_values": [5], "count_int": 1, "sum": math.inf},
+            {"schema": -53, "custom_values": [5], "count_float": 1, "sum": math.inf},
             {
                 "bucket,le=5": 0,
                 "bucket,le=+Inf": 1,

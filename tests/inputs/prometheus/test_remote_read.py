@@ -5,11 +5,11 @@ import pytest
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.inputs.prometheus.messages import ReadRequest, ReadResponse, TimeSeries
 from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
 from dsdbd.inputs.prometheus.read_response import add_rows, encode_response, encode_result
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.histograms.messages import ReadRequest, ReadResponse, TimeSeries
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.samples import SeriesRuns
 from dsdbd.promql.reading.selection import Selection

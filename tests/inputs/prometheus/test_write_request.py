@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from dsdbd.errors import BodyTooLarge, RequestError
 from dsdbd.inputs.prometheus.known_series import KnownSeries
-from dsdbd.inputs.prometheus.messages import Request2
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
+from dsdbd.model.histograms.messages import Request2
 from dsdbd.model.samples import Samples, Target
 from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, captured, read, request_1, request_2, rows, series
 

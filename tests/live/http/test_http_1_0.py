@@ -12,7 +12,7 @@ import pyarrow as pa
 import pytest
 
 from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK
-from dsdbd.inputs.prometheus.messages import ReadRequest
+from dsdbd.model.histograms.messages import ReadRequest
 from tests.live.daemons import Cluster, Daemon, request
 
 if TYPE_CHECKING:

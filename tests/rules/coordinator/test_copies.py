@@ -24,7 +24,7 @@ from dsdb_cli.importing.running_server.source import connect_source
 from dsdb_cli.importing.source import Points
 from dsdb_cli.server.rewrites import SourceRewritten
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus import messages
+from dsdbd.model.histograms import messages
 from tests.helpers.databases import data_id, owned
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli

@@ -10,7 +10,7 @@ import psycopg
 import pyarrow as pa
 
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus.messages import ReadRequest, ReadResponse
+from dsdbd.model.histograms.messages import ReadRequest, ReadResponse
 from tests.live.daemons import request
 
 _targets = itertools.count()

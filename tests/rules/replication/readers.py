@@ -11,7 +11,7 @@ import psycopg
 import pyarrow as pa
 
 from dsdbd.http.server.request_body import decompress_snappy
-from dsdbd.inputs.prometheus.messages import ReadRequest, ReadResponse, TimeSeries
+from dsdbd.model.histograms.messages import ReadRequest, ReadResponse, TimeSeries
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
 

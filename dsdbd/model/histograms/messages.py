@@ -31,9 +31,12 @@ _HISTOGRAM = {
     "positive_spans": (11, "repeated BucketSpan"),
     "positive_deltas": (12, "repeated sint64"),
     "positive_counts": (13, "repeated double"),
+    "reset_hint": (14, "int32"),
     "timestamp": (15, "int64"),
     "custom_values": (16, "repeated double"),
 }
+_HISTOGRAM_ONEOFS = {"count_int": 0, "count_float": 0, "zero_count_int": 1, "zero_count_float": 1}
+"""Members of a oneof are sent even if they are zero. Prometheus recognizes a float histogram by ``count_float``."""
 _MESSAGES: dict[str, dict[str, tuple[int, str]]] = {
     "Label": {"name": (1, "bytes"), "value": (2, "bytes")},
     "Sample": {"value": (1, "double"), "timestamp": (2, "int64")},
@@ -74,10 +77,15 @@ def _declare() -> dict[str, Any]:
     kinds = descriptor_pb2.FieldDescriptorProto
     for name, fields in _MESSAGES.items():
         message = file.message_type.add(name=name)
+        if fields is _HISTOGRAM:
+            message.oneof_decl.add(name="count")
+            message.oneof_decl.add(name="zero_count")
         for field, (number, text) in fields.items():
             repeated, _, kind = text.rpartition(" ")
             added = message.field.add(name=field, number=number)
             added.label = kinds.LABEL_REPEATED if repeated else kinds.LABEL_OPTIONAL
+            if field in _HISTOGRAM_ONEOFS:
+                added.oneof_index = _HISTOGRAM_ONEOFS[field]
             if kind in _MESSAGES:
                 added.type = kinds.TYPE_MESSAGE
                 added.type_name = f".{_PACKAGE}.{kind}"
