@@ -16,6 +16,7 @@ from dsdbd.promql.evaluation.steps import Query
 from dsdbd.promql.execution import evaluate
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.response import query_data
+from dsdbd.promql.syntax.durations import QueryTimes
 from dsdbd.promql.syntax.parser import parse
 from dsdbd.query.cancel import never_cancelled
 from tests.helpers.examples import by_profile
@@ -46,7 +47,14 @@ def run(text):
         ("1 + nothing(up)", "1:5", "unknown function"),
         ("limitk(1, up)", "1:1", "experimental"),
         ("limitk by (job) (1, up)", "1:1", "experimental"),
-        ("up[5m * 2]", "1:7", "experimental"),
+        ("up[5m / (1 - 1)]", "1:7", "division by zero"),
+        ("up[5m % 0]", "1:7", "modulo by zero"),
+        ("up[1m - 2m]", "1:4", "greater than 0"),
+        ("up[5m:step()]", "1:7", "greater than 0"),
+        ("up[200y * 2]", "1:4", "out of range"),
+        ("up offset (9 ^ 999)", "1:11", "NaN or infinite"),
+        ("up[min_of(1, (-1) ^ 0.5)]", "1:4", "NaN or infinite"),
+        ("up[5m * up]", "1:9", "expected a duration"),
         ("histogram_count(up)", "1:1", "NAME_count"),
     ],
 )
@@ -63,6 +71,32 @@ def test_depth_is_limited(before, after):
     assert b'"value"' in run(f"{before * depth}vector(1){after * depth}")
     with pytest.raises(QueryParseError, match="MAX_PROMQL_DEPTH"):
         run(f"{before * 20_000}vector(1){after * 20_000}")
+
+
+@pytest.mark.parametrize(
+    ("text", "plain"),
+    [
+        ("x[1m + 2m * 3]", "x[7m]"),
+        ("x[1h - 10m - 5m:1m / 2 / 3]", "x[45m:10s]"),
+        ("x[2 ^ 3 ^ 2 % 500]", "x[12s]"),
+        ("x[2 / 3]", "x[666ms]"),
+        ("x[1s1ms]", "x[1001ms]"),
+        ("x[max_of(step() * 4, 30s):min_of(RANGE(), 1d)]", "x[1m:1h]"),
+        ("x offset (-3 ^ 2 * 2 ^ -1)", "x offset -4500ms"),
+        ("x offset (-7 % 4)", "x offset -3s"),
+        ("x offset step() * 3", "(x offset 15s) * 3"),
+        ("x offset -(1m + 1m) * 3", "(x offset -2m) * 3"),
+        ("x offset (1m + 1m) * 3", "x offset 6m"),
+    ],
+)
+def test_duration_arithmetic(text, plain):
+    assert parse(text, AGGREGATIONS, FUNCTIONS, QueryTimes(15_000, 3_600_000)) == parse(plain, AGGREGATIONS, FUNCTIONS)
+
+
+@pytest.mark.parametrize("part", ["(", "-", "1^", "1+", "min_of("])
+def test_duration_arithmetic_is_limited(part):
+    with pytest.raises(QueryParseError, match=r"MAX_PROMQL_(DEPTH|ELEMENTS)"):
+        run(f"{'(' * 190}x[{part * 20_000}1]")
 
 
 def test_single_selector_is_parsed_as_the_library_parses_it():

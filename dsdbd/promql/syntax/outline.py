@@ -9,6 +9,7 @@ from dsdbd.limits import MAX_PROMQL_DEPTH, MAX_PROMQL_ELEMENTS
 from dsdbd.model.metric_storage import NAME_LABEL
 from dsdbd.promql.labels import OPERATORS, Matcher, check_pattern
 from dsdbd.promql.syntax import literals
+from dsdbd.promql.syntax.durations import Duration, QueryTimes
 from dsdbd.promql.syntax.tokens import END, NUMBER, STRING, WORD, Tokens
 
 _BINARY = ("+", "-", "*", "/", "%", "^", "==", "!=", "<", "<=", ">", ">=", "and", "or", "unless", "atan2")
@@ -19,11 +20,9 @@ _EXPERIMENTAL_FUNCTIONS = frozenset(
         *("double_exponential_smoothing", "end", "fill", "fill_left", "fill_right", "histogram_quantiles", "info"),
         *("limit_ratio", "limitk", "mad_over_time", "max_of", "min_of", "range", "sort_by_label", "sort_by_label_desc"),
         *("start", "step", "ts_of_first_over_time", "ts_of_last_over_time", "ts_of_max_over_time"),
-        "ts_of_min_over_time",
+        *("ts_of_min_over_time", "start_timestamp"),
     )
 )
-_NO_ARITHMETIC = "(expressions in durations are experimental and not supported)"
-_DURATION = f"a duration such as 5m {_NO_ARITHMETIC}"
 
 
 class Outline:
@@ -37,7 +36,7 @@ class Outline:
             ``parts``.
     """
 
-    def __init__(self, query: str, aggregations: Container[str], functions: Container[str]) -> None:
+    def __init__(self, query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes) -> None:
         """Read a query that may use the given aggregation operators and functions. Raises QueryParseError."""
         self.parts: list[str] = []
         self.values: list[Any] = [None]  # The parser rejects a duration of 0.
@@ -45,6 +44,7 @@ class Outline:
         self._tokens = Tokens(query)
         self._aggregations, self._functions = aggregations, functions
         self._label_indexes: dict[str, int] = {}
+        self._times = times
         self._elements = 0
         self._expression(0)
         if self._tokens.kind != END:
@@ -86,10 +86,9 @@ class Outline:
             while self._copy("+", "-"):
                 operators += 1
                 self._check_depth(level + operators)
-            self._check_depth(level + operators)
-            self._count()
+            self._count_nested(level + operators)
             height = max(height, self._operand(level))
-            while self._suffix():
+            while self._suffix(level):
                 operators += 1
                 self._check_depth(level + operators)
             self._check_depth(level + operators + height)
@@ -130,26 +129,32 @@ class Outline:
         self.groups.append((position, slice(start, len(self.parts))))
         return height + 1
 
-    def _suffix(self) -> bool:
+    def _suffix(self, level: int) -> bool:
         """Read a range, a subquery, an ``offset`` or an ``@`` modifier. Return False if none follows."""
         tokens = self._tokens
         self._reject_experimental()
         kind = self._copy("[", "offset", "@")
         if kind == "[":
-            self._add(tokens.value(NUMBER, _positive_duration_ms, _DURATION))
+            self._add(self._duration(level).length_ms())
             if self._copy(":") and tokens.text != "]":
-                self._add(tokens.value(NUMBER, _positive_duration_ms, _DURATION))
-            self._require("]", f'"]" {_NO_ARITHMETIC}' if tokens.text in _BINARY else "")
+                self._add(self._duration(level).length_ms())
+            self._require("]")
+        elif kind == "offset":
+            self._add(self._duration(level).offset_ms())
         elif kind == "@" and self._copy("start", "end"):
             self._require("(")
             self._require(")")
         elif kind:
             sign = -1 if tokens.accept("+", "-") == "-" else 1
-            if kind == "offset":
-                self._add(sign * tokens.value(NUMBER, literals.duration_ms, _DURATION))
-            else:
-                self._add(sign * tokens.value(NUMBER, _timestamp_ms, "a Unix timestamp, start() or end()"))
+            self._add(sign * tokens.value(NUMBER, _timestamp_ms, "a Unix timestamp, start() or end()"))
         return bool(kind)
+
+    def _duration(self, level: int) -> Duration:
+        return Duration(self._tokens, self._times, lambda depth: self._count_nested(level + depth))
+
+    def _count_nested(self, depth: int) -> None:
+        self._check_depth(depth)
+        self._count()
 
     def _reject_experimental(self) -> None:
         if self._tokens.text in _EXPERIMENTAL_MODIFIERS:
@@ -227,13 +232,6 @@ def _unknown_function(name: str) -> str:
     if name in _EXPERIMENTAL_FUNCTIONS:
         return f'function "{name}" is experimental and not supported'
     return f'unknown function with name "{name[:40]}"'
-
-
-def _positive_duration_ms(text: str) -> int:
-    length = literals.duration_ms(text)
-    if not length:
-        raise ValueError("duration must be greater than 0")
-    return length
 
 
 def _timestamp_ms(text: str) -> int:

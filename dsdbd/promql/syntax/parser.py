@@ -10,17 +10,20 @@ import promql_parser as library
 from dsdbd.limits import MAX_PROMQL_CHARS
 from dsdbd.promql.errors import parse_error
 from dsdbd.promql.syntax import tree
+from dsdbd.promql.syntax.durations import INSTANT, QueryTimes
 from dsdbd.promql.syntax.outline import Outline
 
 _TYPE_NAMES = {"vector": "instant vector", "matrix": "range vector"}
 
 
-def parse(query: str, aggregations: Container[str], functions: Container[str]) -> tree.Node:
+def parse(
+    query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes = INSTANT
+) -> tree.Node:
     """Parse a query that may use the given aggregation operators and functions. Raises QueryParseError."""
     if len(query) > MAX_PROMQL_CHARS:
         reason = f"the query has {len(query)} characters, but the limit is {MAX_PROMQL_CHARS} (MAX_PROMQL_CHARS)"
         raise parse_error(query, 0, reason)
-    outline = Outline(query, aggregations, functions)
+    outline = Outline(query, aggregations, functions, times)
     if outline.parts == ["s1"]:  # A single selector has no grammar or types left to check.
         return tree.Selector(outline.values[1], tree.Shift())
     try:

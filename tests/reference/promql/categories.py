@@ -11,7 +11,6 @@ from tests.reference.promql.notation import BRACES, NAME, STRING, Eval, matchers
 STABLE, NATIVE, EXPERIMENTAL = "stable float", "native histogram", "experimental"
 
 _FEATURE_SCRIPTS = {
-    "duration_expression",
     "extended_vectors",
     "fill-modifier",
     "info",
@@ -22,14 +21,13 @@ _FEATURE_SCRIPTS = {
 }
 """Prometheus' scripts that test a feature flag."""
 _FUNCTIONS = (
-    "double_exponential_smoothing|first_over_time|histogram_quantiles|info|limit_ratio|limitk|mad_over_time|max_of"
+    "double_exponential_smoothing|histogram_quantiles|info|limit_ratio|limitk|mad_over_time|max_of"
     "|min_of|range|sort_by_label|sort_by_label_desc|step|ts_of_(?:first|last|max|min)_over_time|start|end"
     "|fill|fill_left|fill_right"
 )
 _EXPERIMENTAL_SYNTAX = re.compile(
     rf"\b(?:{_FUNCTIONS})\s*(?:\(|by\b|without\b)"
     r"|[\w\]}]\s+(?:anchored|smoothed)\b"
-    r"|\[[^\]]*[-+*/%^(][^\]]*\]|\boffset\s*[-+]?\s*\("  # arithmetic in a duration
 )
 _LABEL_LIST = r"\b(?:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)"
 _SELECTOR = re.compile(rf"{STRING}|{_LABEL_LIST}|{NAME}\s*\(|\d[\w.]*|({NAME})\s*({BRACES})?|({BRACES})")
@@ -60,5 +58,7 @@ def category(script: str, case: Eval, histograms: Iterable[Labels]) -> str:
     """
     if case.expects_histograms or _selects_any(case.query, histograms):
         return NATIVE
+    if script == "duration_expression":  # step(), range(), min_of() and max_of() are stable only in durations.
+        return STABLE
     syntax = re.sub(rf"{STRING}|@\s*(?:start|end)\s*\(\s*\)", "", case.query)
     return EXPERIMENTAL if script in _FEATURE_SCRIPTS or _EXPERIMENTAL_SYNTAX.search(syntax) else STABLE

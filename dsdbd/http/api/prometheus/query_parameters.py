@@ -16,6 +16,7 @@ from dsdbd.promql.evaluation.steps import DEFAULT_LOOKBACK_MS, Query
 from dsdbd.promql.reading.listing import ListRequest
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.syntax import literals, tree
+from dsdbd.promql.syntax.durations import INSTANT, QueryTimes
 from dsdbd.promql.syntax.parser import parse
 
 _Value = TypeVar("_Value")
@@ -42,7 +43,7 @@ def range_query(params: Mapping[str, str]) -> Query:
             f"exceeded maximum resolution of {MAX_PROMQL_STEPS:,} points per timeseries (MAX_PROMQL_STEPS); use a "
             "larger step or a shorter time range"
         )
-    expression = _expression(params.get("query", ""), "query")
+    expression = _expression(params.get("query", ""), "query", QueryTimes(step_ms, end_ms - start_ms))
     if isinstance(expression, str | tree.RangeSelector | tree.Subquery):
         kind = "string" if isinstance(expression, str) else "range vector"
         raise RequestError(
@@ -75,6 +76,11 @@ def limit_of(params: Mapping[str, str]) -> int:
     return _parameter(params, "limit", _count, 0)
 
 
+def integer_of(params: Mapping[str, str], name: str, default: int) -> int:
+    """Return a parameter that may be negative. Raises RequestError."""
+    return _parameter(params, name, lambda text: -_count(text[1:]) if text[0] == "-" else _count(text), default)
+
+
 def timeout_ms(params: Mapping[str, str]) -> int:
     """Return the timeout that the client requests, or 0 for none. Raises RequestError."""
     return _parameter(params, "timeout", _duration_ms, 0)
@@ -96,9 +102,9 @@ def _parameter(
         raise RequestError(f'invalid parameter "{name}": {error}') from None
 
 
-def _expression(text: str, name: str) -> tree.Node:
+def _expression(text: str, name: str, times: QueryTimes = INSTANT) -> tree.Node:
     try:
-        return parse(text, AGGREGATIONS, FUNCTIONS)
+        return parse(text, AGGREGATIONS, FUNCTIONS, times)
     except QueryParseError as error:
         raise QueryParseError(f'invalid parameter "{name}": {error.message}') from None
 
