@@ -359,6 +359,17 @@ MAX_REMOTE_READ_BYTES = 64 << 20
 """Maximum size of a Prometheus remote read response, about three million samples. It is built in memory."""
 MAX_REMOTE_READ_BYTES_HELD = 256 << 20
 """Total size of the remote read responses that one node holds in memory. Additional requests are rejected with 503."""
+MAX_HELP_BYTES = 2 << 10
+"""Maximum length of the help text or the unit of a metric. A longer text is truncated."""
+MAX_DESCRIPTIONS_PER_METRIC = 4
+"""Maximum distinct combinations of type, help text and unit that are stored for one metric."""
+MAX_DESCRIPTION_BYTES = 8 << 20
+"""Maximum total size of the types, help texts and units of the metrics in one database. Further ones are ignored."""
+MAX_CLUSTER_DESCRIPTION_BYTES = 16 << 20
+"""Maximum total size of the types, help texts and units in all databases, including those that UNDROP can restore.
+
+Every node holds them in memory. The state machine applies these limits, so changing one needs a new feature level.
+"""
 MAX_PROMQL_CHARS = 256_000
 """Maximum length of a PromQL query. Dashboard variables can expand to long regular expressions."""
 MAX_PROMQL_DEPTH = 200

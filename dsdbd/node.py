@@ -370,6 +370,7 @@ async def _run_member(
             services.cluster_files.run(),
             services.reader.health.metadata.run(),
             services.late_writes.run(),
+            applications.descriptions.run(),
             services.schema_changes.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),

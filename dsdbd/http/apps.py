@@ -32,6 +32,7 @@ from dsdbd.http.fast_path.connection import FastPath
 from dsdbd.http.internal.routes import NodeApi
 from dsdbd.http.page.assets import PageFiles
 from dsdbd.http.private_socket import private_socket
+from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.middleware import access_log, handle_errors, reject_plaintext
 from dsdbd.http.server.request_stats import RequestStats
 from dsdbd.http.server.responses import REALM, add_common_headers, header_text
@@ -71,7 +72,8 @@ class Applications:
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
-        self._promql = QueryApi(services, self.auth, catch_up)
+        self.descriptions = self._write.descriptions
+        self._promql = QueryApi(services, self.auth, catch_up, self.descriptions)
         self._rewrites = RewritesHandler(node.metadata, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
         self._page = PageFiles()
@@ -166,6 +168,12 @@ class Applications:
         A browser may send CORS preflight requests to them.
         """
         otlp = self._write.serve(OtlpFormat())
+        below_base: dict[str, Handler] = {
+            "api/v1/write": self._remote_write,
+            "api/v1/read": self._remote_read,
+            "api/v1/otlp/v1/metrics": otlp,
+            "v1/metrics": otlp,
+        }
         return [
             web.get("/", self._metadata_or(self._page.index)),
             *self._page.routes(),
@@ -179,6 +187,7 @@ class Applications:
             web.post("/otlp/{bucket:.+}/v1/{unknown:traces|logs}", otlp),
             web.post("/api/v1/prom/write", self._remote_write),
             web.post("/api/v1/prom/read", self._remote_read),
+            *(web.post(f"{base}/{path}", handler) for base in BASE_URLS for path, handler in below_base.items()),
             *self._promql.routes(),
             *self._v2.routes(),
             *self._debug.routes(),

@@ -15,6 +15,7 @@ from dsdbd.limits import MAX_ZONE_CHARACTERS
 from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
+from dsdbd.model.metric_description import MetricDescription
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 Text = Annotated[str, msgspec.Meta(min_length=1, max_length=512)]
@@ -567,6 +568,13 @@ class RecordMissedWindows(_NamedInDatabase, frozen=True):
     end_ns: Int64
 
 
+class DescribeMetrics(_Command, frozen=True):
+    """Add types, help texts and units of metrics, as far as the limits allow. Needs feature level 10."""
+
+    database: str
+    descriptions: tuple[MetricDescription, ...]
+
+
 class RecordBackfill(_NamedInDatabase, frozen=True):
     """Forget the missed windows in a time range that were recorded up to a Raft index. Needs feature level 8."""
 
@@ -646,6 +654,7 @@ Command = (
     | CompleteMove
     | CancelMoves
     | CreateFields
+    | DescribeMetrics
     | DropMeasurementSchema
     | RecordSchemaChange
     | RecordDrop

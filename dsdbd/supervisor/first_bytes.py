@@ -8,9 +8,9 @@ import re
 MAX_HEAD_BYTES = 8192
 _PEER = re.compile(rb"\ADSDB-|\nX-DSDB-Signature:", re.IGNORECASE)
 _END_OF_HEAD = re.compile(rb"\n\r?\n")
-_WRITE = re.compile(rb"POST [^ ?]*/(?:write|write_lp|v1/metrics)[ ?]")
+_WRITE = re.compile(rb"POST [^ ?]*/(?:write|write_lp|v1/metrics)/?[ ?]")
 _QUERY = re.compile(rb"(?:GET|POST) /(?:query|sql|api/)")
-_PROBE = re.compile(rb"OPTIONS |(?:GET|HEAD) /(?:ping|ready|health)[ ?]")
+_PROBE = re.compile(rb"OPTIONS |(?:GET|HEAD) /(?:ping|ready|health|prometheus/[^ ?]*/-/(?:ready|healthy)/?)[ ?]")
 _TLS_HANDSHAKE = b"\x16"
 
 

@@ -13,7 +13,7 @@ COMMANDS = """
     DropRetentionPolicy CreateShardGroups DeleteShardGroup PruneShardGroups DropShard Undrop FreeDropped AddShardOwner
     RemoveShardOwner BeginMoves CompleteMove CancelMoves CreateFields DropMeasurementSchema CreateUser UpdateUser
     DropUser SetPrivilege RevokePrivilege SetAdminPrivilege CreateContinuousQuery DropContinuousQuery
-    RecordMissedWindows RecordBackfill
+    RecordMissedWindows RecordBackfill DescribeMetrics
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries

@@ -12,6 +12,7 @@ from aiohttp import web
 from dsdbd.cluster.health import FAIL, PASS, WARN, Check
 from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.errors import Forbidden, RequestError
+from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.responses import json_response, no_content
 from dsdbd.meta import recovery
 from dsdbd.version import INFLUXDB_VERSION, VERSION
@@ -57,6 +58,7 @@ class HealthPages:
             web.get("/status", self._status),
             web.get("/health", self._health),
             web.get("/ready", self._ready),
+            *(web.get(path, check) for path, check in self._below_base_urls().items()),
             web.get("/metrics", self._metrics),
             web.get("/cluster/status", self._cluster),
             web.post("/api/v2/query", self._flux),
@@ -64,7 +66,12 @@ class HealthPages:
 
     def balancer_checks(self) -> dict[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
         """Return the health checks to run for OPTIONS requests, by path. HAProxy's default check is ``OPTIONS /``."""
-        return {"/": self._ready, "/ready": self._ready, "/health": self._health, "/ping": self._ping}
+        own = {"/": self._ready, "/ready": self._ready, "/health": self._health, "/ping": self._ping}
+        return {**own, **self._below_base_urls()}
+
+    def _below_base_urls(self) -> dict[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
+        checks = {"healthy": self._health, "ready": self._ready}
+        return {f"{base}/-/{name}": check for base in BASE_URLS for name, check in checks.items()}
 
     async def _flux(self, _: web.Request) -> web.StreamResponse:
         """Reject a Flux query, because DSDB does not support Flux."""

@@ -14,7 +14,7 @@ from dsdbd.http.api.prometheus.query_api import ApiRequest, api_error
 from dsdbd.http.api.writes.handler import LINE_PROTOCOL, NO_ADDRESS
 from dsdbd.http.fast_path.query_client import QueryClient
 from dsdbd.http.fast_path.request_head import (
-    WRITE_STARTS,
+    WRITE_START,
     QueryHead,
     RequestHead,
     RequestHeaders,
@@ -126,7 +126,7 @@ class FastPathConnection(HttpConnection):
         super().close()
 
     def _begin(self, head: Head, rest: bytes) -> None:
-        start = self._start_write if head.target.startswith(WRITE_STARTS) else self._start_query
+        start = self._start_write if WRITE_START.match(head.target) else self._start_query
         if self._must_use_tls or head.size_bytes > MAX_CACHED_BYTES or not start(head, rest):
             super()._begin(head, rest)
 

@@ -11,13 +11,14 @@ import functools
 import operator
 import re
 from typing import TYPE_CHECKING
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
 from dsdbd.auth.credentials import Credentials, UserPassword, credentials_of
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
+from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.request_params import KEYWORD_PARAMS, normalize_params
 from dsdbd.http.server.request_parser import CHUNKED, MAX_CACHED, MAX_CACHED_BYTES
 from dsdbd.http.server.responses import JSON, content_type_for, header_text
@@ -29,7 +30,10 @@ if TYPE_CHECKING:
     from dsdbd.http.server.request_parser import Envelope, Head
 
 REMOTE_WRITE = "/api/v1/prom/write"
-WRITE_STARTS = ("/write?", f"{REMOTE_WRITE}?")
+_NAME = r"[A-Za-z0-9_%-][A-Za-z0-9_.%-]*"
+WRITE_START = re.compile(
+    rf"/write\?|{REMOTE_WRITE}\?|/prometheus/(?P<db>{_NAME})(?:/(?P<rp>{_NAME}))?/api/v1/write(?:\?|\Z)"
+)
 _PROMQL_ENDPOINT = r"query|query_range|series|labels|label/[A-Za-z0-9_]+/values"
 _PROMQL_PATH = re.compile(rf"/prometheus(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*){{1,2}}/api/v1/(?:{_PROMQL_ENDPOINT})")
 _VALUE = r"[!-%'-\[\]-~]*+"
@@ -47,7 +51,7 @@ _UNSUPPORTED = ("expect", "origin", "te", "sec-fetch-site")
 
 
 class RequestLine(msgspec.Struct, frozen=True):
-    """The request line of a fast-path request."""
+    """The request line of a fast-path request. ``path`` is the pattern of its route."""
 
     path: str
     params: Mapping[str, str]
@@ -164,7 +168,7 @@ def parse_write(head: Head) -> RequestHead | None:
         return None
     if headers.response_type != JSON or not envelope.keeps_open:
         return None
-    return RequestHead(line, headers) if headers.has_samples == (line.path == REMOTE_WRITE) else None
+    return RequestHead(line, headers) if headers.has_samples == (line.path != "/write") else None
 
 
 @functools.lru_cache(MAX_CACHED)
@@ -173,6 +177,9 @@ def _line_of(path_qs: str) -> RequestLine | None:
     try:
         pairs = parse_qsl(query, keep_blank_values=True, errors="strict")
         params = normalize_params(dict(reversed(pairs)))  # if a parameter is repeated, the first value wins
+        if (found := WRITE_START.match(path_qs)) and found["db"]:
+            params |= {key: unquote(name, errors="strict") for key, name in found.groupdict().items() if name}
+            path = f"{BASE_URLS[bool(found['rp'])]}/api/v1/write"
         target = target_of(params)
     except (ValueError, RequestError):
         return None

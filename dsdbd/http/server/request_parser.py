@@ -16,6 +16,7 @@ import msgspec
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from multidict import CIMultiDict
 
+from dsdbd.http.server.base_url import UNTIDY_STARTS, tidy_target
 from dsdbd.limits import MAX_REQUEST_HEAD_BYTES
 
 if TYPE_CHECKING:
@@ -115,6 +116,8 @@ def _parse_head(parse_envelope: Callable[[bytes, bytes], Envelope], text: bytes)
     method, target, unescaped = start.groups()
     if unescaped:
         target += _UNESCAPED.sub(_escape, unescaped)
+    if target.startswith(UNTIDY_STARTS):
+        target = tidy_target(target)
     return Head(target.decode(), parse_envelope(method, text[start.end() :]), len(text))
 
 

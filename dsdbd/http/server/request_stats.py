@@ -24,7 +24,6 @@ _KINDS = {
     **dict.fromkeys(QUERY_PATHS, "query"),
     **dict.fromkeys(WRITE_PATHS, "write"),
 }
-_KINDS_BY_PREFIX = {"/otlp/": "write", PROMQL_PREFIX: "query"}
 _NAMES = (
     "authFail",
     "clientError",
@@ -51,7 +50,11 @@ Profile = dict[str, dict[str, int]]
 
 def kind_of(path: str) -> str | None:
     """Classify a path as ``write``, ``query``, ``ping`` or ``status``, or return None for any other path."""
-    return _KINDS.get(path) or _KINDS_BY_PREFIX.get(path[: path.find("/", 1) + 1])
+    if not path.startswith(PROMQL_PREFIX):
+        return "write" if path.startswith("/otlp/") else _KINDS.get(path)
+    if path.endswith(("/api/v1/write", "/v1/metrics")):
+        return "write"
+    return None if path.endswith(("/-/healthy", "/-/ready")) else "query"
 
 
 class RequestStats:

@@ -91,6 +91,7 @@ HANDLERS: dict[type, Handler] = {
     commands.CompleteMove: moves.complete_move,
     commands.CancelMoves: moves.cancel_moves,
     commands.CreateFields: schema.create_fields,
+    commands.DescribeMetrics: schema.describe_metrics,
     commands.DropMeasurementSchema: schema.drop_measurement_schema,
     commands.RecordSchemaChange: schema_changes.record_schema_change,
     commands.RecordDrop: rewrites.record_drop,

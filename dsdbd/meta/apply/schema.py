@@ -1,4 +1,4 @@
-"""Handlers that change field types, continuous queries and subscriptions."""
+"""Handlers that change field types, descriptions of metrics, continuous queries and subscriptions."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from dsdbd.meta.refusals import refusal, subscription_url_invalid
 from dsdbd.meta.results import FieldConflict, FixedFieldTypes
 from dsdbd.meta.state import ContinuousQuery, Subscription
 from dsdbd.meta.state.changes import with_database, with_policy
+from dsdbd.meta.state.lookups import room_for_descriptions
 
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
         CreateContinuousQuery,
         CreateFields,
         CreateSubscription,
+        DescribeMetrics,
         DropContinuousQuery,
         DropMeasurementSchema,
         DropSubscription,
@@ -53,10 +55,22 @@ def create_fields(state: MetaState, command: CreateFields, _context: Context) ->
     return state, FixedFieldTypes(held, tuple(conflicts))
 
 
+def describe_metrics(state: MetaState, command: DescribeMetrics, context: Context) -> Applied:
+    """Record descriptions of metrics. A database that has been dropped is ignored."""
+    if (database := state.databases.get(command.database)) is None:
+        return state, None
+    room_bytes = room_for_descriptions(state, database.name)
+    descriptions = database.descriptions.plus(command.descriptions, context.now_ns, room_bytes)
+    if descriptions is database.descriptions:
+        return state, None
+    return with_database(state, replace(database, descriptions=descriptions)), None
+
+
 def drop_measurement_schema(state: MetaState, command: DropMeasurementSchema, _context: Context) -> Applied:
-    """Remove a measurement's field types, so that new points can define different types."""
+    """Remove a measurement's field types and descriptions, so that new points can define different types."""
     database = require_database(state, command.database)
-    changed = database
+    descriptions = database.descriptions.without(command.measurement)
+    changed = database if descriptions is database.descriptions else replace(database, descriptions=descriptions)
     for policy in database.policies.values():
         schema = policy.schema.without(command.measurement)
         if schema is not policy.schema:

@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from dsdbd.errors import NotFound, ShardUnavailable
-from dsdbd.limits import MAX_SHARD_GROUPS_PER_WRITE, MAX_SHARDS_PER_WRITE
+from dsdbd.limits import (
+    MAX_CLUSTER_DESCRIPTION_BYTES,
+    MAX_DESCRIPTION_BYTES,
+    MAX_SHARD_GROUPS_PER_WRITE,
+    MAX_SHARDS_PER_WRITE,
+)
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
 from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
@@ -329,3 +334,10 @@ def has_privilege(state: MetaState, name: str, database_name: str, wanted: Privi
     if found is None:
         return False
     return found.admin or found.privileges.get(database_name, 0) & wanted == wanted
+
+
+def room_for_descriptions(state: MetaState, name: str) -> int:
+    """Return the number of bytes by which the descriptions of an existing database's metrics may grow."""
+    every = (*state.databases.values(), *(entry.content for entry in state.dropped))
+    in_cluster = MAX_CLUSTER_DESCRIPTION_BYTES - sum(one.descriptions.size_bytes for one in every)
+    return min(in_cluster, MAX_DESCRIPTION_BYTES - state.databases[name].descriptions.size_bytes)

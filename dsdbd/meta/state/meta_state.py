@@ -13,6 +13,7 @@ import enum
 
 import msgspec
 
+from dsdbd.meta.state.descriptions import Descriptions
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
@@ -350,6 +351,8 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
     schema_changes: tuple[SchemaChange, ...] = ()
     finished_changes: tuple[SchemaChange, ...] = ()
     """The most recently completed schema changes, oldest first, which backups record for point-in-time restores."""
+    descriptions: Descriptions = Descriptions()
+    """The types, help texts and units of metrics. Needs feature level 10."""
 
 
 class DroppedKind(enum.Enum):

@@ -33,6 +33,17 @@ PROMQL = {
     "query_range": "query=up&start=0&end=1&step=1",
     "series": "match[]=up",
     **dict.fromkeys(("labels", "label/{name}/values", "status/buildinfo", "metadata", "rules", "query_exemplars"), ""),
+    **dict.fromkeys(("status/config", "status/flags", "targets", "targets/metadata", "alertmanagers", "alerts"), ""),
+}
+BELOW_BASE_URL = {
+    "GET BASE": Rule(READERS),
+    "GET BASE/-/healthy": Rule(ANYONE),
+    "GET BASE/-/ready": Rule(ANYONE),
+    "POST BASE/api/v1/write": Rule(WRITERS, 204, "db=d", SAMPLE),
+    "POST BASE/api/v1/read": Rule(READERS, 200, "db=d", b"\0"),
+    "POST BASE/api/v1/otlp/v1/metrics": Rule(WRITERS, 200, "db=d", b"{}"),
+    "POST BASE/v1/metrics": Rule(WRITERS, 200, "", b"{}"),
+    **{f"GET,POST BASE/api/v1/{endpoint}": Rule(READERS, 200, query) for endpoint, query in PROMQL.items()},
 }
 # Requests that would disturb the cluster have no valid body, so they fail after the privilege check.
 TABLE = {
@@ -58,9 +69,9 @@ TABLE = {
     "GET,POST /rewrites": Rule(READERS, 200, "db={db}"),
     "POST /api/v1/prom/read": Rule(READERS, 200, "db={db}", b"\0"),
     **{
-        f"GET,POST /prometheus/{place}/api/v1/{endpoint}": Rule(READERS, 200, query)
+        route.replace("BASE", f"/prometheus/{place}"): rule
         for place in ("{db}", "{db}/{rp}")
-        for endpoint, query in PROMQL.items()
+        for route, rule in BELOW_BASE_URL.items()
     },
     "GET /api/v2/orgs": Rule(USERS),
     "GET /api/v2/buckets": Rule(READERS, 200, "name={db}"),
@@ -116,7 +127,7 @@ def status(address, route, rule, credentials, database="d"):
     query = "&".join(filter(None, [rule.query, *map("=".join, credentials.items())]))
     target = re.sub(r"\{(\w+)\}", lambda found: values.get(found[1], "1"), f"{path}?{query}")
     headers = {"Content-Type": "application/json"} if rule.body.startswith(b"{") else {}
-    if "/prom/" in path:
+    if "/api/v1/" in path and path.endswith(("/write", "/read")):
         headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
     return request(method, f"http://{address}{target}", rule.body or None, headers).status
 

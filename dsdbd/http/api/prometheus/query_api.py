@@ -13,8 +13,10 @@ from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, ShardUna
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER
 from dsdbd.http.api.prometheus import query_parameters
+from dsdbd.http.api.prometheus.metric_metadata import encode_metadata
 from dsdbd.http.api.prometheus.read_access import readable_policy
 from dsdbd.http.auth.form_login import FormLogin
+from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_form import FORMS
 from dsdbd.http.server.responses import JSON, REALM, formatted_error
@@ -39,11 +41,12 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.services import Services
+    from dsdbd.http.api.writes.descriptions import DescriptionRecorder
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.client import Client
 
 _Response = TypeVar("_Response")
-_PREFIXES = ("/prometheus/{db}/api/v1/", "/prometheus/{db}/{rp}/api/v1/")
+_PREFIXES = tuple(f"{base}/api/v1/" for base in BASE_URLS)
 _LANGUAGE_VERSION = "3.0.0"
 """The Prometheus version that ``status/buildinfo`` reports, from which clients derive the supported features."""
 _LISTS: dict[str, Literal["series", "names", "values"]] = {
@@ -53,7 +56,12 @@ _LISTS: dict[str, Literal["series", "names", "values"]] = {
 }
 _FIXED_DATA = {
     "status/buildinfo": {"version": _LANGUAGE_VERSION, "revision": f"DSDB {VERSION}", "branch": "", "goVersion": ""},
-    "metadata": {},
+    "status/config": {"yaml": "global: {}\n"},
+    "status/flags": {},
+    "targets": {"activeTargets": [], "droppedTargets": []},
+    "targets/metadata": [],
+    "alertmanagers": {"activeAlertmanagers": [], "droppedAlertmanagers": []},
+    "alerts": {"alerts": []},
     "rules": {"groups": []},
     "query_exemplars": [],
 }
@@ -85,7 +93,10 @@ class _Data(NamedTuple):
 class QueryApi:
     """Serves PromQL queries and lists of series and labels."""
 
-    def __init__(self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp) -> None:
+    def __init__(
+        self, services: Services, auth: RequestAuthorizer, catch_up: MetadataCatchUp, descriptions: DescriptionRecorder
+    ) -> None:
+        self._descriptions = descriptions
         self._node = services.node
         self._reader = services.reader
         self._queries = services.queries
@@ -94,13 +105,14 @@ class QueryApi:
         self._catch_up = catch_up
 
     def routes(self) -> list[web.RouteDef]:
-        """Return the routes, each for GET and POST."""
-        return [
+        """Return the routes, with GET and POST for each endpoint of the API."""
+        routes = [
             web.route(method, prefix + endpoint, partial(self._serve, endpoint))
             for prefix in _PREFIXES
-            for endpoint in ("query", "query_range", *_LISTS, *_FIXED_DATA)
+            for endpoint in ("query", "query_range", "metadata", *_LISTS, *_FIXED_DATA)
             for method in ("GET", "POST")
         ]
+        return routes + [web.get(base, partial(self._serve, "status/buildinfo")) for base in BASE_URLS]
 
     async def _serve(self, endpoint: str, http: web.Request) -> web.StreamResponse:
         try:
@@ -196,6 +208,11 @@ class QueryApi:
     async def _list(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
         if request.endpoint in _FIXED_DATA:
             return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
+        if request.endpoint == "metadata":
+            await self._descriptions.settle()
+            stored = lookups.database(self._node.metadata.state, request.source[0]).descriptions
+            encoded = await cancelled.guard(self._reader.work(encode_metadata, stored, request.params))
+            return _Data(iter([encoded]), 1, set())
         arguments = _LISTS[request.endpoint], request.params, request.selectors, request.label
         parse = partial(query_parameters.list_request, *arguments)
         is_short = sum(map(len, request.selectors)) + len(request.label) <= _MAX_INLINE_CHARS

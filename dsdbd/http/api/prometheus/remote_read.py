@@ -16,9 +16,9 @@ from dsdbd.coordinator.reads.pruning.schemas import SchemaUse
 from dsdbd.errors import RequestError
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
+from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
-from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import header_text
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
@@ -57,7 +57,7 @@ class RemoteReadHandler:
         """Respond with raw samples, regardless of which other response types the request accepts."""
         await self._catch_up.catch_up()
         user = await self._auth.user_of(request, {})
-        params = normalize_params(request.query)
+        params = url_params(request)
         database = params.get("db", "")
         if not database:
             raise RequestError("database is required")

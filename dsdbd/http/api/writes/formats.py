@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency
 from dsdbd.errors import DSDBError, PartialWrite, RequestError, UnparsablePoints
 from dsdbd.http.api.v2 import bucket_name as v2
+from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES, Destination
@@ -73,7 +74,7 @@ class BodyFormat:
 
     def params(self, request: web.Request) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
-        return normalize_params(request.query)
+        return url_params(request)
 
     def target(self, params: Mapping[str, str]) -> Target:
         """Return where and how to store the points, from the request's parameters. Raises RequestError."""

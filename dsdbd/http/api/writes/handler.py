@@ -12,6 +12,7 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, MaxBodySizeExceeded, NotFound, RequestError
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
+from dsdbd.http.api.writes.descriptions import DescriptionRecorder
 from dsdbd.http.api.writes.formats import BodyFormat
 from dsdbd.http.server.request_body import GZIP_MAGIC, decompress_gzip, read_body
 from dsdbd.http.server.responses import no_content
@@ -51,6 +52,7 @@ class WriteHandler:
         self._stats = stats
         self.intake = intake
         self.coalescer = WriteCoalescer(node, intake, stats, self._store_lines, self._store_parsed)
+        self.descriptions = DescriptionRecorder(node)
         self._node = node
         self._catch_up = catch_up
         self._auth = auth
@@ -149,6 +151,10 @@ class WriteHandler:
         except Exception as error:  # the client gets a response in every case
             asyncio.get_running_loop().call_soon(done, error)
             return True
+        if parsed.descriptions:
+            if not parsed.rows:
+                return False
+            self.descriptions.add(target.database, parsed.descriptions)
 
         def finish(result: Result) -> None:
             if isinstance(result, Exception):
@@ -195,6 +201,10 @@ class WriteHandler:
 
         inline_bytes = INLINE_BYTES if is_packed else body_format.inline_bytes
         parsed = await self.intake.decode(read, len(body), inline_bytes)
+        if parsed.descriptions:
+            self.descriptions.add(target.database, parsed.descriptions)
+            if not parsed.rows:  # Samples never wait for descriptions.
+                await self.descriptions.settle()
         store = self.coalescer.store_samples if body_format.has_only_floats else self._store_parsed
         return parsed, await store(parsed, target, sender)
 

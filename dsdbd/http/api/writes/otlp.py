@@ -9,7 +9,7 @@ from aiohttp import web
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.http.api.v2.bucket_name import split_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
-from dsdbd.http.server.request_params import normalize_params
+from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.responses import JSON, error_response, header_text, json_response
 from dsdbd.inputs.intake import INLINE_BYTES
 
@@ -40,7 +40,7 @@ class OtlpFormat(BodyFormat):
         if unknown:
             variable = f"OTEL_{unknown.upper()}_EXPORTER=none"
             raise NotFound(f"DSDB stores only metrics, not {unknown}: send them elsewhere, or set {variable}")
-        params = normalize_params(request.query)
+        params = url_params(request)
         if "bucket" in request.match_info:
             database, policy = split_bucket(request.match_info["bucket"])
             return {**params, "db": database, "rp": policy}
