@@ -168,6 +168,7 @@ class Restore:
                 database.name,
                 [policy for policy in database.policies if not policies or policy.name in policies],
                 [] if policies else database.continuous_queries,
+                database.options,
             )
             for database in databases_at(moment)
             if scope.database in ("", database.name)

@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
 
 # --- expressions
@@ -332,6 +333,14 @@ class CreateDatabase(Statement, frozen=True):
 
     name: str
     policy: PolicyOptions | None = None
+    options: DatabaseOptions = NO_OPTIONS
+
+
+class AlterDatabase(Statement, frozen=True):
+    """ALTER DATABASE name [REPLICA LABEL …] [OTLP TRANSLATION …], a DSDB extension."""
+
+    name: str
+    options: DatabaseOptions
 
 
 class DropDatabase(Statement, frozen=True):

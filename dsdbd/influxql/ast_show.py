@@ -14,6 +14,10 @@ class ShowDatabases(Statement, frozen=True):
     """SHOW DATABASES."""
 
 
+class ShowOptions(Statement, frozen=True):
+    """SHOW OPTIONS, a DSDB extension that lists the options of each database."""
+
+
 class ShowServers(Statement, frozen=True):
     """SHOW SERVERS."""
 

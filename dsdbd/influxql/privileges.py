@@ -57,7 +57,7 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return (_ALL_REQUEST_DATABASE,)
         case ast.DropContinuousQuery(_, database) | ast.BackfillContinuousQuery(_, database):
             return (RequiredPrivilege(ast.Privilege.ALL, database),)
-        case ast_show.ShowDatabases() | ast.KillQuery():
+        case ast_show.ShowDatabases() | ast_show.ShowOptions() | ast.KillQuery():
             return ()
         case _ if isinstance(statement, _NEED_READ_REQUEST_DATABASE):
             return (_READ_REQUEST_DATABASE,)

@@ -13,6 +13,7 @@ import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
 from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.metric_description import MetricDescription
@@ -192,6 +193,15 @@ class CreateDatabase(_Command, frozen=True):
     policy: PolicySpec | None = None
     autocreate: bool = True
     max_replicas: Int64 = 3
+    options: DatabaseOptions = NO_OPTIONS
+    """Needs feature level 10."""
+
+
+class UpdateDatabase(_Command, frozen=True):
+    """Change the database options that are not None. Needs feature level 10."""
+
+    name: str
+    options: DatabaseOptions
 
 
 class DropDatabase(_Command, frozen=True):
@@ -628,6 +638,7 @@ Command = (
     | PauseNode
     | CreateQueryNode
     | CreateDatabase
+    | UpdateDatabase
     | DropDatabase
     | CreateRetentionPolicy
     | UpdateRetentionPolicy

@@ -56,6 +56,15 @@ def show_databases(state: MetaState) -> Table:
     return Table("databases", ("name",), [(name,) for name in state.databases])
 
 
+def show_options(state: MetaState, names: Sequence[str]) -> Table:
+    """Return the options of some databases."""
+    rows: list[tuple[Cell, ...]] = []
+    for name in names:
+        options = state.databases[name].options
+        rows.append((name, options.replica_label or "", "prometheus" if options.translates_otlp else "off"))
+    return Table("databases", ("name", "replicaLabel", "otlpTranslation"), rows)
+
+
 def show_retention_policies(state: MetaState, database_name: str) -> Table:
     """Return a database's retention policies, in order of creation. Raises NotFound.
 

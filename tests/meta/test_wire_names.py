@@ -17,7 +17,7 @@ COMMANDS = """
     CreateSubscription DropSubscription RecordContinuousQueryRuns RaiseFeatureLevel DeclareAuthentication SetZone
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
-    RevertDownsampling CreateProcess SetProcesses
+    RevertDownsampling CreateProcess SetProcesses UpdateDatabase
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

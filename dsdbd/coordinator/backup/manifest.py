@@ -16,6 +16,7 @@ import numpy as np
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, NotFound, RequestError
 from dsdbd.meta.state import DroppedKind, Privilege, SubscriptionMode, UndropMove, lookups
+from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 
@@ -83,6 +84,8 @@ class DatabaseEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     name: str
     policies: list[Policy]
     continuous_queries: list[ContinuousQuery] = []
+    options: DatabaseOptions | msgspec.UnsetType = msgspec.UNSET
+    """Omitted if no option is set, because version 0.3.0 rejects unknown keys."""
 
 
 class UserEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -437,7 +440,7 @@ def _database(database: Database, only_policy: str) -> DatabaseEntry:
     queries = [
         ContinuousQuery(query.name, query.query, query.last_run_ns) for query in database.continuous_queries.values()
     ]
-    return DatabaseEntry(database.name, policies, [] if only_policy else queries)
+    return DatabaseEntry(database.name, policies, [] if only_policy else queries, database.options or msgspec.UNSET)
 
 
 def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:

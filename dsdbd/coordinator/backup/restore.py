@@ -182,6 +182,9 @@ class Restore:
             done.made.append(f"database {name}")
         else:
             done.kept.append(f"database {name} already exists; restored points are added to its existing data")
+        if database.options and database.options != lookups.database_options(metadata.state, name):
+            alter = to_text(ast.AlterDatabase(name, database.options))
+            done.kept.append(f"the options of database {name} differ from the backup; to restore them, run: {alter}")
         for policy in database.policies:
             needed = needed_policy(metadata.state, name, policy, fresh=command is not None)
             if needed is not None:

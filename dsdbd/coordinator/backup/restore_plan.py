@@ -15,6 +15,7 @@ from dsdbd.errors import RequestError
 from dsdbd.meta import commands
 from dsdbd.meta.state import AUTOGEN
 from dsdbd.meta.state.lookups import find_policy
+from dsdbd.model.database_options import NO_OPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -74,7 +75,8 @@ def needed_database(
     if name in state.databases:
         return None
     automatic = any(_is_automatic(policy) for policy in database.policies)
-    return commands.CreateDatabase(name, None, automatic, max_replicas)
+    options = database.options if database.options and state.feature_level >= 10 else NO_OPTIONS
+    return commands.CreateDatabase(name, None, automatic, max_replicas, options)
 
 
 def needed_policy(

@@ -20,14 +20,15 @@ from dsdbd.promql.batching.slices import Slicer
 from dsdbd.promql.errors import SampleLimitExceeded, TooLarge
 from dsdbd.promql.evaluation.budget import Limits
 from dsdbd.promql.execution import SlicedResult, Usage, evaluate
-from dsdbd.promql.labels import BOUND_LABEL
+from dsdbd.promql.labels import BOUND_LABEL, without_label
 from dsdbd.promql.reading.examples import EXAMPLES, MAX_EXAMPLES
 from dsdbd.promql.reading.listing import ListRequest, merge_lists
 from dsdbd.promql.reading.metric_names import candidate_measurements
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples
+from dsdbd.promql.reading.replicas import deduplicated, deduplicated_list, with_context
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
-from dsdbd.promql.summary_demands import SelectorDemands, selector_demands
+from dsdbd.promql.summary_demands import SelectorDemands, function_demands, selector_demands
 from dsdbd.promql.syntax.tree import RangeSelector
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ class PromqlExecutor:
 
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
-        reader, steps = _Reader(self._cluster, self._threads, source, cancelled), query.steps()
+        reader, steps = self._reader(source, cancelled), query.steps()
         if self._metadata.state.feature_level >= _DEMANDS_LEVEL:
             reader.demands = selector_demands(query.expression)
         is_divisible = not isinstance(query.expression, RangeSelector)
@@ -126,7 +127,12 @@ class PromqlExecutor:
 
     async def labels(self, request: ListRequest, source: Source, cancelled: Cancellation) -> list[Labels] | list[str]:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
-        return await _Reader(self._cluster, self._threads, source, cancelled).labels(request)
+        return await self._reader(source, cancelled).labels(request)
+
+    def _reader(self, source: Source, cancelled: Cancellation) -> _Reader:
+        reader = _Reader(self._cluster, self._threads, source, cancelled)
+        reader.replica_label = cancelled.options.replica_label(self._metadata.state, source[0])
+        return reader
 
 
 class _Reader:
@@ -135,6 +141,7 @@ class _Reader:
     def __init__(self, cluster: ClusterReader, threads: QueryThreads, source: Source, cancelled: Cancellation) -> None:
         self._cluster, self._threads, self._source, self._cancelled = cluster, threads, source, cancelled
         self.last_cost = 0
+        self.replica_label = ""
         self.demands: SelectorDemands = {}
 
     async def samples(
@@ -148,13 +155,22 @@ class _Reader:
                 await self._threads.wait_for_turn(self._cancelled)
             demands = self.demands.get((selection.matchers, selection.function))
             wanted = selection if demands is None else selection._replace(demands=demands)
+            if self.replica_label:
+                demands = demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
+                wanted = with_context(wanted)._replace(demands=demands)
             samples = await self._read(wanted.within(batch), limits, used)
             if on_bounds:
-                if samples.histograms:  # These buckets depend on each other.
+                if samples.histograms or self.replica_label:  # These buckets depend on each other.
                     raise limits.too_many_samples()
                 samples.runs = [runs.matching(on_bounds) for runs in samples.runs]  # Owners always add le="+Inf".
             elif needs_all_bounds(samples, selection):
                 samples = await self._read(wanted.without(BOUND_LABEL).within(batch), limits, used)
+            if self.replica_label:
+                merge, is_small = (
+                    partial(deduplicated, samples, selection, self.replica_label),
+                    samples.cost() <= SMALL_QUERY_VALUES,
+                )
+                samples = await self._threads.step(merge, self._cancelled, may_be_small=is_small)
             found[selection] = samples
             used += samples.cost()
         self.last_cost = used
@@ -168,7 +184,8 @@ class _Reader:
             all_bounds = selection.without(BOUND_LABEL).within(batch)
             listed = await self.labels(ListRequest("series", (all_bounds,), limit=MAX_EXAMPLES))
             return [one for one in listed[:: len(listed) // MAX_EXAMPLES + 1] if isinstance(one, tuple)]
-        return [labels for runs in found.runs for labels in runs.labels]
+        # A batch must have all replicas of its series.
+        return [without_label(labels, self.replica_label) for runs in found.runs for labels in runs.labels]
 
     async def _read(self, selection: Selection, limits: Limits, used: int) -> FoundSamples:
         """Read the samples of a selection. Raises TooLarge if they exceed the limit together with ``used``."""
@@ -204,6 +221,19 @@ class _Reader:
 
     async def labels(self, request: ListRequest) -> list[Labels] | list[str]:
         """Return the sorted series, label names or label values of a request whose selections share a time range."""
+        label, limit = self.replica_label, request.limit
+        if not label or request.kind == "values":
+            return [] if label and label == request.label else await self._stored_labels(request)
+        while True:
+            stored = await self._stored_labels(request := request._replace(limit=request.limit * 2))
+            is_small = len(stored) * SERIES_COST <= SMALL_QUERY_VALUES
+            entries = await self._threads.step(
+                partial(deduplicated_list, stored, label), self._cancelled, may_be_small=is_small
+            )
+            if len(entries) > limit or not 0 < request.limit < len(stored):
+                return entries
+
+    async def _stored_labels(self, request: ListRequest) -> list[Labels] | list[str]:
         source, cancelled = self._source, self._cancelled
         await self._threads.wait_for_turn(cancelled)
         selections = [one.for_owners() for one in request.selections]

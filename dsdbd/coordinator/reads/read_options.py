@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdbd.errors import STALE_RESULT, RequestError, ShardUnavailable
+from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from dsdbd.meta.state import RetentionPolicy
+    from dsdbd.meta.state import MetaState, RetentionPolicy
 
 _MAX_LISTED_SHARDS = 20
 
@@ -118,6 +119,17 @@ class ReadOptions(msgspec.Struct):
     """The number that decides between equally suitable replicas. All reads of a request use the same replicas."""
     lacks_lost_points: bool = False
     """Whether the statement has read a replica with a lost or corrupt file, because no other replica was available."""
+    dedup: str = ""
+    """The ``dedup`` parameter, which applies only to Prometheus' APIs."""
+
+    def replica_label(self, state: MetaState, database: str) -> str:
+        """Return the label by which series are deduplicated, or an empty string. Raises RequestError."""
+        label = lookups.database_options(state, database).replica_label
+        if not label or self.dedup.lower() in ("false", "f", "0"):
+            return ""
+        if self.dedup.lower() not in ("", "true", "t", "1"):
+            raise RequestError(f'invalid dedup "{self.dedup}" (use true or false)')
+        return label
 
     def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the per-statement state, because the next statement reads different shards and time ranges."""
@@ -245,4 +257,5 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         consistency=consistency,
         watches_rewrites=True,
         prunes=prune != "false",
+        dedup=params.get("dedup", ""),
     )

@@ -16,6 +16,7 @@ from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
+from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("metadata")
 CHANGES = (
     ast.CreateDatabase,
+    ast.AlterDatabase,
     ast.DropDatabase,
     ast.CreateRetentionPolicy,
     ast.AlterRetentionPolicy,
@@ -77,6 +79,8 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
     match statement:
         case ast.CreateDatabase():
             return _create_database(statement, context)
+        case ast.AlterDatabase():
+            return commands.UpdateDatabase(statement.name, _database_options(statement.options, context))
         case ast.DropDatabase() | ast.DropRetentionPolicy() | ast.DropShard() | ast.DropDropped():
             return _drop(statement, context.node)
         case ast.CreateRetentionPolicy():
@@ -152,8 +156,22 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
             *_layout(options, context),
         )
     return commands.CreateDatabase(
-        statement.name, spec, meta.retention_autocreate, meta.retention_autocreate_max_replicas
+        statement.name,
+        spec,
+        meta.retention_autocreate,
+        meta.retention_autocreate_max_replicas,
+        _database_options(statement.options, context),
     )
+
+
+def _database_options(options: DatabaseOptions, context: StatementContext) -> DatabaseOptions:
+    """Return the options of a database. Raises RequestError if any node may ignore them."""
+    if options and context.node.metadata.state.feature_level < 10:
+        raise RequestError(
+            "REPLICA LABEL and OTLP TRANSLATION require every node in the cluster to run DSDB 0.4.0 or later; upgrade "
+            "the remaining nodes, then repeat the statement"
+        )
+    return options
 
 
 def _level(consistency: str | None, context: StatementContext) -> str | None:

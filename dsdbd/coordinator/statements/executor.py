@@ -165,6 +165,9 @@ async def _show_metadata(statement: ast.Statement, context: StatementContext) ->
             return show_diagnostics(context, module)
         case ast_show.ShowDatabases():
             return [rows_of(_visible_databases(state, context.user))]
+        case ast_show.ShowOptions():
+            names = [str(name) for (name,) in _visible_databases(state, context.user).rows]
+            return [rows_of(show_tables.show_options(state, names))]
         case ast_show.ShowRetentionPolicies(database):
             return [rows_of(show_tables.show_retention_policies(state, context.database_or(database)))]
         case ast_show.ShowServers():

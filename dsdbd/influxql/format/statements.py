@@ -15,6 +15,7 @@ from dsdbd.influxql.format.expressions import (
     to_text,
     where_clause,
 )
+from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
 
 # --- databases and retention policies
@@ -64,9 +65,24 @@ def _(node: ast.CreateDatabase) -> str:
     text = f"CREATE DATABASE {quote_identifier(node.name)}"
     policy = node.policy
     if policy is None:
-        return text
-    text += " WITH" + _policy_attributes(policy)
+        return f"{text} WITH{_database_options(node.options)}" if node.options else text
+    text += " WITH" + _policy_attributes(policy) + _database_options(node.options)
     return text if policy.name is None else f"{text} NAME {quote_identifier(policy.name)}"
+
+
+@to_text.register
+def _(node: ast.AlterDatabase) -> str:
+    return f"ALTER DATABASE {quote_identifier(node.name)}{_database_options(node.options)}"
+
+
+def _database_options(options: DatabaseOptions) -> str:
+    text, label = "", options.replica_label
+    if label is not None:
+        quoted = f'"{label}"' if label.upper() == "OFF" else quote_identifier(label)
+        text = f" REPLICA LABEL {quoted if label else 'OFF'}"
+    if options.translates_otlp is not None:
+        text += f" OTLP TRANSLATION {'PROMETHEUS' if options.translates_otlp else 'OFF'}"
+    return text
 
 
 @to_text.register
@@ -290,6 +306,7 @@ def _with_key_clause(node: ast_show.ShowTagValues | ast_show.ShowTagValuesCardin
 
 
 @to_text.register(ast_show.ShowDatabases)
+@to_text.register(ast_show.ShowOptions)
 @to_text.register(ast_show.ShowServers)
 @to_text.register(ast_show.ShowShards)
 @to_text.register(ast_show.ShowShardGroups)
@@ -302,6 +319,7 @@ def _with_key_clause(node: ast_show.ShowTagValues | ast_show.ShowTagValuesCardin
 def _(node: ast.Statement) -> str:
     words = {
         ast_show.ShowDatabases: "DATABASES",
+        ast_show.ShowOptions: "OPTIONS",
         ast_show.ShowServers: "SERVERS",
         ast_show.ShowShards: "SHARDS",
         ast_show.ShowShardGroups: "SHARD GROUPS",

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from typing import TypedDict
 
+from msgspec.structs import replace
+
 from dsdbd.influxql.ast import (
+    AlterDatabase,
     AlterMeasurement,
     AlterRetentionPolicy,
     BackfillContinuousQuery,
@@ -64,9 +67,11 @@ from dsdbd.influxql.parser.select import (
     parse_where,
 )
 from dsdbd.limits import MAX_SHARDS_PER_GROUP
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
 
 _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
+_METRIC_OPTIONS = ("REPLICA", "OTLP")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
 _CONSISTENCY = "CONSISTENCY"
 """The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
@@ -94,12 +99,12 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
-    if cursor.keyword() not in (*_DATABASE_OPTIONS, *_OWN_OPTIONS):
+    if cursor.keyword() not in (*_DATABASE_OPTIONS, *_OWN_OPTIONS, *_METRIC_OPTIONS):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
-    own = _OwnOptions()
+    own, options = _OwnOptions(), NO_OPTIONS
     duration_ns = replication = shard_duration_ns = policy_name = None
-    while (kind := _option(cursor, _DATABASE_OPTIONS, given)) is not None:
+    while (kind := _option(cursor, (*_DATABASE_OPTIONS, *_METRIC_OPTIONS), given)) is not None:
         if kind == "DURATION":
             duration_ns = cursor.duration()
         elif kind == "REPLICATION":
@@ -109,9 +114,36 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
             shard_duration_ns = cursor.duration()
         elif kind == "NAME":
             policy_name = cursor.identifier()
+        elif kind in _METRIC_OPTIONS:
+            options = _metric_option(cursor, kind, options)
         else:
             own |= _own_option(cursor, kind)
-    return CreateDatabase(name, PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, **own))
+    policy = PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, **own)
+    return CreateDatabase(name, None if given.issubset(_METRIC_OPTIONS) else policy, options)
+
+
+def _alter_database(cursor: Cursor) -> AlterDatabase:
+    name, options = cursor.identifier(), NO_OPTIONS
+    given: set[str] = set()
+    while cursor.keyword() in _METRIC_OPTIONS and (kind := _option(cursor, _METRIC_OPTIONS, given)):
+        options = _metric_option(cursor, kind, options)
+    if not options:
+        raise cursor.expected(cursor.peek(), "REPLICA LABEL", "OTLP TRANSLATION")
+    return AlterDatabase(name, options)
+
+
+def _metric_option(cursor: Cursor, kind: str, options: DatabaseOptions) -> DatabaseOptions:
+    """Parse the rest of a clause that starts with one of ``_METRIC_OPTIONS``, and add it to ``options``."""
+    if not cursor.accept_word(word := "LABEL" if kind == "REPLICA" else "TRANSLATION"):
+        raise cursor.expected(cursor.peek(), word)
+    is_on = not cursor.accept_word("OFF")
+    if kind == "OTLP":
+        if is_on and not cursor.accept_word("PROMETHEUS"):
+            raise cursor.expected(cursor.peek(), "PROMETHEUS", "OFF")
+        return replace(options, translates_otlp=is_on)
+    if is_on and (cursor.kind != "IDENT" or not cursor.text):
+        raise cursor.expected(cursor.peek(), "OFF or a label name, unquoted or in double quotes")
+    return replace(options, replica_label=cursor.identifier() if is_on else "")
 
 
 def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
@@ -147,10 +179,12 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
 
 
 def parse_alter(cursor: Cursor) -> Statement:
-    """Parse ALTER RETENTION POLICY or ALTER MEASUREMENT.
+    """Parse ALTER RETENTION POLICY, ALTER MEASUREMENT or ALTER DATABASE.
 
-    If neither form matches, the syntax error omits MEASUREMENT from its list of expected keywords.
+    If no form matches, the syntax error lists only RETENTION as the expected keyword.
     """
+    if cursor.accept("DATABASE"):
+        return _alter_database(cursor)
     if cursor.accept("MEASUREMENT"):
         return _alter_measurement(cursor)
     cursor.expect("RETENTION", "POLICY")

@@ -117,6 +117,7 @@ _STATEMENTS: Final[_KeywordTable] = {
         "GRANTS": {"FOR": _with_name(show.ShowGrants)},
         "MEASUREMENT": _cardinality("MEASUREMENT"),
         "MEASUREMENTS": parser_show.parse_show_measurements,
+        "OPTIONS": _constant(show.ShowOptions()),
         "QUERIES": _constant(show.ShowQueries()),
         "REPAIRS": _constant(show.ShowRepairs()),
         "RETENTION": {"POLICIES": lambda cursor: show.ShowRetentionPolicies(parser_show.parse_database(cursor))},
@@ -163,7 +164,7 @@ _STATEMENTS: Final[_KeywordTable] = {
     "UNDROP": ddl.parse_undrop,
     "BACKFILL": {"CONTINUOUS": {"QUERY": ddl.parse_backfill}},
 }
-_NOT_LISTED: Final = frozenset({"BACKFILL", "DROPPED", "UNDROP"})
+_NOT_LISTED: Final = frozenset({"BACKFILL", "DROPPED", "OPTIONS", "UNDROP"})
 """The statement keywords added after DSDB 0.1.0.
 
 Syntax errors omit them from the list of expected keywords, because clients compare error messages.

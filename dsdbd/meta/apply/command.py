@@ -65,6 +65,7 @@ HANDLERS: dict[type, Handler] = {
     commands.PauseNode: nodes.pause_node,
     commands.CreateQueryNode: nodes.create_query_node,
     commands.CreateDatabase: databases.create_database,
+    commands.UpdateDatabase: databases.update_database,
     commands.DropDatabase: databases.drop_database,
     commands.CreateRetentionPolicy: databases.create_retention_policy,
     commands.UpdateRetentionPolicy: databases.update_retention_policy,

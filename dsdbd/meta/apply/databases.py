@@ -16,6 +16,7 @@ from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPoli
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import replica_hosts, resolve_policy
 from dsdbd.meta.state.shard_group_times import HOUR_NS, effective_shard_group_duration
+from dsdbd.model.database_options import DatabaseOptions
 
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
         PolicySpec,
         RaiseReplication,
         SetDefaultRetentionPolicy,
+        UpdateDatabase,
         UpdateRetentionPolicy,
     )
     from dsdbd.meta.state import MetaState
@@ -42,6 +44,36 @@ UNDROP then restores the duration from before the first change.
 
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:
     """Create a database with its first retention policy, or check that the existing database matches the command."""
+    created, _ = _create_database(state, command)
+    changed = _with_database_options(created, command.name, command.options)
+    if changed is not created and command.name in state.databases:
+        raise Refusal("database_conflict", "the database exists with other options; change them with ALTER DATABASE")
+    return changed, None
+
+
+def update_database(state: MetaState, command: UpdateDatabase, _context: Context) -> Applied:
+    """Change the options of a database."""
+    return _with_database_options(state, command.name, command.options), None
+
+
+def _with_database_options(state: MetaState, name: str, changes: DatabaseOptions) -> MetaState:
+    """Apply a command's database options. Return ``state`` itself if they change nothing."""
+    database, label = require_database(state, name), changes.replica_label
+    if label and (len(label.encode()) > MAX_NAME_BYTES or min(label) < " "):
+        raise Refusal(
+            "replica_label_invalid",
+            f"the replica label must have at most {MAX_NAME_BYTES} bytes and no control characters",
+        )
+    if label in ("__name__", "le", "quantile"):
+        raise Refusal(
+            "replica_label_invalid",
+            f"{label} cannot be the replica label; use the external label in which the Prometheus servers differ",
+        )
+    options = database.options.updated(changes)
+    return state if options == database.options else with_database(state, replace(database, options=options))
+
+
+def _create_database(state: MetaState, command: CreateDatabase) -> Applied:
     check_name(command.name)
     existing = state.databases.get(command.name)
     if command.policy is None:

@@ -135,7 +135,8 @@ def _merge_databases(old: Database, live: Database) -> tuple[Database, Database]
         for name, policy in live.policies.items()
         if name in old.policies and policy.shard_groups
     }
-    return replace(old, policies=policies, continuous_queries=queries), replace(live, policies=newer)
+    options = live.options.updated(old.options)
+    return replace(old, policies=policies, continuous_queries=queries, options=options), replace(live, policies=newer)
 
 
 def _restore_policy(

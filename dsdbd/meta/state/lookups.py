@@ -18,6 +18,7 @@ from dsdbd.limits import (
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS, DroppedKind
 from dsdbd.meta.state.layout import cached_per_layout
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -58,6 +59,12 @@ def database(state: MetaState, name: str) -> Database:
     if found is None:
         raise NotFound(f"database not found: {name}")
     return found
+
+
+def database_options(state: MetaState, name: str) -> DatabaseOptions:
+    """Return the options of a database. An unknown database has none."""
+    found = state.databases.get(name)
+    return NO_OPTIONS if found is None else found.options
 
 
 def policy(state: MetaState, database_name: str, policy_name: str | None = None) -> RetentionPolicy:

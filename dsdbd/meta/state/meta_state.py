@@ -15,6 +15,7 @@ import msgspec
 
 from dsdbd.meta.state.descriptions import Descriptions
 from dsdbd.meta.state.persistent_map import PersistentMap
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -33,6 +34,7 @@ Level 7 lets a shard group end before its newest point.
 Level 8 adds exemptions from downsampling, raw points beside summaries, and renames onto existing series.
 It also records expired time ranges, and the windows of continuous queries that need a backfill.
 Level 9 adds hosts with several processes.
+Level 10 adds database options and metric descriptions, and guarantees support for histograms in a single field.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -353,6 +355,7 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
     """The most recently completed schema changes, oldest first, which backups record for point-in-time restores."""
     descriptions: Descriptions = Descriptions()
     """The types, help texts and units of metrics. Needs feature level 10."""
+    options: DatabaseOptions = NO_OPTIONS
 
 
 class DroppedKind(enum.Enum):

@@ -56,16 +56,20 @@ class FoundSamples(msgspec.Struct):
         histograms: The values of the marker field ``HISTOGRAM``, with the labels of the bucket ``le="+Inf"``.
         native_histograms: The selected names that have no samples because they are stored as classic histograms.
         downsampled_ns: The longest downsampling interval among the samples, or 0.
+        discarded: The cost of the samples that the coordinator has read, but removed as duplicates.
     """
 
     runs: list[Runs] = msgspec.field(default_factory=list)
     histograms: list[Runs] = msgspec.field(default_factory=list)
     native_histograms: list[str] = msgspec.field(default_factory=list)
     downsampled_ns: int = 0
+    discarded: int = 0
 
     def cost(self) -> int:
         """Return the number of samples, plus an allowance for the labels."""
-        return sum([len(one.values) + SERIES_COST * len(one.labels) for one in self.runs + self.histograms])
+        return sum(
+            [len(one.values) + SERIES_COST * len(one.labels) for one in self.runs + self.histograms], self.discarded
+        )
 
     def has_sparse_buckets(self) -> bool:
         """Return True if the buckets of a histogram must be completed."""

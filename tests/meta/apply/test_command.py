@@ -280,8 +280,8 @@ def test_corrupt_snapshot_is_rejected(data):
 
 
 def test_unsupported_snapshot_format_reports_both_versions():
-    with pytest.raises(CorruptData, match="format 11, this version of dsdbd reads formats up to 10"):
-        decode_state(msgspec.msgpack.encode([11, []]))
+    with pytest.raises(CorruptData, match="format 12, this version of dsdbd reads formats up to 11"):
+        decode_state(msgspec.msgpack.encode([12, []]))
 
 
 def test_raised_feature_level_uses_newer_snapshot_format():

@@ -9,7 +9,7 @@ from dsdbd.influxql import ast, parse
 from tests.rules.privileges.roles import USERS, administer, ask, login
 
 ALLOWED = {
-    "nobody reader writer owner admin": ["SHOW DATABASES", "KILL QUERY 7"],
+    "nobody reader writer owner admin": ["SHOW DATABASES", "SHOW OPTIONS", "KILL QUERY 7"],
     "reader owner admin": [
         "SELECT v FROM m",
         "EXPLAIN SELECT v FROM m",
@@ -48,6 +48,7 @@ ALLOWED = {
         "EXPLAIN ALTER RETENTION POLICY p ON d DOWNSAMPLE TO 1h AFTER 30d",
         "ALTER RETENTION POLICY p ON d DURATION 1h",
         "CREATE DATABASE f",
+        "ALTER DATABASE f REPLICA LABEL r",
         "CREATE RETENTION POLICY p ON d DURATION 1h REPLICATION 1",
         "CREATE SUBSCRIPTION s ON d.p DESTINATIONS ALL 'udp://127.0.0.1:1'",
         "CREATE USER u WITH PASSWORD 'p'",

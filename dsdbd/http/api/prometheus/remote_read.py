@@ -25,6 +25,7 @@ from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_quer
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
 from dsdbd.promql.labels import BOUND_LABEL
+from dsdbd.promql.reading.replicas import deduplicated, with_context
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
 from dsdbd.query.tables.series_rows import iterate_series
@@ -66,12 +67,13 @@ class RemoteReadHandler:
         options.first_index = self._node.metadata.state.index  # The measurements are chosen from this metadata.
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         with self._response_budget.held() as hold:
-            results = []
+            results, label = [], options.replica_label(self._node.metadata.state, database)
             for query in read_queries(body):
-                found = await self._select(request, query, database, policy, hold, options)
+                read = with_context(query) if label else query
+                found = await self._select(request, read, database, policy, hold, options)
                 if needs_all_bounds(found, query):
-                    found = await self._select(request, query.without(BOUND_LABEL), database, policy, hold, options)
-                results.append(await self._services.reader.work(_encode, found, query))
+                    found = await self._select(request, read.without(BOUND_LABEL), database, policy, hold, options)
+                results.append(await self._services.reader.work(_encode, found, query, label))
             packed = await asyncio.to_thread(_encode_and_compress, results)
             headers = {"Content-Encoding": "snappy"}
             if warning := options.message():
@@ -124,7 +126,9 @@ def _check_size(size_bytes: int) -> None:
         )
 
 
-def _encode(found: FoundSamples, query: Selection) -> list[bytes]:
+def _encode(found: FoundSamples, query: Selection, replica_label: str) -> list[bytes]:
+    if replica_label:
+        found = deduplicated(found, query, replica_label, allows_conflicts=True)
     stored = sum(len(runs.values) for runs in found.runs)
 
     def charge(completed: int) -> None:
