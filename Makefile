@@ -104,6 +104,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.prometheus
 	$(BIN)/python -m benchmarks.prometheus --disk --samples 500
 	$(BIN)/python -m benchmarks.prometheus --disk --samples 500 --scrapes 100
+	$(BIN)/python -m benchmarks.remote_write
 	$(BIN)/python -m benchmarks.promql
 	$(BIN)/python -m benchmarks.inputs
 	$(BIN)/python -m benchmarks.page --idle-s 40

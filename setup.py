@@ -5,7 +5,12 @@ import os
 from setuptools import Extension, setup
 
 HEADERS = {
-    "dsdbd/inputs/prometheus/compiled": ["request_reader.hpp", "../../model/line_protocol/text.hpp"],
+    "dsdbd/inputs/prometheus/compiled": [
+        "histogram_reader.hpp",
+        "protobuf.hpp",
+        "request_reader.hpp",
+        "../../model/line_protocol/text.hpp",
+    ],
     "dsdbd/model/compiled_digest": [],
     "dsdbd/model/compiled_fields": [],
     "dsdbd/model/compiled_samples": [],

@@ -70,7 +70,7 @@ class Applications:
         self._query = QueryHandler(services, self.auth, catch_up)
         self.relay = self._query.relay
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
-        self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
+        self._remote_write = RemoteWriteHandler(self._write, node)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
         self.descriptions = self._write.descriptions
         self._promql = QueryApi(services, self.auth, catch_up, self.descriptions)

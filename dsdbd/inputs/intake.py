@@ -98,7 +98,9 @@ class Intake:
         if not parsed.rows:
             return []
         database, policy, level = destination
-        dropped = await self._writer.write(database=database, policy=policy, points=parsed.points, consistency=level)
+        dropped = await self._writer.write(
+            database=database, policy=policy, points=parsed.points, consistency=level, keep_whole=parsed.keep_whole
+        )
         self._writer.recent.senders.add(sender, parsed.rows)
         return dropped
 

@@ -20,7 +20,7 @@ import pyarrow as pa
 
 from dsdbd.model.compiled_fields import all_accepted
 from dsdbd.model.field_type import FieldType, has_changed_types
-from dsdbd.model.samples import SampledField, Samples
+from dsdbd.model.samples import SampledField, Samples, join_texts
 from dsdbd.model.words import NO_TEXTS, words_of
 
 cdef extern from *:
@@ -202,7 +202,7 @@ cdef _Column _column_of(column, Py_ssize_t rows, list texts, list arrays) except
 
 
 def concat_samples(parts):
-    """Concatenate one or more tables in the given order. Raises ValueError if a table has string values."""
+    """Concatenate one or more tables in the given order."""
     cdef Py_ssize_t at, start = 0, count = sum([len(part.words) for part in parts])
     cdef bint has_begins = any([part.begins is not None for part in parts])
     key_of, field_of = np.empty(count, _INT32), np.empty(count, _INT32)
@@ -217,8 +217,6 @@ def concat_samples(parts):
     cdef size_t field_count = sum([len(part.fields) for part in parts])
     cdef vector[int32_t] places, slots = vector[int32_t](2 << (<object>field_count).bit_length(), -1)
     for part in parts:
-        if len(part.texts):
-            raise ValueError("samples with string values cannot be concatenated")
         own_keys, own_fields, own_times, own_words = part.key_of, part.field_of, part.time_ns, part.words
         own_begins = None if part.begins is None else part.begins.view(np.uint8)
         count = own_words.shape[0]
@@ -237,7 +235,7 @@ def concat_samples(parts):
             all_begins[start + at] = own_begins is None or own_begins[at]
         keys.extend(part.keys)
         start += count
-    return Samples(keys, fields, key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+    return Samples(keys, fields, key_of, field_of, time_ns, words, join_texts(parts, words), begins if has_begins else None)
 
 
 cdef int32_t _place_of(field, list fields, vector[int32_t]& slots) except -1:

@@ -137,23 +137,19 @@ class Samples(Sequence[Points]):
 
     @staticmethod
     def concat(parts: Sequence[Samples]) -> Samples:
-        """Concatenate one or more tables in the given order. A field key must have the same type in all of them.
-
-        Raises ValueError if a table has string values.
-        """
+        """Concatenate one or more tables in the given order. A field key must have the same type in all of them."""
         keys: list[bytes] = []
         fields: dict[SampledField, int] = {}
         columns: list[tuple[Any, ...]] = []
         for part in parts:
-            if len(part.texts):
-                raise ValueError("samples with string values cannot be concatenated")
             places = np.array([fields.setdefault(field, len(fields)) for field in part.fields], np.int32)
             begins = np.ones(len(part.words), np.bool_) if part.begins is None else part.begins
             columns.append((part.key_of + np.int32(len(keys)), places[part.field_of], part.time_ns, part.words, begins))
             keys += part.keys
         key_of, field_of, time_ns, words, begins = map(np.concatenate, zip(*columns, strict=True))
         has_begins = any(part.begins is not None for part in parts)
-        return Samples(keys, list(fields), key_of, field_of, time_ns, words, NO_TEXTS, begins if has_begins else None)
+        texts = join_texts(parts, words)
+        return Samples(keys, list(fields), key_of, field_of, time_ns, words, texts, begins if has_begins else None)
 
     def select(self, samples: Int64s) -> Samples:
         """Return the samples at the given indices, in that order. The selection must not split a point."""
@@ -239,6 +235,20 @@ class Samples(Sequence[Points]):
         if self._tables is None:
             self._tables = _tables_of(self)
         return self._tables
+
+
+def join_texts(parts: Sequence[Samples], words: Int64s) -> Any:
+    """Concatenate the strings of several tables, and renumber them in ``words``, the tables' concatenated words."""
+    texts, start, count = [], 0, 0
+    for part in parts:
+        if len(part.texts):
+            if count:
+                shifts = np.array([count * (field.type is FieldType.STRING) for field in part.fields], np.int64)
+                words[start : start + len(part.words)] += shifts.take(part.field_of)
+            texts.append(part.texts)
+            count += len(part.texts)
+        start += len(part.words)
+    return pa.concat_arrays(texts) if texts else NO_TEXTS
 
 
 def _renumber_by_partition(places: Int32s, part_of: Int64s, parts: int) -> tuple[list[int], list[int], Int32s]:

@@ -194,11 +194,12 @@ def test_indices_must_cover_their_range(indices: list[int], count: int) -> None:
     assert uses_all_indices(np.array(indices, np.int32), count) == (set(indices) == set(range(count)))
 
 
-def test_string_values_are_not_concatenated() -> None:
+def test_string_values_are_concatenated() -> None:
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
     for concat in (Samples.concat, compiled.concat_samples):
-        with pytest.raises(ValueError, match="string values"):
-            concat([samples_of([(0, 0, {"f": 1.0})]), samples_of([(0, 0, {"s": "a"})])])
+        points = [(0, 0, {"s": "a"}), (0, 1, {"f": 1.0}), (0, 2, {"f": 2.0, "s": "b"}), (0, 3, {"s": "c"})]
+        joined = concat([samples_of([point]) for point in points])
+        assert encode_batch(Batch(1, tuple(joined))) == encode_batch(Batch(1, tuple(samples_of(points))))
 
 
 @pytest.mark.parametrize("padding", [0, 100, 1_000])

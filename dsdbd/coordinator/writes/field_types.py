@@ -68,6 +68,8 @@ class DroppedPoints(msgspec.Struct, frozen=True):
     limit: str = ""
     """The series limit or memory limit that caused the points to be dropped; empty for any other cause."""
     cause: DropCause = DropCause.OTHER
+    stored: tuple[int, int] | None = None
+    """In the last entry of a write with a ``KeepWhole`` function, the counts that this function has returned."""
 
 
 class FieldTypes:

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import RetentionPolicy
+    from dsdbd.model.line_protocol.parsed import KeepWhole
     from dsdbd.replication.handoff.service import HintedHandoff
 
 log = structlog.get_logger("write")
@@ -99,6 +100,7 @@ class _Write(msgspec.Struct, frozen=True):
     points: Sequence[Points]
     consistency: Consistency | None
     newest_version: int = 0
+    keep_whole: KeepWhole | None = None
 
 
 _NEW_KINDS = (_Kind.SINGLE, _Kind.COMBINED)
@@ -147,14 +149,20 @@ class PointsWriter:
         self.admission = SeriesAdmission(node, storage, detector)
 
     async def write(
-        self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
+        self,
+        *,
+        database: str,
+        policy: str,
+        points: Sequence[Points],
+        consistency: Consistency | None,
+        keep_whole: KeepWhole | None = None,
     ) -> list[DroppedPoints]:
         """Store points, and return any points that were dropped, with the reasons.
 
         If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Raises NotFound,
         RequestError, Unavailable (nothing was stored) or OutcomeUnknown.
         """
-        write = _Write(_Kind.SINGLE, database, policy, points, consistency)
+        write = _Write(_Kind.SINGLE, database, policy, points, consistency, 0, keep_whole)
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
             return await self._write(write)
@@ -258,6 +266,11 @@ class PointsWriter:
                 late = await self.late.admit(database, policy, points, is_restore=not is_new)
                 policy, points = late.policy, late.points
                 dropped += late.dropped
+            if dropped and write.keep_whole is not None:
+                rows = count_rows(points)
+                points, stored = await run_or_offload(count_rows(write.points), write.keep_whole, points)
+                count = dropped[-1].count + rows - count_rows(points)
+                dropped[-1] = msgspec.structs.replace(dropped[-1], count=count, stored=stored)
             if not points or (dropped and write.kind is _Kind.COMBINED):
                 return dropped
             version = await self.clock.next_reserved() if is_new else write.newest_version

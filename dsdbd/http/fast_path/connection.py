@@ -11,7 +11,8 @@ import structlog
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError
 from dsdbd.http.api.prometheus.query_api import ApiRequest, api_error
-from dsdbd.http.api.writes.handler import LINE_PROTOCOL, NO_ADDRESS
+from dsdbd.http.api.prometheus.remote_write import WRITTEN_LINES, written
+from dsdbd.http.api.writes.handler import NO_ADDRESS
 from dsdbd.http.fast_path.query_client import QueryClient
 from dsdbd.http.fast_path.request_head import (
     WRITE_START,
@@ -33,12 +34,16 @@ from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from dsdbd.http.api.influxql.handler import Query, QueryHandler
     from dsdbd.http.api.prometheus.query_api import QueryApi
+    from dsdbd.http.api.writes.coalescer import Result
     from dsdbd.http.api.writes.formats import BodyFormat
     from dsdbd.http.api.writes.handler import WriteHandler
     from dsdbd.http.server.aiohttp_connection import Application
     from dsdbd.http.server.request_stats import RequestStats
+    from dsdbd.model.line_protocol.parsed import Parsed
 
 log = structlog.get_logger("http")
 
@@ -46,7 +51,7 @@ log = structlog.get_logger("http")
 class FastPath(HttpServer):
     """Creates the client connections of one address, which serve simple writes and queries without aiohttp.
 
-    ``application`` serves all other requests. ``samples`` is the body format for Prometheus remote write.
+    ``application`` serves all other requests. ``samples`` has the body format of each version of remote write.
     """
 
     def __init__(
@@ -56,7 +61,7 @@ class FastPath(HttpServer):
         queries: QueryHandler,
         promql: QueryApi,
         stats: RequestStats,
-        samples: BodyFormat,
+        samples: Mapping[int, BodyFormat],
         *,
         log_enabled: bool,
         requires_tls: bool,
@@ -223,11 +228,36 @@ class FastPathConnection(HttpConnection):
         except DSDBError as error:
             self._respond(error)
             return
-        handler, target, has_samples = self._path.handler, head.line.target, head.headers.has_samples
-        if not (head.headers.packed or has_samples) and handler.coalescer.accepts(body):
+        handler, target = self._path.handler, head.line.target
+        if head.headers.remote_write:
+            body_format = self._path.samples[head.headers.remote_write]
+            if not handler.add_samples(body, target, self._sender, body_format, self._respond_to_samples):
+                self._storing = self._loop.create_task(self._store_samples(head, body, body_format))
+        elif not head.headers.packed and handler.coalescer.accepts(body):
             handler.coalescer.add(target, body, self._sender, self._respond)
-        elif not (has_samples and handler.add_samples(body, target, self._sender, self._path.samples, self._respond)):
+        else:
             self._storing = self._loop.create_task(self._store(head, body))
+
+    async def _store_samples(self, head: RequestHead, body: bytes, body_format: BodyFormat) -> None:
+        try:
+            stored = await self._path.handler.store_valid(body, head.line.target, self._sender, body_format)
+        except Exception as error:  # the client gets a response in every case
+            self._storing = None
+            self._respond(error)
+        else:
+            self._storing = None
+            self._respond_to_samples(*stored)
+
+    def _respond_to_samples(self, parsed: Parsed, result: Result) -> None:
+        if isinstance(result, Exception):
+            self._respond(result)
+            return
+        try:
+            self._path.samples[self._write.headers.remote_write].check(parsed, result)
+        except DSDBError as error:
+            self._respond(error, written(parsed, result))
+        else:
+            self._respond(None, written(parsed, result))
 
     async def _store(self, head: RequestHead, body: bytes) -> None:
         handler = self._path.handler
@@ -241,15 +271,14 @@ class FastPathConnection(HttpConnection):
                     else await asyncio.to_thread(decompress_gzip, body, limit_bytes)
                 )
                 self._body.hold.grow(len(body))
-            body_format = self._path.samples if head.headers.has_samples else LINE_PROTOCOL
-            await handler.store(body, head.line.target, self._sender, body_format)
+            await handler.store(body, head.line.target, self._sender)
         except Exception as raised:  # the client gets a response in every case
             error = raised
         self._storing = None
         self._respond(error)
 
-    def _respond(self, error: BaseException | None) -> None:
-        """Send the response to the current write, and start the next request."""
+    def _respond(self, error: BaseException | None, counts: tuple[int, int] = (0, 0)) -> None:
+        """Send the response to the current write, and start the next request. ``counts`` is for a remote write."""
         head = self._write
         if isinstance(error, DSDBError):
             error = self._path.handler.explain(error)
@@ -257,6 +286,8 @@ class FastPathConnection(HttpConnection):
             log.error("internal error in a request", method="POST", path=head.line.path_qs, exc_info=error)
         request_id = head.headers.request_id or new_request_id()
         common = common_headers(request_id)
+        if head.headers.remote_write:
+            common = WRITTEN_LINES % counts + common
         if error is None:
             self.link.write(f"HTTP/1.1 204 No Content\r\nContent-Type: application/json\r\n{common}".encode())
             status, size_bytes = 204, 0

@@ -46,6 +46,11 @@ _SEPARATORS = bytes.maketrans(b"+&", b" \0")
 _unescape = codecs.getdecoder("unicode_escape")
 _split_pair = operator.methodcaller("split", "=", 1)
 _FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
+_REMOTE_WRITE_TYPES = {
+    "application/x-protobuf": 1,
+    "application/x-protobuf;proto=prometheus.WriteRequest": 1,
+    "application/x-protobuf;proto=io.prometheus.write.v2.Request": 2,
+}
 _UNSUPPORTED = ("expect", "origin", "te", "sec-fetch-site")
 """The headers that make a request bypass the fast path and go to aiohttp."""
 
@@ -70,8 +75,8 @@ class RequestHeaders(msgspec.Struct, frozen=True):
     """The size of the body as transmitted, before any decompression."""
     packed: bool
     """Whether the body is gzipped."""
-    has_samples: bool
-    """Whether the body is a snappy-compressed Prometheus remote write 1.0 request."""
+    remote_write: int
+    """The protocol version if the body is a snappy-compressed Prometheus remote write request, and otherwise 0."""
     request_id: str
     """The request ID that the client sent, or an empty string."""
     referer: str
@@ -168,7 +173,7 @@ def parse_write(head: Head) -> RequestHead | None:
         return None
     if headers.response_type != JSON or not envelope.keeps_open:
         return None
-    return RequestHead(line, headers) if headers.has_samples == (line.path != "/write") else None
+    return RequestHead(line, headers) if bool(headers.remote_write) == (line.path != "/write") else None
 
 
 @functools.lru_cache(MAX_CACHED)
@@ -195,14 +200,14 @@ def _headers_of(envelope: Envelope) -> RequestHeaders | None:
         return None
     encoding, content_type = headers.get("content-encoding", "").lower(), headers.get("content-type", "")
     is_plain = encoding in ("", "identity")
-    has_samples = (encoding, content_type) == ("snappy", "application/x-protobuf")
-    if not (is_plain or has_samples or encoding == "gzip") or envelope.method not in ("GET", "POST"):
+    remote_write = _REMOTE_WRITE_TYPES.get(content_type.replace("; ", ";"), 0) if encoding == "snappy" else 0
+    if not (is_plain or remote_write or encoding == "gzip") or envelope.method not in ("GET", "POST"):
         return None
     request_id = headers.get("x-request-id") or headers.get("request-id")
     return RequestHeaders(
         size_bytes=envelope.body_bytes,
         packed=encoding == "gzip",
-        has_samples=has_samples,
+        remote_write=remote_write,
         request_id=header_text(request_id) if request_id else "",
         referer=headers.get("referer", "-"),
         agent=headers.get("user-agent", "-"),

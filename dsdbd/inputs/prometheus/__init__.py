@@ -4,8 +4,7 @@ As in InfluxDB 1.x, a metric becomes a measurement, its labels (including ``__na
 stored in the field ``value``. Stale markers, NaN, infinite values and labels that line protocol cannot express are
 stored as ``model.metric_storage`` specifies.
 
-``messages`` declares the wire format, and ``write_request`` parses it into ``samples``. If the ``compiled`` extension
-(``request_reader.hpp``) is built, it parses the plain series of version 1.0 in C++. Both parsers cache the series of
-recently seen label sets, because the same series are sent repeatedly. ``native_histogram`` converts a native histogram
-to classic histogram series.
+``write_request`` parses a request into ``samples`` and ``descriptions``. If the ``compiled`` extension is built, it
+parses the valid series in C++. Both parsers cache the series of recently seen label sets, because the same series are
+sent repeatedly. A native histogram is stored in three series, which ``stale_markers`` ends together.
 """

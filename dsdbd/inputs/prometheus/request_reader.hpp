@@ -7,92 +7,29 @@
 #include <cstdint>
 #include <cstring>
 #include <deque>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "../../model/line_protocol/text.hpp"
+#include "histogram_reader.hpp"
+#include "protobuf.hpp"
 
 namespace remote_write {
-
-using std::string_view;
-
-enum Kind { VARINT = 0, FIXED64 = 1, BYTES = 2, FIXED32 = 5 };
-
-struct Field {
-    uint32_t number;
-    uint32_t kind;
-    uint64_t word;
-    string_view bytes;
-    const char* begin;
-};
-
-// Iterates over the fields of a protobuf message.
-class Message {
-public:
-    explicit Message(string_view text) : at_(text.data()), end_(text.data() + text.size()) {}
-
-    // Reads the next field. Returns false at the end, or if the message is invalid or uses the obsolete group type.
-    [[gnu::always_inline]] bool next(Field& field) {
-        field.begin = at_;
-        if (at_ == end_) return false;
-        uint64_t head;
-        if (!read_varint(head) || head >> 32 || head < 8) return fail();
-        field.number = uint32_t(head >> 3);
-        field.kind = uint32_t(head & 7);
-        if (field.kind == VARINT) return read_varint(field.word) || fail();
-        if (field.kind == BYTES) {
-            if (!read_varint(field.word)) return fail();
-        } else if (field.kind == FIXED64 || field.kind == FIXED32) {
-            field.word = field.kind == FIXED64 ? 8 : 4;
-        } else {
-            return fail();
-        }
-        if (field.word > size_t(end_ - at_)) return fail();
-        field.bytes = string_view(at_, field.word);
-        at_ += field.word;
-        return true;
-    }
-
-    bool is_broken() const { return is_broken_; }
-    const char* at() const { return at_; }
-
-private:
-    const char *at_, *end_;
-    bool is_broken_ = false;
-
-    bool fail() {
-        is_broken_ = true;
-        return false;
-    }
-
-    [[gnu::always_inline]] bool read_varint(uint64_t& word) {
-        if (at_ < end_ && !(*at_ & 0x80)) {
-            word = uint64_t(*at_++);
-            return true;
-        }
-        word = 0;
-        for (int shift = 0; shift < 70 && at_ < end_; shift += 7) {
-            const uint64_t byte = static_cast<unsigned char>(*at_++);
-            word |= (byte & 0x7F) << shift;
-            if (byte < 0x80) return true;
-        }
-        return false;
-    }
-};
 
 struct Sample {
     int64_t time_ms = 0;
     double value = 0;
 };
 
-// A series in a request. ``samples`` is its number of entries in ``Request::samples``, which is ordered by series.
-// ``is_plain`` is true if the series contains only labels and samples with valid timestamps. ``known`` is the
-// index of its labels in a ``LabelTable``, or -1. ``hash`` is valid only in the latter case.
+// A series in a request. ``samples`` and ``histograms`` are its numbers of entries in the vectors of ``Request``, which
+// are ordered by series. ``is_plain`` is false if the Python parser must read it. ``known`` is the index of its labels
+// in a ``LabelTable``, or -1. ``labels`` (as encoded in version 1.0) and ``hash`` are valid only in the latter case.
 struct Series {
     string_view labels = "";
     uint64_t hash = 0;
-    size_t samples = 0;
+    uint32_t samples = 0, histograms = 0;
     int32_t known = -1;
     bool is_plain = true;
 };
@@ -198,50 +135,203 @@ private:
     }
 };
 
+struct Limits {
+    int64_t time_ms;
+    // The buckets on each side of a histogram. If it is 0, all histograms are left to the Python parser.
+    size_t buckets;
+    // The size of the symbols that all series of a request refer to.
+    size_t expanded_bytes;
+};
+
 class Request {
 public:
     std::vector<Series> series;
     std::vector<Sample> samples;
+    std::vector<Histogram> histograms;
+    HistogramReader packed;
+    // The arguments of ``description_of``: one byte for ``is_of_floats``, followed by the message.
+    std::vector<string_view> descriptions;
 
     // Parses a body. Returns false if it is invalid or requires the Python parser.
     //
     // Senders repeat the order of their series. If ``table`` is not null, each series is therefore first compared with
     // the table's entry after that of the previous series. A match needs neither parsing of its labels nor a hash.
-    bool read(string_view body, int64_t most_ms, const LabelTable* table) {
-        int32_t previous = -1;
-        size_t misses = 0;
-        const size_t expected = std::min(body.size() / 100, size_t(4096));
+    bool read(string_view body, int version, Limits limits, const LabelTable* table) {
+        if (body.size() > MOST_BODY_BYTES) return false;
+        limits_ = limits;
+        table_ = table;
+        const size_t expected = std::min(body.size() / (version == 1 ? 100 : 30), size_t(4096));
         series.reserve(expected);
         samples.reserve(expected);
+        return version == 1 ? read_1(body) : read_2(body);
+    }
+
+private:
+    // The offsets of strings and the indexes of values must fit into 32 bits.
+    static constexpr size_t MOST_BODY_BYTES = 512 << 20;
+    static constexpr size_t CHUNK_BYTES = 64 << 10, MOST_SERIES_BYTES = 16 << 10, FRAMING_BYTES = 32;
+
+    struct Symbol {
+        string_view text;
+        // The metadata of the latest series that has this symbol as its name.
+        string_view metadata;
+        bool is_of_floats;
+    };
+    Limits limits_;
+    const LabelTable* table_;
+    int32_t previous_ = -1;
+    size_t misses_ = 0, kept_samples_ = 0, kept_histograms_ = 0, expanded_bytes_ = 0;
+    std::vector<Symbol> symbols_;
+    std::vector<std::unique_ptr<char[]>> chunks_;
+    char *free_ = nullptr, *free_end_ = nullptr;
+
+    // Returns a buffer that never moves. The next call reuses it, unless the caller advances ``free_``.
+    char* room(size_t size) {
+        if (size_t(free_end_ - free_) < size) {
+            size = std::max(size, CHUNK_BYTES);
+            chunks_.push_back(std::unique_ptr<char[]>(new char[size]));
+            free_ = chunks_.back().get();
+            free_end_ = free_ + size;
+        }
+        return free_;
+    }
+
+    // Returns the size of the expected label set if ``text`` starts with it, and otherwise 0.
+    size_t expected_size(string_view text) const {
+        return previous_ < 0 ? 0 : table_->prefix_of(text, previous_ + 1).size();
+    }
+
+    [[gnu::always_inline]] void add(Series& found, size_t matched) {
+        if (!found.is_plain) {
+            samples.resize(kept_samples_);
+            histograms.resize(kept_histograms_);
+        }
+        found.samples = uint32_t(samples.size() - kept_samples_);
+        found.histograms = uint32_t(histograms.size() - kept_histograms_);
+        kept_samples_ = samples.size();
+        kept_histograms_ = histograms.size();
+        if (matched && found.is_plain && found.labels.size() == matched) {
+            found.known = previous_ + 1;
+            misses_ = 0;
+        } else {
+            found.hash = hash_labels(found.labels);
+            // A single lookup is slower than ``find_all``, so it becomes rarer while the order does not match.
+            const bool is_due = (misses_ & (misses_ - 1)) == 0;
+            if (table_ && found.is_plain && is_due) found.known = table_->find(found.labels, found.hash);
+            misses_++;
+        }
+        previous_ = found.known;
+        series.push_back(found);
+    }
+
+    bool read_1(string_view body) {
         Message message(body);
         Field field;
         while (message.next(field)) {
-            if (field.number != 1) continue;
-            if (field.kind != BYTES) return false;
-            const size_t before = samples.size();
-            Series found;
-            const size_t matched = previous < 0 ? 0 : table->prefix_of(field.bytes, previous + 1).size();
-            found.labels = field.bytes.substr(0, matched ? matched : short_labels_size(field.bytes));
-            found.is_plain = read_series(field.bytes, most_ms, found.labels);
-            if (!found.is_plain) samples.resize(before);
-            found.samples = samples.size() - before;
-            if (matched && found.is_plain && found.labels.size() == matched) {
-                found.known = previous + 1;
-                misses = 0;
-            } else {
-                found.hash = hash_labels(found.labels);
-                // A single lookup is slower than ``find_all``, so it becomes rarer while the order does not match.
-                const bool is_due = (misses & (misses - 1)) == 0;
-                if (table && found.is_plain && is_due) found.known = table->find(found.labels, found.hash);
-                misses++;
+            if (field.kind != BYTES) continue;
+            if (field.number == 1) {
+                Series found;
+                const size_t matched = expected_size(field.bytes);
+                found.labels = field.bytes.substr(0, matched ? matched : short_labels_size(field.bytes));
+                found.is_plain = read_series(field.bytes, found.labels);
+                add(found, matched);
+            } else if (field.number == 3) {
+                char* begin = room(1 + field.bytes.size());
+                *begin = false;
+                free_ = put_raw(begin + 1, field.bytes);
+                descriptions.emplace_back(begin, free_ - begin);
             }
-            previous = found.known;
-            series.push_back(found);
         }
         return !message.is_broken();
     }
 
-private:
+    bool read_2(string_view body) {
+        Message first(body), second(body);
+        Field field;
+        symbols_.reserve(series.capacity());
+        while (first.next(field))
+            if (field.number == 4 && field.kind == BYTES) symbols_.push_back(Symbol{field.bytes, {}, false});
+        if (first.is_broken()) return false;
+        while (second.next(field)) {
+            if (field.number != 5 || field.kind != BYTES) continue;
+            Series found;
+            string_view references, metadata;
+            Symbol* name = nullptr;
+            found.is_plain = read_series_2(field.bytes, references, metadata) && expand(references, found.labels, name);
+            add(found, expected_size(found.labels));
+            if (found.known < 0) free_ += found.labels.size();
+            if (found.is_plain && name && !metadata.empty()) describe(*name, metadata, !found.histograms);
+            if (expanded_bytes_ > limits_.expanded_bytes) return false;
+        }
+        return true;
+    }
+
+    bool read_series_2(string_view text, string_view& references, string_view& metadata) {
+        Message message(text);
+        Field field;
+        while (message.next(field)) {
+            if (field.number > 5) continue;
+            if (field.kind != BYTES) return false;
+            if (field.number == 1) {
+                if (!references.empty()) return false;
+                references = field.bytes;
+            } else if (field.number == 2) {
+                if (!read_sample(field.bytes)) return false;
+            } else if (field.number == 3) {
+                if (!read_histogram(field.bytes)) return false;
+            } else if (field.number == 5) {
+                metadata = field.bytes;
+            }
+        }
+        return !message.is_broken();
+    }
+
+    // Encodes the labels of a version 2.0 series as in version 1.0, so that both versions share the label cache.
+    bool expand(string_view references, string_view& labels, Symbol*& metric) {
+        char *const begin = room(MOST_SERIES_BYTES + FRAMING_BYTES), *end = begin;
+        const size_t count = symbols_.size();
+        Symbol* const symbols = symbols_.data();
+        Message numbers(references);
+        uint64_t first, second;
+        while (!numbers.is_finished()) {
+            if (!numbers.read_varint(first) || !numbers.read_varint(second)) return false;
+            if (first >= count || second >= count) return false;
+            const string_view name = symbols[first].text, value = symbols[second].text;
+            const size_t size = name.size() + value.size();
+            if (size_t(end - begin) + size > MOST_SERIES_BYTES) return false;
+            if (!metric && name == "__name__") metric = &symbols[second];
+            *end++ = 1 << 3 | BYTES;
+            end = put_varint(end, 2 + varint_size(name.size()) + varint_size(value.size()) + size);
+            end = put_bytes(put_bytes(end, 1, name), 2, value);
+        }
+        labels = string_view(begin, end - begin);
+        expanded_bytes_ += labels.size();
+        return true;
+    }
+
+    void describe(Symbol& name, string_view metadata, bool is_of_floats) {
+        if (name.metadata == metadata && name.is_of_floats == is_of_floats) return;
+        name.metadata = metadata;
+        name.is_of_floats = is_of_floats;
+        uint32_t fields[5] = {};
+        if (!read_integers(metadata, fields) || std::max(fields[3], fields[4]) >= symbols_.size()) return;
+        const string_view help = fields[3] ? symbols_[fields[3]].text : "";
+        const string_view unit = fields[4] ? symbols_[fields[4]].text : "";
+        char* begin = room(name.text.size() + help.size() + unit.size() + FRAMING_BYTES);
+        *begin = is_of_floats;
+        free_ = put_varint(put_varint(begin + 1, 1 << 3), fields[1]);
+        free_ = put_bytes(put_bytes(put_bytes(free_, 2, name.text), 4, help), 5, unit);
+        descriptions.emplace_back(begin, free_ - begin);
+        expanded_bytes_ += free_ - begin;
+    }
+
+    bool is_valid_time(int64_t time_ms) const { return -limits_.time_ms <= time_ms && time_ms <= limits_.time_ms; }
+
+    [[gnu::noinline]] bool read_histogram(string_view text) {
+        Histogram& found = histograms.emplace_back();
+        return limits_.buckets && packed.read(text, limits_.buckets, found) && is_valid_time(found.time_ms);
+    }
+
     // Returns the size of the labels at the start of a series that are shorter than 128 bytes, as nearly all are.
     static size_t short_labels_size(string_view text) {
         size_t size = 0;
@@ -254,7 +344,7 @@ private:
     }
 
     // Reads the part of a series that follows ``labels``, which is extended if there are more labels.
-    bool read_series(string_view text, int64_t most_ms, string_view& labels) {
+    bool read_series(string_view text, string_view& labels) {
         Message message(text.substr(labels.size()));
         Field field;
         while (message.next(field)) {
@@ -265,15 +355,15 @@ private:
                 const char* begin = labels.empty() ? field.begin : labels.data();
                 labels = string_view(begin, message.at() - begin);
             } else if (field.number == 2) {
-                if (field.kind != BYTES || !read_sample(field.bytes, most_ms)) return false;
+                if (field.kind != BYTES || !read_sample(field.bytes)) return false;
             } else if (field.number == 4) {
-                return false;  // a histogram
+                if (field.kind != BYTES || !read_histogram(field.bytes)) return false;
             }
         }
         return !message.is_broken();
     }
 
-    [[gnu::always_inline]] bool read_sample(string_view text, int64_t most_ms) {
+    [[gnu::always_inline]] bool read_sample(string_view text) {
         Message message(text);
         Field field;
         Sample sample;
@@ -287,7 +377,7 @@ private:
             }
         }
         samples.push_back(sample);
-        return !message.is_broken() && -most_ms <= sample.time_ms && sample.time_ms <= most_ms;
+        return !message.is_broken() && is_valid_time(sample.time_ms);
     }
 };
 

@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+import math
+from itertools import compress
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
+import pyarrow as pa
 
-from dsdbd.model.columns import used_series
-from dsdbd.model.line_protocol.parsed import Parsed, Refused
-from dsdbd.model.metric_storage import HISTOGRAM, STALE, VALUE, is_stale, nonfinite_code, nonfinite_field
+from dsdbd.model.field_type import FieldType, field_of
+from dsdbd.model.line_protocol.parsed import Parsed
+from dsdbd.model.metric_storage import STALE, VALUE, is_stale, nonfinite_code, nonfinite_field
 from dsdbd.model.samples import SampledField, Samples, Target
-from dsdbd.model.timestamps import MAX_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     import numpy.typing as npt
 
-    from dsdbd.model.columns import Bools, Int32s, Int64s
+    from dsdbd.model.columns import Int32s, Points
+    from dsdbd.model.line_protocol.parsed import KeepWhole, Refused
+    from dsdbd.model.metric_description import MetricDescription
 
-_MS = 1_000_000
-_MAX_MS = MAX_TIME_NS // _MS
+    Roles = npt.NDArray[np.uint8]
+
+NEXT_FIELD, NEXT_POINT, FLOAT_START, HISTOGRAM_START = range(4)
+"""The roles of stored values. A value starts a sent float sample or histogram, or continues the one before it."""
 _NONFINITE_VALUE = nonfinite_field(VALUE)
 
 
@@ -30,120 +36,138 @@ def marker_of(value: float) -> tuple[str, float]:
 
 
 class RemoteWrite(Parsed, frozen=True):
-    """The points of a remote write, and the number of accepted samples (including stale markers) and histograms."""
+    """The points of a remote write, which are ``Samples``.
+
+    Attributes:
+        samples: The number of valid float samples, including stale markers.
+        histograms: The number of valid histograms.
+        invalid: The number of float samples and histograms that are not among the points.
+        roles: The role of each value, or None if all have the role ``FLOAT_START``.
+        has_markers: False if no float sample is a stale marker.
+        is_provisional: Whether newer metadata could change the series that the stale markers end.
+    """
 
     samples: int = 0
     histograms: int = 0
+    invalid: int = 0
+    roles: Any = None
+    has_markers: bool = False
+    is_provisional: bool = False
 
+    @property
+    def keep_whole(self) -> KeepWhole | None:
+        """The function that stores either all or none of a histogram's points, if the request needs it."""
+        return None if self.roles is None else self._whole_samples
 
-class PlainSamples(NamedTuple):
-    """The n valid samples that the compiled parser extracted from a Prometheus remote write, in request order.
+    def _whole_samples(self, admitted: Sequence[Points]) -> tuple[Sequence[Points], tuple[int, int]]:
+        """Remove the rest of each histogram that has lost a point.
 
-    The first attributes are the same as in ``Samples``. ``number_of`` (int32[n]) is the index of each sample's series
-    in the request, and ``values`` is float64[n], with NaN and infinite values converted by ``marker_of``. ``others``
-    lists the indexes of the series that the Python parser in ``write_request`` has to parse.
-    """
-
-    keys: list[bytes]
-    fields: list[SampledField]
-    key_of: Int32s
-    field_of: Int32s
-    number_of: Int32s
-    time_ns: Int64s
-    values: npt.NDArray[np.float64]
-    others: list[int]
-
-    def write(self) -> RemoteWrite:
-        """Return the samples as the complete result of parsing the remote write request.
-
-        Valid only if the compiled parser has left no series for the Python parser (``others`` is empty).
+        Returns the points to store, and the numbers of float samples and histograms in them. A float stale marker
+        counts if it reaches any series, because only some of the series that it could end may exist.
         """
-        words = self.values.view(np.int64)
-        points = Samples(self.keys, self.fields, self.key_of, self.field_of, self.time_ns, words)
-        return RemoteWrite(points, (), (), len(words), 0, 0, len(words))
+        if not admitted:
+            return admitted, (0, 0)
+        assert type(self.points) is Samples
+        left = admitted if type(admitted) is Samples else Samples.of_tables(admitted)
+        sent_values, left_values = _identities(self.points), _identities(left)
+        is_left = np.fromiter(map(set(left_values).__contains__, sent_values), np.bool_)
+        starts = np.flatnonzero(self.roles >= FLOAT_START)
+        is_histogram = self.roles[starts] == HISTOGRAM_START
+        histograms = is_histogram & np.logical_and.reduceat(is_left, starts)
+        floats = ~is_histogram & np.logical_or.reduceat(is_left, starts)
+        is_wanted = np.repeat(histograms | floats, np.diff(starts, append=len(is_left)))
+        if (is_left & ~is_wanted).any():
+            wanted = set(compress(sent_values, is_wanted.tolist()))
+            admitted = left.without(~np.fromiter(map(wanted.__contains__, left_values), np.bool_))
+        return admitted, (int(floats.sum()), int(histograms.sum()))
 
-    def targets(self) -> tuple[list[Target], Int32s]:
-        """Return the distinct combinations of series and field, and the index of each sample's combination."""
-        width = len(self.fields)
-        pairs, index = np.unique(self.key_of.astype(np.int64) * width + self.field_of, return_inverse=True)
-        found = [(self.keys[pair // width], self.fields[pair % width]) for pair in pairs.tolist()]
-        return [Target(field.measurement, key, field.key) for key, field in found], index.astype(np.int32)
+
+def _identities(points: Samples) -> list[tuple[bytes, str, int]]:
+    """Return the series, field and timestamp of each value."""
+    names = [field_of(field.key) for field in points.fields]
+    keys = map(points.keys.__getitem__, points.key_of.tolist())
+    return list(zip(keys, map(names.__getitem__, points.field_of.tolist()), points.time_ns.tolist(), strict=True))
 
 
-class RemoteSamples:
-    """Collects remote write samples one at a time and converts them to points."""
+class Values(NamedTuple):
+    """The stored values of some series of a request. ``order`` is their sort key; the rest is as in ``RemoteWrite``."""
 
-    def __init__(self) -> None:
-        self.refused = Refused()
-        self._targets: list[Target] = []
-        self._numbers: list[int] = []
-        self._times_ms: list[int] = []
-        self._values: list[float] = []
-        self._histograms = 0
-        self._histogram_values = 0
-        self._histogram_markers: list[int] = []
-        """The indexes of the ``HISTOGRAM`` values. Each belongs to the same point as the value before it."""
+    points: Samples
+    order: Int32s
+    roles: Roles | None
+    has_markers: bool
 
-    def add(self, number: int, target: Target, time_ms: int, value: float) -> bool:
-        """Add a sample of the series at index ``number`` in the request.
+    def all_roles(self) -> Roles:
+        """Return the role of each value."""
+        return np.full(len(self.order), FLOAT_START, np.uint8) if self.roles is None else self.roles
 
-        If its time is out of range, reject it and return False.
-        """
-        if not -_MAX_MS <= time_ms <= _MAX_MS:
-            self.refused.add(number + 1, target.series, f"time outside range: {time_ms} ms")
-            return False
-        self._targets.append(target)
-        self._numbers.append(number)
-        self._times_ms.append(time_ms)
-        self._values.append(value)
-        return True
+    def merged(self, other: Values) -> Values:
+        """Return these and other values in request order, which decides between samples with equal timestamps."""
+        if not (self.points and other.points):
+            return self if self.points else other
+        order = np.concatenate([self.order, other.order])
+        at = np.argsort(order, kind="stable")
+        are_floats = self.roles is None and other.roles is None
+        roles = None if are_floats else np.concatenate([self.all_roles(), other.all_roles()])[at]
+        points = Samples.concat([self.points, other.points]).select(at)
+        return Values(points, order[at], roles, self.has_markers or other.has_markers)
 
-    def add_histogram(
-        self, number: int, time_ms: int, samples: Sequence[tuple[Target, float]], marker: float | None
-    ) -> None:
-        """Add the classic samples of a native histogram, and its ``HISTOGRAM`` marker to the last of them."""
-        before = len(self._values)
-        if not all(self.add(number, target, time_ms, value) for target, value in samples):
-            return
-        if marker is not None:
-            self._histogram_markers.append(len(self._values))
-            self.add(number, samples[-1][0]._replace(field=HISTOGRAM), time_ms, marker)
-        self._histograms += 1
-        self._histogram_values += len(self._values) - before
-
-    def write(self, plain: PlainSamples | None) -> RemoteWrite:
-        """Return the collected points, merged in request order with ``plain``, the samples from the compiled parser."""
-        targets = list(self._targets)
-        times, values = np.array(self._times_ms, np.int64) * _MS, np.array(self._values, np.float64)
-        for at in np.flatnonzero(~np.isfinite(values)).tolist():
-            field, values[at] = marker_of(self._values[at])
-            targets[at] = targets[at]._replace(field=field)
-        index = np.arange(len(values), dtype=np.int32)
-        begins = np.ones(len(values), np.bool_)
-        begins[self._histogram_markers] = False
-        if plain is not None:
-            plain_targets, plain_index = plain.targets()
-            order = np.argsort(np.concatenate([plain.number_of, np.array(self._numbers, np.int32)]), kind="stable")
-            index = np.concatenate([plain_index, index + np.int32(len(plain_targets))])[order]
-            times = np.concatenate([plain.time_ns, times])[order]
-            values = np.concatenate([plain.values, values])[order]
-            begins = np.concatenate([np.ones(len(plain_index), np.bool_), begins])[order]
-            targets = [*plain_targets, *targets]
-        points = Samples.of(targets, index, times, values)
+    def write(
+        self, descriptions: Collection[MetricDescription], refused: Refused | None = None, invalid: int = 0
+    ) -> RemoteWrite:
+        """Return the result of parsing a request whose valid series have these values."""
+        samples, histograms = len(self.order), 0
+        if self.roles is not None:
+            samples, histograms = map(self.roles.tobytes().count, (FLOAT_START, HISTOGRAM_START))
         return RemoteWrite(
-            points=_grouped(points, begins) if self._histogram_markers else points,
-            errors=tuple(self.refused.first),
+            points=self.points,
+            errors=() if refused is None else tuple(refused.first),
             conflicts=(),
-            rows=len(values) - len(self._histogram_markers),
-            error_count=self.refused.count,
+            rows=self.points.rows,
+            error_count=0 if refused is None else refused.count,
             conflict_count=0,
-            samples=len(values) - self._histogram_values,
-            histograms=self._histograms,
+            samples=samples,
+            histograms=histograms,
+            invalid=invalid,
+            roles=self.roles,
+            has_markers=self.has_markers,
+            descriptions=descriptions,
         )
 
 
-def _grouped(samples: Samples, begins: Bools) -> Samples:
-    """Group samples into points that start where ``begins`` is True. The samples of a point share one key entry."""
-    keys, key_of = used_series(samples.keys, samples.key_of[begins])
-    key_of = key_of[np.cumsum(begins) - 1]
-    return Samples(keys, samples.fields, key_of, samples.field_of, samples.time_ns, samples.words, begins=begins)
+class ValueList:
+    """Collects ``Values`` one at a time."""
+
+    def __init__(self) -> None:
+        self._keys: dict[bytes, int] = {}
+        self._fields: dict[tuple[str, str, bool], int] = {}
+        self._rows: list[tuple[int, int, int, int, int]] = []
+        self._numbers: list[float] = []
+        self._texts: dict[int, str] = {}
+
+    def add(self, order: int, role: int, target: Target, time_ns: int, value: float | str) -> None:
+        """Add a value. NaN and infinite values go to marker fields."""
+        measurement, key, field = target
+        is_text = isinstance(value, str)
+        if isinstance(value, str):
+            self._texts[len(self._rows)], value = value, 0.0
+        elif not math.isfinite(value):
+            field, value = marker_of(value)
+        place = self._fields.setdefault((measurement, field, is_text), len(self._fields))
+        self._rows.append((self._keys.setdefault(key, len(self._keys)), place, order, role, time_ns))
+        self._numbers.append(value)
+
+    def values(self) -> Values:
+        """Return the values that have been added."""
+        columns = np.array(self._rows, np.int64).reshape(-1, 5).T
+        key_of, places, order = (column.astype(np.int32) for column in columns[:3])
+        roles, words = columns[3].astype(np.uint8), np.array(self._numbers, np.float64).view(np.int64)
+        words[list(self._texts)] = np.arange(len(self._texts))
+        fields = [
+            SampledField(name, key, FieldType.STRING if is_text else FieldType.FLOAT)
+            for name, key, is_text in self._fields
+        ]
+        texts, begins = pa.array(self._texts.values(), pa.string()), None if roles.all() else roles != NEXT_FIELD
+        points = Samples(list(self._keys), fields, key_of, places, columns[4].copy(), words, texts, begins)
+        has_markers = any(field.key == STALE for field in fields)
+        return Values(points, order, None if (roles == FLOAT_START).all() else roles, has_markers)

@@ -86,10 +86,16 @@ def encode_samples(samples: Samples) -> bytes:
 
 
 def estimate_encoded_bytes(samples: Samples) -> int:
-    """Return the approximate size of an uncompressed batch that holds ``samples``, excluding string values."""
+    """Return the approximate size of an uncompressed batch that holds ``samples``."""
     measured = samples.keys[::_KEY_STRIDE]
     key_bytes = _KEY_BYTES + sum(map(len, measured)) // max(1, len(measured))
-    return key_bytes * len(samples.keys) + _FIELD_BYTES * len(samples.fields) + _SAMPLE_BYTES * len(samples.words)
+    text_bytes: int = samples.texts.get_total_buffer_size() if len(samples.texts) else 0
+    return (
+        text_bytes
+        + key_bytes * len(samples.keys)
+        + _FIELD_BYTES * len(samples.fields)
+        + _SAMPLE_BYTES * len(samples.words)
+    )
 
 
 def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:

@@ -47,13 +47,22 @@ _MESSAGES: dict[str, dict[str, tuple[int, str]]] = {
         "samples": (2, "repeated Sample"),
         "histograms": (4, "repeated Histogram"),
     },
-    "WriteRequest": {"timeseries": (1, "repeated bytes")},
+    "MetricMetadata": {
+        "type": (1, "int32"),
+        "metric_family_name": (2, "bytes"),
+        "help": (4, "bytes"),
+        "unit": (5, "bytes"),
+    },
+    "WriteRequest": {"timeseries": (1, "repeated bytes"), "metadata": (3, "repeated bytes")},
+    "Metadata2": {"type": (1, "int32"), "help_ref": (3, "uint32"), "unit_ref": (4, "uint32")},
     "TimeSeries2": {
         "labels_refs": (1, "repeated uint32"),
         "samples": (2, "repeated Sample"),
         "histograms": (3, "repeated Histogram"),
+        "metadata": (5, "bytes"),
     },
     "Request2": {"symbols": (4, "repeated bytes"), "timeseries": (5, "repeated TimeSeries2")},
+    "EncodedRequest2": {"symbols": (4, "repeated bytes"), "timeseries": (5, "repeated bytes")},
     "LabelMatcher": {"type": (1, "int32"), "name": (2, "bytes"), "value": (3, "bytes")},
     "Query": {
         "start_timestamp_ms": (1, "int64"),

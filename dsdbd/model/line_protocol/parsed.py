@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
@@ -14,6 +14,11 @@ from dsdbd.text.typed_text import visible_in_json
 
 _MAX_REPORTED_CHARS = 200
 """The number of characters of an oversized line to include in an error message."""
+KeepWhole = Callable[[Sequence[Points]], tuple[Sequence[Points], tuple[int, int]]]
+"""Receives the points that remain after some were dropped, and removes those that are incomplete without them.
+
+Also returns the numbers of float samples and histograms that the result represents.
+"""
 
 
 class LineError(msgspec.Struct, frozen=True):
@@ -75,6 +80,11 @@ class Parsed(_Described, frozen=True):
     rows: int
     error_count: int
     conflict_count: int
+
+    @property
+    def keep_whole(self) -> KeepWhole | None:
+        """The function to apply if points are dropped, or None if all points are independent of each other."""
+        return None
 
 
 def reserved_name(kind: str, measurement: str) -> str:

@@ -57,8 +57,9 @@ def test_prometheus_remote_write_request() -> None:
     lines = [HOST, LENGTH, "Content-Encoding: snappy", kind]
     found = parse_head(head(line, *lines))
     assert found is not None
-    assert (found.line.target, found.headers.has_samples) == (Target("d", "", "ns", None), True)
-    assert parse_head(head(line, *lines[:-1], f"{kind};proto=io.prometheus.write.v2.Request")) is None
+    assert (found.line.target, found.headers.remote_write) == (Target("d", "", "ns", None), 1)
+    assert parse_head(head(line, *lines[:-1], f"{kind};proto=io.prometheus.write.v2.Request")).headers.remote_write == 2
+    assert parse_head(head(line, *lines[:-1], f"{kind};proto=other")) is None
     assert parse_head(head(line, *lines[:2], kind)) is None
     assert parse_head(head("POST /write?db=d HTTP/1.1", *lines)) is None
 

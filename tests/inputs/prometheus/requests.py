@@ -52,7 +52,7 @@ def request_2(*all_series: bytes) -> bytes:
 def read(version: int, *all_series: bytes, reader: RemoteWriteReader | None = None) -> RemoteWrite:
     """Encode the series in the given protocol version, and return the parsed request."""
     reader = reader or RemoteWriteReader()
-    return reader.read(request_1(*all_series)) if version == 1 else reader.read_2(request_2(*all_series))
+    return reader.read((request_1 if version == 1 else request_2)(*all_series), version)
 
 
 def rows(parsed: RemoteWrite) -> list[tuple[str, int, float]]:

@@ -20,6 +20,6 @@ def test_labels_map_to_equivalent_series(tags: dict[str, str], in_order: bool) -
     try:
         assert target_of(sent) == (series.measurement, series.key(), "value")
     except BadSeries as error:
-        assert error.args == (series.key(), reason)
+        assert "empty name" in error.args[1] if "" in tags else error.args == (series.key(), reason)
     else:
         assert reason is None

@@ -5,10 +5,12 @@ import sys
 
 import pytest
 
+from dsdbd.inputs.prometheus.samples import RemoteWrite
+from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
 from dsdbd.model.histograms.classic import bound_text, classic_samples
 from dsdbd.model.histograms.messages import Histogram, TimeSeries
 from dsdbd.model.histograms.packing import BadHistogram, pack
-from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, read, rows, series
+from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, request_1, request_2, rows, series
 
 MAX = bound_text(sys.float_info.max)
 
@@ -16,6 +18,10 @@ MAX = bound_text(sys.float_info.max)
 def buckets(**histogram: object) -> dict[str, float]:
     (message,) = TimeSeries(histograms=[histogram]).histograms
     return {bound: value for suffix, bound, value in classic_samples(message) if suffix == "_bucket"}
+
+
+def read_before_upgrade(version: int, sent: bytes) -> RemoteWrite:
+    return RemoteWriteReader().read((request_1 if version == 1 else request_2)(sent), version, packs_histograms=False)
 
 
 def span(offset: int, length: int) -> dict[str, int]:
@@ -135,10 +141,10 @@ def test_bounds_are_written_as_prometheus_does(bound: float, text: str) -> None:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
+def test_native_histogram_is_stored_as_classic_series_before_the_upgrade(version: int) -> None:
     histogram = {"count_int": 1, "sum": 0.75, "timestamp": TIME_MS, "positive_spans": [span(0, 1)]}
     sent = series({"__name__": "rpc", "job": "a"}, histograms=[{**histogram, "positive_deltas": [1]}])
-    parsed = read(version, sent)
+    parsed = read_before_upgrade(version, sent)
     assert rows(parsed) == [
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf", TIME_MS, 1.0),
         ("rpc_bucket,__name__=rpc_bucket,job=a,le=+Inf __histogram__", TIME_MS, 3.0),  # the number of buckets
@@ -172,7 +178,7 @@ def test_native_histogram_is_stored_as_classic_series(version: int) -> None:
     ],
 )
 def test_marker_fields(version: int, histogram: dict, wanted: dict[str, float]) -> None:
-    parsed = read(version, series({"__name__": "rpc"}, histograms=[histogram]))
+    parsed = read_before_upgrade(version, series({"__name__": "rpc"}, histograms=[histogram]))
     assert {name.partition("__name__=rpc_")[2]: value for name, _, value in rows(parsed)} == wanted
     assert (parsed.samples, parsed.histograms) == (0, 1)
 

@@ -99,14 +99,14 @@ def test_one_bad_series_does_not_lose_the_others(version: int, bad: bytes, reaso
 def test_missing_symbol_rejects_only_its_series() -> None:
     request = Request2.FromString(request_2(series(UP, (TIME_MS, 1.0))))
     request.timeseries.add(labels_refs=[1, 99], samples=[{"value": 1}])
-    parsed = RemoteWriteReader().read_2(request.SerializeToString())
+    parsed = RemoteWriteReader().read(request.SerializeToString(), 2)
     assert (parsed.rows, parsed.error_count) == (1, 1)
 
 
-@pytest.mark.parametrize("read", [RemoteWriteReader().read, RemoteWriteReader().read_2])
-def test_invalid_protobuf_is_rejected(read) -> None:
+@pytest.mark.parametrize("version", [1, 2])
+def test_invalid_protobuf_is_rejected(version: int) -> None:
     with pytest.raises(RequestError, match="not a valid protobuf"):
-        read(b"\x0a\xff\xff\xff\xff\xff")
+        RemoteWriteReader().read(b"\x0a\xff\xff\xff\xff\xff", version)
 
 
 def test_small_request_cannot_allocate_excessive_memory() -> None:
@@ -115,7 +115,7 @@ def test_small_request_cannot_allocate_excessive_memory() -> None:
     refs = [{"labels_refs": [1, 2 + number % 2, 4 + number, 1], "samples": [{"value": 1}]} for number in range(2_000)]
     symbols = [b"", b"n", *long, *(b"%d" % number for number in range(2_000))]
     with pytest.raises(BodyTooLarge, match="in several requests"):
-        RemoteWriteReader().read_2(Request2(symbols=symbols, timeseries=refs).SerializeToString())
+        RemoteWriteReader().read(Request2(symbols=symbols, timeseries=refs).SerializeToString(), 2)
 
 
 def test_label_cache_is_bounded_and_retains_recently_used_series() -> None:
@@ -186,7 +186,7 @@ def test_corrupt_bodies_are_parsed_or_rejected(seed: int, changes: int) -> None:
     read(1, *good, reader=reader)
     wanted = outcome(reference.read, body := damaged(request_1(*good), choose, changes))
     assert outcome(reader.read, body) == wanted
-    outcome(reader.read_2, damaged(request_2(*good), choose, changes))
+    outcome(lambda body: reader.read(body, 2), damaged(request_2(*good), choose, changes))
 
 
 def damaged(body: bytes, choose: random.Random, changes: int) -> bytes:
@@ -202,8 +202,8 @@ def outcome(read: Callable[[bytes], RemoteWrite], body: bytes) -> object:
         parsed = read(body)
     except RequestError as error:
         return error.message
-    # The marker of a histogram is a second field of one of its points.
-    assert len(rows(parsed)) - parsed.histograms <= parsed.rows <= min(len(rows(parsed)), len(body))
+    # The markers of a histogram are further fields of one of its points.
+    assert len(rows(parsed)) - 2 * parsed.histograms <= parsed.rows <= min(len(rows(parsed)), len(body))
     return answer(parsed)
 
 

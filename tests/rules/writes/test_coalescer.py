@@ -34,20 +34,23 @@ class Api:
         self.services, self.stats, node = services, RequestStats(), services.node
         intake, catch_up = Intake(node, services.writer), services.reader.health.metadata.catch_up
         self._handler = WriteHandler(node, intake, RequestAuthorizer(node), catch_up, self.stats)
-        self._format = RemoteWriteHandler(self._handler, self._handler.max_body_bytes, node.memory).packed
+        self._format = RemoteWriteHandler(self._handler, node).packed[1]
 
     async def lines(self, parts: list[bytes]) -> None:
         await self._handler.store(b"\n".join(parts), TARGET, "user")
 
     async def samples(self, parts: list[bytes]) -> None:
-        await self._handler.store(pa.compress(request_1(*parts), "snappy", True), TARGET, "user", self._format)
+        body = pa.compress(request_1(*parts), "snappy", True)
+        self._format.check(*await self._handler.store_valid(body, TARGET, "user", self._format))
 
     async def fast_samples(self, parts: list[bytes]) -> None:
-        done: asyncio.Future[BaseException | None] = asyncio.get_running_loop().create_future()
+        done: asyncio.Future[tuple] = asyncio.get_running_loop().create_future()
         body = pa.compress(request_1(*parts), "snappy", True)
-        assert self._handler.add_samples(body, TARGET, "user", self._format, done.set_result)
-        if error := await done:
-            raise error
+        assert self._handler.add_samples(body, TARGET, "user", self._format, lambda *both: done.set_result(both))
+        parsed, result = await done
+        if isinstance(result, Exception):
+            raise result
+        self._format.check(parsed, result)
 
     def counters(self) -> object:
         writer = self.services.writer

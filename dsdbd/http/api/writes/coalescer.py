@@ -140,7 +140,7 @@ class WriteCoalescer:
             raise error
 
     def add_samples(self, parsed: Parsed, target: Target, sender: str, finish: Callable[[Result], None]) -> None:
-        """Queue float samples for writing, and call ``finish`` with the result after this method has returned."""
+        """Queue samples for writing, and call ``finish`` with the result after this method has returned."""
         samples = parsed.points
         if not parsed.rows:
             asyncio.get_running_loop().call_soon(finish, [])
@@ -150,7 +150,7 @@ class WriteCoalescer:
         self._samples.add(target, _Samples(parsed, samples, sender, finish), size_bytes)
 
     async def store_samples(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
-        """Store float samples. The result and the errors are the same as for ``Intake.store``."""
+        """Store samples. The result and the errors are the same as for ``Intake.store``."""
         if parsed.rows > _MAX_SAMPLES:
             return await self._store_parsed(parsed, target, sender)
         future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()

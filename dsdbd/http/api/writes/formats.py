@@ -59,13 +59,13 @@ class BodyFormat:
 
     This base class handles InfluxDB 1.x line protocol, and other formats override what differs. ``packed`` is the
     compression to assume if the request has no Content-Encoding header. ``inline_bytes`` is the largest body that
-    ``read`` can parse within a few milliseconds. If ``has_only_floats`` is True, concurrent requests cannot disagree
+    ``read`` can parse within a few milliseconds. If ``has_fixed_types`` is True, concurrent requests cannot disagree
     about a field's type, so they are combined after parsing.
     """
 
     packed = "identity"
     inline_bytes = INLINE_COMPILED_BYTES
-    has_only_floats = False
+    has_fixed_types = False
 
     @property
     def is_line_protocol(self) -> bool:
@@ -101,6 +101,11 @@ class BodyFormat:
         """Raise PartialWrite if rejected points must be reported, or UnparsablePoints if no line could be parsed."""
         raise_if_rejected(parsed, dropped)
 
+    def needs_latest_metadata(self, parsed: Parsed) -> bool:
+        """Return True if the body must be read again in case this node's metadata is out of date."""
+        del parsed
+        return False
+
     def refuse(self, request: web.Request, error: DSDBError) -> web.StreamResponse:
         """Return the response for a failed write. By default, re-raise the error for the standard error handler."""
         del request
@@ -119,7 +124,7 @@ def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
     """Raise PartialWrite if some lines or rows were not stored, and UnparsablePoints if no line could be read."""
     if not parsed.rows:
         _raise_unparsable(parsed)
-    reasons = [error.message for error in parsed.errors] + _more(parsed.error_count, parsed.errors)
+    reasons = parse_errors(parsed)
     count = parsed.conflict_count + sum(drop.count for drop in dropped)
     if count:
         conflicts = [conflict.reason for conflict in parsed.conflicts[:1]]
@@ -130,11 +135,16 @@ def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
 
 def _raise_unparsable(parsed: Parsed) -> None:
     """Raise an error if a body contains no valid line, unless it consists only of comments and blank lines."""
-    lines = [error.message for error in parsed.errors] + _more(parsed.error_count, parsed.errors)
+    lines = parse_errors(parsed)
     if parsed.conflicts:
         raise PartialWrite(f"partial write: {parsed.conflicts[0].reason} dropped={parsed.conflict_count}")
     if lines:
         raise UnparsablePoints("\n".join(lines))
+
+
+def parse_errors(parsed: Parsed) -> list[str]:
+    """Return the lines of an error message about the invalid parts of a body."""
+    return [error.message for error in parsed.errors] + _more(parsed.error_count, parsed.errors)
 
 
 def _more(count: int, shown: tuple[LineError, ...]) -> list[str]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -10,7 +11,16 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, MaxBodySizeExceeded, NotFound, RequestError
+from dsdbd.errors import (
+    TOO_LARGE,
+    BodyTooLarge,
+    DiskFull,
+    DSDBError,
+    MaxBodySizeExceeded,
+    NoLeader,
+    NotFound,
+    RequestError,
+)
 from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.descriptions import DescriptionRecorder
 from dsdbd.http.api.writes.formats import BodyFormat
@@ -30,12 +40,14 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.writes.field_types import DroppedPoints
-    from dsdbd.http.api.writes.coalescer import Done, Result
+    from dsdbd.http.api.writes.coalescer import Result
     from dsdbd.http.api.writes.formats import Target
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
     from dsdbd.model.line_protocol.parsed import Parsed
+
+    Stored = Callable[[Parsed, Result], None]
 
 log = structlog.get_logger("http")
 LINE_PROTOCOL = BodyFormat()
@@ -131,43 +143,32 @@ class WriteHandler:
         user = self._auth.known_user(head.credentials)
         return user if user is not None and self._auth.may_write(user, target.database) else None
 
-    async def store(self, body: bytes, target: Target, sender: str, body_format: BodyFormat = LINE_PROTOCOL) -> None:
-        """Store the points in a body. On failure, raise the DSDBError to send to the client."""
-        if body_format.is_line_protocol and self.coalescer.accepts(body):
+    async def store(self, body: bytes, target: Target, sender: str) -> None:
+        """Store the points in a line protocol body. On failure, raise the DSDBError to send to the client."""
+        if self.coalescer.accepts(body):
             await self.coalescer.store(target, body, sender)
         else:
-            body_format.check(*await self.store_valid(body, target, sender, body_format))
+            LINE_PROTOCOL.check(*await self.store_valid(body, target, sender))
 
-    def add_samples(self, body: bytes, target: Target, sender: str, body_format: BodyFormat, done: Done) -> bool:
-        """Do what ``store`` does for a small remote write, but without the overhead of a task.
+    def add_samples(self, body: bytes, target: Target, sender: str, body_format: BodyFormat, done: Stored) -> bool:
+        """Do what ``store_valid`` does for a small remote write, but without the overhead of a task.
 
-        ``done`` is called with None or with the error, but never before this method returns. Returns False, with no
-        side effects, if the body must be passed to ``store`` instead.
+        ``done`` is never called before this method returns. Returns False, with no side effects, if the body must be
+        passed to ``store_valid`` instead.
         """
         if len(body) > body_format.inline_bytes or body.startswith(GZIP_MAGIC):
             return False
         try:
             parsed = self.intake.decode_inline(lambda: body_format.read(body, "", target, self._node.clock.now_ns()))
-        except Exception as error:  # the client gets a response in every case
-            asyncio.get_running_loop().call_soon(done, error)
-            return True
+        except Exception:  # ``store_valid`` reports the error
+            return False
+        if body_format.needs_latest_metadata(parsed):
+            return False
         if parsed.descriptions:
             if not parsed.rows:
                 return False
             self.descriptions.add(target.database, parsed.descriptions)
-
-        def finish(result: Result) -> None:
-            if isinstance(result, Exception):
-                done(result)
-                return
-            try:
-                body_format.check(parsed, result)
-            except DSDBError as error:
-                done(error)
-            else:
-                done(None)
-
-        self.coalescer.add_samples(parsed, target, sender, finish)
+        self.coalescer.add_samples(parsed, target, sender, partial(done, parsed))
         return True
 
     async def _store_lines(self, body: bytes, target: Target, sender: str, now_ns: int) -> None:
@@ -199,13 +200,19 @@ class WriteHandler:
                 return replace(parsed, points=(), rows=0)
             return parsed
 
+        index = self._node.metadata.state.index
         inline_bytes = INLINE_BYTES if is_packed else body_format.inline_bytes
         parsed = await self.intake.decode(read, len(body), inline_bytes)
+        if body_format.needs_latest_metadata(parsed) and self._node.metadata.leader():
+            with contextlib.suppress(DiskFull, NoLeader):  # Known series remain writable without a leader.
+                await self._catch_up.newer()
+            if self._node.metadata.state.index > index:
+                parsed = await self.intake.decode(read, len(body), inline_bytes)
         if parsed.descriptions:
             self.descriptions.add(target.database, parsed.descriptions)
             if not parsed.rows:  # Samples never wait for descriptions.
                 await self.descriptions.settle()
-        store = self.coalescer.store_samples if body_format.has_only_floats else self._store_parsed
+        store = self.coalescer.store_samples if body_format.has_fixed_types else self._store_parsed
         return parsed, await store(parsed, target, sender)
 
     async def _store_parsed(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
