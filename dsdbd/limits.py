@@ -236,7 +236,10 @@ An unauthenticated client must not be able to fill the disk.
 
 # --- query text
 MAX_QUERY_CHARS = 1 << 20
-"""Maximum length of a query. A longer query is rejected before it is parsed, because parsing holds the GIL."""
+"""Maximum length of a query. A longer query is rejected before it is parsed, because parsing holds the GIL.
+
+In InfluxQL, the regular expressions of comparisons and FROM clauses do not count.
+"""
 MAX_REQUEST_HEAD_BYTES = MAX_QUERY_CHARS + (64 << 10)
 """Maximum size of the URL and the headers of an HTTP request together. A larger request gets status 400."""
 MAX_QUERY_NESTING = 64
@@ -263,7 +266,11 @@ MAX_TYPE_COMBINATIONS = 32
 Each combination is read separately and buffers part of the result.
 """
 MAX_REGEX_CHARS = 65_536
-"""Maximum length of a regular expression. Dashboards generate alternations of all values of a tag."""
+"""Maximum length of a regular expression, not counting a list of literal alternatives in a query that reads."""
+MAX_LITERAL_LIST_CHARS = 8 << 20
+"""Maximum length of a query including its regular expressions. Dashboards generate lists of all values of a tag."""
+MAX_EMBEDDED_LIST_CHARS = 2 << 20
+"""Maximum length of a regular expression that has further syntax around a list of literals, as in ``(a|b):.*``."""
 MAX_REGEX_REPETITIONS = 1_000
 """Maximum total repeat count of the quantifiers in a regular expression.
 
@@ -371,7 +378,7 @@ MAX_CLUSTER_DESCRIPTION_BYTES = 16 << 20
 Every node holds them in memory. The state machine applies these limits, so changing one needs a new feature level.
 """
 MAX_PROMQL_CHARS = 256_000
-"""Maximum length of a PromQL query. Dashboard variables can expand to long regular expressions."""
+"""Maximum length of a PromQL query, not counting the regular expressions in its selectors."""
 MAX_PROMQL_DEPTH = 200
 """Maximum number of nested or chained operations in a PromQL query. The parser's stack is limited."""
 MAX_PROMQL_ELEMENTS = 2_000

@@ -57,6 +57,9 @@ from dsdbd.http.network import Network
 from dsdbd.inputs.intake import Intake
 from dsdbd.inputs.listeners.service import Inputs
 from dsdbd.model.line_protocol.parser import IS_COMPILED
+from dsdbd.model.literal_lists import (
+    LONG_PATTERNS,
+)
 from dsdbd.pgsql.listener import PgsqlListener
 from dsdbd.query_tracking.running_queries import RunningQueries
 from dsdbd.replication.handoff.service import HintedHandoff
@@ -95,6 +98,7 @@ from dsdbd.startup.reload import ConfigReloader
 from dsdbd.startup.service import service_process, start_logging
 from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
 from dsdbd.system.disk.temp_dir import ensure_temp_dir
+from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
 from dsdbd.system.tls.renewal import Certificates
@@ -139,6 +143,8 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
 
     ``forward`` is called with the written points that must be sent to subscriptions.
     """
+    node.memory.track(Share.CACHES, LONG_PATTERNS.size_bytes)
+    node.memory.on_pressure(LONG_PATTERNS.clear)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
     versions = VersionClock(node, detector)

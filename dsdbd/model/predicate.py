@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-import functools
-import re
 from typing import TypeAlias
 
 import msgspec
-import re2
 
+from dsdbd.limits import MAX_REGEX_CHARS
+from dsdbd.model.literal_lists import (
+    literal_alternatives,
+)
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.series import Series
 
 
@@ -42,9 +44,6 @@ class AnyOf(msgspec.Struct, frozen=True):
 
 TagPredicate: TypeAlias = TagEquals | TagMatches | AllOf | AnyOf
 EVERY_SERIES = AllOf(())
-_LITERAL = re.compile(r"(?>[^\\.+*?()|\[\]{}^$]|\\[!-/:-@\[-`{-~])++")
-_ALTERNATIVES = re.compile(r"\^(?:(L)|\((L(?>\|L)*+)\))\$".replace("L", _LITERAL.pattern))
-_ESCAPE = re.compile(r"\\(.)")
 
 
 def flattened(predicate: TagPredicate) -> TagPredicate:
@@ -58,18 +57,11 @@ def flattened(predicate: TagPredicate) -> TagPredicate:
     return parts[0] if len(parts) == 1 else kind(tuple(parts))
 
 
-@functools.lru_cache(maxsize=1024)
-def literal_alternatives(pattern: str) -> tuple[str, ...] | None:
-    """Return the strings that a pattern such as ``^a$`` or ``^(a|b)$`` matches; None for any other pattern.
-
-    Grafana inserts the values of template variables in this form.
-    """
-    found = _ALTERNATIVES.fullmatch(pattern)
-    if found is None:
-        return None
-    return tuple(
-        [_ESCAPE.sub(r"\1", text) if "\\" in text else text for text in _LITERAL.findall(found[1] or found[2])]
-    )
+def has_long_pattern(predicate: TagPredicate) -> bool:
+    """Return True if a predicate is too large to be the key of a cache."""
+    if isinstance(predicate, AllOf | AnyOf):
+        return any(map(has_long_pattern, predicate.parts))
+    return isinstance(predicate, TagMatches) and len(predicate.pattern) > MAX_REGEX_CHARS
 
 
 def required_values(predicate: TagPredicate, key: str) -> set[str] | None:
@@ -94,7 +86,7 @@ def matches(predicate: TagPredicate, series: Series) -> bool:
         case TagEquals(key, value, negated):
             return (series.tag(key) == value) != negated
         case TagMatches(key, pattern, negated):
-            return (re2.search(pattern, series.tag(key)) is not None) != negated
+            return pattern_of(pattern).matches(series.tag(key)) != negated
         case AllOf(parts):
             return all(matches(part, series) for part in parts)
         case AnyOf(parts):

@@ -6,11 +6,16 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 import msgspec
-import re2
 
-from dsdbd.influxql.parser.regexes import check_regex
+from dsdbd.influxql.parser.regexes import check_reading_regex
+from dsdbd.model.literal_lists import (
+    SHORT_CHARS,
+    cached_by_pattern,
+    literal_alternatives,
+    parse_alternatives,
+)
 from dsdbd.model.metric_storage import NAME_LABEL
-from dsdbd.model.predicate import literal_alternatives
+from dsdbd.model.patterns import Pattern, pattern_of
 
 Labels = tuple[tuple[str, str], ...]
 """The (name, value) pairs of a series, sorted by name. No value is empty."""
@@ -35,13 +40,13 @@ class Matcher(NamedTuple):
         """Return the strings that the value stands for, or None for a pattern that is not a list of literals."""
         if self.operator[-1] == "=" or not self.value:
             return (self.value,)
-        return literal_alternatives(f"^({self.value})$") or literal_alternatives(f"^{self.value}$")
+        return _literals(self.value)
 
     def matches(self, text: str) -> bool:
         """Return True if a label value satisfies the condition."""
         if self.operator[-1] == "=":
             return (text == self.value) != self.is_negated
-        return (re2.search(anchored(self.value), text) is not None) != self.is_negated
+        return whole_pattern(self.value).matches(text) != self.is_negated
 
 
 def anchored(pattern: str) -> str:
@@ -49,10 +54,24 @@ def anchored(pattern: str) -> str:
     return f"^(?s:{pattern})$"
 
 
+@cached_by_pattern
+def whole_pattern(pattern: str) -> Pattern:
+    """Return the matcher for a PromQL regular expression."""
+    return pattern_of(anchored(pattern))
+
+
+@cached_by_pattern
+def _literals(pattern: str) -> tuple[str, ...] | None:
+    if len(anchored(pattern)) > SHORT_CHARS:
+        return literal_alternatives(anchored(pattern))
+    return parse_alternatives(f"^({pattern})$") or parse_alternatives(f"^{pattern}$")
+
+
 def check_pattern(pattern: str) -> None:
-    """Raise ValueError if a PromQL regular expression is invalid or too expensive."""
-    check_regex(pattern)
-    check_regex(anchored(pattern))
+    """Raise ValueError if the regular expression of a matcher is invalid or too expensive."""
+    if len(pattern) <= SHORT_CHARS or _literals(pattern) is None:
+        check_reading_regex(pattern)
+    check_reading_regex(anchored(pattern))
 
 
 def label_value(labels: Labels, name: str) -> str:

@@ -10,12 +10,12 @@ from typing import Final, TypeAlias
 import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
-import re2
 
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.model.field_type import FieldType, wider_type
 from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.patterns import Pattern
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.model.summary_fields import intervals_in
 from dsdbd.model.timestamps import MIN_TIME_NS
@@ -139,7 +139,7 @@ def _merge_extents(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
     return extents
 
 
-def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) -> list[str]:
+def matching_names(names: Iterable[str], wanted: Iterable[str | Pattern]) -> list[str]:
     """Return the sorted names that equal one of the strings or match one of the RE2 patterns in ``wanted``."""
     wanted = list(wanted)
     exact = {item for item in wanted if isinstance(item, str)}
@@ -149,17 +149,17 @@ def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) ->
     # The names usually arrive sorted, and a dictionary keeps that order, so sorting takes linear time.
     distinct = sorted(dict.fromkeys(names))
     if len(distinct) <= _MAX_NAMES_WITHOUT_ARROW:
-        return [name for name in distinct if name in exact or any(p.search(name) for p in patterns)]
+        return [name for name in distinct if name in exact or any(p.matches(name) for p in patterns)]
     # Arrow also uses RE2, but does not create a Python object for each match.
     array = pa.array(distinct, pa.string())
     matches = pc.is_in(array, pa.array(list(exact), pa.string()))
     for pattern in patterns:
-        matches = pc.or_(matches, pc.match_substring_regex(array, pattern.pattern))
+        matches = pc.or_(matches, pattern.mask(array))
     return list(itertools.compress(distinct, matches.to_numpy(zero_copy_only=False).tolist()))
 
 
 def shard_schema(
-    readers: Sequence[ShardReader], wanted: Iterable[str | re2._Regexp] | None = None
+    readers: Sequence[ShardReader], wanted: Iterable[str | Pattern] | None = None
 ) -> dict[str, MeasurementSchema]:
     """Return the measurement schemas of the given shards, optionally filtered by names and RE2 patterns."""
     wanted = None if wanted is None else list(wanted)
@@ -191,7 +191,7 @@ def summaries_of(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[st
     return [(name, reader.summary(name)) for name in names]
 
 
-def _names(reader: ShardReader, wanted: Sequence[str | re2._Regexp] | None) -> Sequence[str]:
+def _names(reader: ShardReader, wanted: Sequence[str | Pattern] | None) -> Sequence[str]:
     if wanted is None:
         return reader.measurements()
     exact = [item for item in wanted if isinstance(item, str)]

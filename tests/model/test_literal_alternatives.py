@@ -6,7 +6,7 @@ import random
 
 import re2
 
-from dsdbd.model.predicate import literal_alternatives
+from dsdbd.model.literal_lists import literal_alternatives
 
 PIECES = [
     "a",

@@ -11,6 +11,7 @@ import pytest
 import re2
 
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.patterns import pattern_of
 from dsdbd.query import MeasurementSchema, decode_schema, encode_schema
 from dsdbd.query.schema import matching_names, merge_schema
 
@@ -38,6 +39,6 @@ def test_matching_names_agrees_with_matching_each_name(count: int) -> None:
     source = random.Random(count)
     names = ["".join(source.choices("abü.\n", k=source.randrange(5))) for _ in range(count)]
     for exact, patterns in (([], ["."]), (["a", "z"], []), (["b", "z"], ["^a.$", "ü$"]), ([], ["z"])):
-        compiled = [re2.compile(pattern) for pattern in patterns]
-        expected = sorted({name for name in names if name in exact or any(one.search(name) for one in compiled)})
+        compiled = [pattern_of(pattern) for pattern in patterns]
+        expected = sorted({name for name in names if name in exact or any(re2.search(one, name) for one in patterns)})
         assert matching_names(iter(names), [*exact, *compiled]) == expected

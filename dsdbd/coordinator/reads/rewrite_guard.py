@@ -10,12 +10,11 @@ import asyncio
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-import re2
-
 from dsdbd.errors import Unavailable
 from dsdbd.influxql import ast, parse
 from dsdbd.meta.state import RewriteKind, lookups
 from dsdbd.meta.state.rewrites import describe, rewrites_since
+from dsdbd.model.patterns import pattern_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -54,7 +53,9 @@ class ReadScope(NamedTuple):
 
     def includes_any(self, measurements: Collection[str]) -> bool:
         """Return whether the read covers one of the measurements."""
-        return any(one in self.names or any(re2.search(text, one) for text in self.patterns) for one in measurements)
+        return any(
+            one in self.names or any(pattern_of(text).matches(one) for text in self.patterns) for one in measurements
+        )
 
 
 @lru_cache(maxsize=64)

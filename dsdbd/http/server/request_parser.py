@@ -101,7 +101,8 @@ def check_incomplete(data: bytes | bytearray) -> None:
     """Raise MalformedRequest if no further bytes can turn ``data`` into a request line and headers."""
     if len(data) > MAX_REQUEST_HEAD_BYTES:
         raise MalformedRequest(
-            f"the URL and headers are larger than {MAX_REQUEST_HEAD_BYTES} bytes; shorten the query or remove cookies"
+            f"the URL and headers are larger than {MAX_REQUEST_HEAD_BYTES} bytes; shorten the query or remove cookies, "
+            "or send the query in a POST form"
         )
     try:
         HttpRequestParser(_Callbacks()).feed_data(data[:_MAX_METHOD_BYTES].partition(b" ")[0])

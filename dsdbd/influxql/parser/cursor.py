@@ -19,7 +19,7 @@ from dsdbd.influxql.parser.lexer import (
     Token,
     common_token,
 )
-from dsdbd.influxql.parser.regexes import check_regex
+from dsdbd.influxql.parser.regexes import check_reading_regex, check_regex
 from dsdbd.limits import MAX_QUERY_NESTING
 
 PREFIX = "error parsing query: "
@@ -48,6 +48,7 @@ class Cursor:
         "_next",
         "_params",
         "_previous",
+        "is_reading",
         "kind",
         "nesting",
         "operators",
@@ -62,6 +63,8 @@ class Cursor:
         self._next: re.Match[str] | Token | None = None
         self._previous: re.Match[str] | Token | None = None
         self.kind, self.text, self.quoted = "", "", False
+        self.is_reading = False
+        """Whether the statement only uses its regexes to read, whereas a delete or a definition stores them."""
         self.nesting = 0
         self.operators = 0
         self.advance()
@@ -283,7 +286,7 @@ class Cursor:
             raise self.error_at("bad regex: ", token.at)
         self.advance()
         try:
-            check_regex(token.text)
+            (check_reading_regex if self.is_reading else check_regex)(token.text)
         except ValueError as error:
             raise self.error_at(str(error), token.at) from None
         return token.text

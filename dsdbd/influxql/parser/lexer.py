@@ -14,6 +14,7 @@ checks that the two agree.
 from __future__ import annotations
 
 import re
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from dsdbd.text.scanning import match_token
@@ -26,7 +27,8 @@ if TYPE_CHECKING:
 # searching repeatedly for its closing delimiter would take quadratic time.
 _QUOTED: Final = re.compile(
     r"""'(?>\\.|[^'\\\n])*+'?|"(?>\\.|[^"\\\n])*+"?|--[^\n]*|/\*.*?(?:\*/|\Z)"""
-    r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?>\\.|[^/\\\n])++/?)|""" + SMART_QUOTED,
+    r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?>\\.|[^/\\\n]++)++/?)|"""
+    + SMART_QUOTED,
     re.DOTALL | re.IGNORECASE,
 )
 _KEYWORD_TEXT = (
@@ -65,6 +67,7 @@ OTHER_TOKEN: Final = 9
 KIND_OF_GROUP: Final = ("", "", "", "", "STRING", "IDENT", "NUMBER", "DURATIONVAL", "INTEGER")
 """Maps each capture group of the lexer's ``COMMON_TOKEN`` regex to a token kind: string, identifier or number."""
 
+_MAX_EXAMINED_PARTS = 10_000
 _SPACE = re.compile(r"[ \t\n]+")
 _WORD = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _PARAM = re.compile(r"[A-Za-z0-9_]*")
@@ -86,6 +89,12 @@ def normalize_pasted_query(text: str) -> str:
     The only non-ASCII character that is valid elsewhere is the µ of a duration, so valid queries are unchanged.
     """
     return plain_outside(_QUOTED, text)
+
+
+def regex_chars(text: str) -> int:
+    """Return the total length of the regexes that follow a comparison operator or FROM, without parsing the query."""
+    parts = islice(_QUOTED.finditer(text), _MAX_EXAMINED_PARTS)
+    return sum(len(part["rest"]) for part in parts if (part["before"] or "").rstrip().lower() in ("~", "from"))
 
 
 class Token(NamedTuple):

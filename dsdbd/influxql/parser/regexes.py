@@ -8,8 +8,18 @@ from typing import Final
 
 import re2
 
-from dsdbd.limits import MAX_REGEX_BYTES, MAX_REGEX_CHARS, MAX_REGEX_REPETITIONS
-from dsdbd.model.predicate import literal_alternatives
+from dsdbd.limits import (
+    MAX_EMBEDDED_LIST_CHARS,
+    MAX_LITERAL_LIST_CHARS,
+    MAX_REGEX_BYTES,
+    MAX_REGEX_CHARS,
+    MAX_REGEX_REPETITIONS,
+)
+from dsdbd.model.literal_lists import (
+    SHORT_CHARS,
+    literal_alternatives,
+)
+from dsdbd.model.patterns import pattern_of
 
 # Maps the error messages of the RE2 C++ library to their equivalents in Go's regexp package.
 _GO_ERROR_MESSAGES: Final = (
@@ -39,14 +49,33 @@ def check_regex(pattern: str) -> None:
         ValueError: The pattern is rejected. The message starts with ``error parsing regexp:``.
     """
     if len(pattern) > MAX_REGEX_CHARS:
-        raise ValueError(
-            f"error parsing regexp: the pattern is {len(pattern)} characters long, but the limit is {MAX_REGEX_CHARS} "
-            "(MAX_REGEX_CHARS)"
-        )
+        raise ValueError(_too_long(pattern))
     if len(pattern) > _MAX_CACHED_CHARS:
         _check(pattern)
     elif literal_alternatives(pattern) is None:
         _check_short(pattern)
+
+
+def check_reading_regex(pattern: str) -> None:
+    """Validate a pattern that is not stored, and may therefore contain a long list of literals. Raises ValueError."""
+    if len(pattern) <= SHORT_CHARS:
+        check_regex(pattern)
+        return
+    core = pattern_of(pattern).core if len(pattern) <= MAX_LITERAL_LIST_CHARS else pattern
+    if len(core) > MAX_REGEX_CHARS or (core and len(pattern) > MAX_EMBEDDED_LIST_CHARS):
+        raise ValueError(
+            f"{_too_long(pattern)}; a list of literals such as ^(a|b)$ may have {MAX_LITERAL_LIST_CHARS} characters, "
+            f"or {MAX_EMBEDDED_LIST_CHARS} with other syntax around it"
+        )
+    pattern.encode()  # This rejects lone surrogates.
+    check_regex(core)
+
+
+def _too_long(pattern: str) -> str:
+    return (
+        f"error parsing regexp: the pattern is {len(pattern)} characters long, but the limit is {MAX_REGEX_CHARS} "
+        "(MAX_REGEX_CHARS)"
+    )
 
 
 def _check(pattern: str) -> None:

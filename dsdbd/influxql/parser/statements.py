@@ -13,8 +13,9 @@ from dsdbd.influxql.parser import ddl
 from dsdbd.influxql.parser import show as parser_show
 from dsdbd.influxql.parser.advice import syntax_advice
 from dsdbd.influxql.parser.cursor import PREFIX, Cursor
+from dsdbd.influxql.parser.lexer import regex_chars
 from dsdbd.influxql.parser.select import parse_select
-from dsdbd.limits import MAX_QUERY_CHARS
+from dsdbd.limits import MAX_LITERAL_LIST_CHARS, MAX_QUERY_CHARS
 
 _Parse: TypeAlias = Callable[[Cursor], Statement]
 _KeywordTable: TypeAlias = Mapping[str, Union[_Parse, "_KeywordTable"]]
@@ -37,10 +38,12 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
     Raises:
         QueryParseError: The query is invalid. As in InfluxDB 1.x, the message is ``error parsing query: …``.
     """
-    if len(text) > MAX_QUERY_CHARS:
+    limit = MAX_QUERY_CHARS
+    if len(text) > limit:
+        limit = min(limit + regex_chars(text[:MAX_LITERAL_LIST_CHARS]), MAX_LITERAL_LIST_CHARS)
+    if len(text) > limit:
         raise QueryParseError(
-            f"{PREFIX}the query is {len(text)} characters long, but the limit is {MAX_QUERY_CHARS}; split it into "
-            "several queries"
+            f"{PREFIX}the query is {len(text)} characters long, but the limit is {limit}; split it into several queries"
         )
     try:
         text.encode()
@@ -69,6 +72,7 @@ def _statements(cursor: Cursor) -> tuple[Statement, ...]:
 def _statement(cursor: Cursor) -> Statement:
     """Parse one statement, selecting the parse function by the statement's leading keywords."""
     keywords: _KeywordTable = _STATEMENTS
+    cursor.is_reading = cursor.kind in ("SELECT", "SHOW", "EXPLAIN")
     while True:
         word = cursor.keyword()
         entry = keywords.get(word)

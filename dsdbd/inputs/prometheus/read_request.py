@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from dsdbd.model.predicate import TagPredicate
 
+_MAX_PLAN_CHARS = 16 << 20
 FIELDS = (VALUE, nonfinite_field(VALUE), STALE, HISTOGRAM)
 """The fields that ``select_statement`` reads, in order."""
 
@@ -57,6 +58,12 @@ def measurements(query: Selection, known: Iterable[str]) -> list[str]:
     # An exact name is queried even if it is unknown here, because another node may just have created it.
     named = [stored_name(one.value) for one in conditions if one.operator == "=" and one.value]
     return [name for name in named[:1] or sorted(known) if all(one.matches(original_label(name)) for one in conditions)]
+
+
+def portions(query: Selection, names: Sequence[str]) -> list[Sequence[str]]:
+    """Divide measurements among statements, because a plan repeats the matchers for each measurement."""
+    count = _MAX_PLAN_CHARS // (sum(len(one.value) for one in query.without(NAME_LABEL).matchers) + 1) + 1
+    return [names[start : start + count] for start in range(0, len(names), count)]
 
 
 def select_statement(query: Selection, database: str, policy: str, names: Iterable[str]) -> ast.Select:

@@ -9,12 +9,13 @@ from typing import Any
 import numpy as np
 import re2
 
+from dsdbd.influxql.parser.regexes import check_regex
 from dsdbd.limits import MAX_KEY_BYTES
 from dsdbd.model.metric_storage import NAME_LABEL
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.vector import Vector, merged
-from dsdbd.promql.labels import Labels, Matcher, anchored, check_pattern, label_value, with_labels
+from dsdbd.promql.labels import Labels, Matcher, anchored, label_value, with_labels
 from dsdbd.system.memory import query_memory
 
 _REFERENCE = re.compile(r"\$(?:(\$)|(\w+)|\{(\w+)\})")
@@ -31,7 +32,8 @@ def label_replace(vector: Vector, budget: Budget, target: str, template: str, so
     """Set the label ``target`` to the expanded template in each series whose label ``source`` matches the pattern."""
     budget.work(len(pattern) * 100)
     try:
-        check_pattern(pattern)
+        check_regex(pattern)
+        check_regex(anchored(pattern))
     except ValueError as error:
         raise EvaluationError(f"invalid regular expression in label_replace(): {error}") from None
     check_label_name(target, "destination label name in label_replace()")

@@ -14,7 +14,7 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType, has_changed_types
 from dsdbd.model.metric_storage import NAME_LABEL, STALE, VALUE, nonfinite_field, original_label
 from dsdbd.model.scan import MeasurementSummary
-from dsdbd.promql.labels import Matcher, anchored
+from dsdbd.promql.labels import Matcher, whole_pattern
 from dsdbd.promql.reading.metric_names import Metric, candidate_measurements, has_one_metric, metrics_of
 from dsdbd.storage.inventory.table import StoredFields
 from dsdbd.storage.nonblocking import check_may_wait
@@ -55,8 +55,8 @@ def matching_texts(matcher: Matcher, texts: Any) -> Bools:
     if (literals := matcher.literals()) is not None:
         found = pc.is_in(texts, pa.array(literals, texts.type))
     else:
-        found = pc.match_substring_regex(texts, anchored(matcher.value))
-    mask: Bools = found.to_numpy(zero_copy_only=False) != matcher.is_negated
+        found = whole_pattern(matcher.value).mask(texts)
+    mask: Bools = np.asarray(found) != matcher.is_negated
     return mask
 
 

@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from dsdbd.model.literal_lists import (
+    SHORT_CHARS,
+    cached_by_pattern,
+    list_pattern,
+)
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, stored_label, stored_name
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.promql.labels import BOUND_LABEL, Matcher, anchored
+from dsdbd.promql.labels import BOUND_LABEL, Matcher, anchored, whole_pattern
 from dsdbd.query.logical_plan import Demands
 
 NS_PER_MS = 1_000_000
@@ -79,9 +84,16 @@ def inexact(matchers: Iterable[Matcher]) -> list[Matcher]:
 
 def _predicate(matcher: Matcher) -> TagPredicate:
     key, literals = stored_name(matcher.name), matcher.literals()
-    if literals is not None:
+    if literals is not None and (len(literals) == 1 or len(matcher.value) <= SHORT_CHARS):
         parts = tuple([TagEquals(key, stored_label(text), matcher.is_negated) for text in literals])
         return AllOf(parts) if matcher.is_negated else AnyOf(parts)
-    if matcher.is_negated:
-        return AnyOf((TagMatches(key, anchored(matcher.value), negated=True), TagMatches(key, ESCAPE)))
-    return TagMatches(key, f"{anchored(matcher.value)}|{ESCAPE}")
+    if literals is None and matcher.is_negated:
+        return AnyOf((TagMatches(key, whole_pattern(matcher.value).pattern, negated=True), TagMatches(key, ESCAPE)))
+    return TagMatches(key, _stored_pattern(matcher.value), matcher.is_negated)
+
+
+@cached_by_pattern
+def _stored_pattern(pattern: str) -> str:
+    """Return the pattern for stored values. Unless it is a list of literals, it also matches every escaped value."""
+    literals = Matcher("", "=~", pattern).literals()
+    return f"{anchored(pattern)}|{ESCAPE}" if literals is None else list_pattern(map(stored_label, literals))

@@ -55,6 +55,8 @@ def string(text: str) -> str:
     quote, body = text[0], text[1:-1]
     if quote == "`" or "\\" not in body:
         return body
+    if body.count("\\") == 2 * body.count("\\\\"):  # A list from Grafana can have 100,000 escaped backslashes.
+        return body.replace("\\\\", "\\")
 
     def unescape(found: re.Match[bytes]) -> bytes:
         if found[1] or found[2]:

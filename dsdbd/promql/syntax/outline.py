@@ -32,6 +32,7 @@ class Outline:
 
     Attributes:
         parts: The tokens of the outline.
+        pattern_chars: The total length of the regular expressions in selectors.
         groups: For each call and parenthesized expression, innermost first, its position in the query and its slice of
             ``parts``.
     """
@@ -45,7 +46,7 @@ class Outline:
         self._aggregations, self._functions = aggregations, functions
         self._label_indexes: dict[str, int] = {}
         self._times = times
-        self._elements = 0
+        self._elements = self.pattern_chars = 0
         self._expression(0)
         if self._tokens.kind != END:
             raise self._tokens.unexpected("an operator or the end of the query")
@@ -94,6 +95,8 @@ class Outline:
             self._check_depth(level + operators + height)
             if not self._copy(*_BINARY):
                 return operators + height
+            if self.parts[-1] in "<>" and self._tokens.text == "/":
+                raise self._tokens.error('the operators "</" and ">/" are not supported; use histogram_fraction')
             operators += 1
             self._matching()
 
@@ -218,9 +221,10 @@ class Outline:
         operator = tokens.accept(*OPERATORS)
         if not operator:
             raise tokens.unexpected('"=", "!=", "=~" or "!~" (quote a name that has other characters, as in {"a.b"})')
-        return Matcher(
-            name, operator, tokens.value(STRING, _pattern if "~" in operator else literals.string, "a string")
-        )
+        if "~" not in operator:
+            return Matcher(name, operator, tokens.value(STRING, literals.string, "a string"))
+        self.pattern_chars += len(tokens.text)
+        return Matcher(name, operator, tokens.value(STRING, _pattern, "a string"))
 
 
 def _unknown_function(name: str) -> str:

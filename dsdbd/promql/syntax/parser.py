@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 import promql_parser as library
 
-from dsdbd.limits import MAX_PROMQL_CHARS
+from dsdbd.limits import MAX_LITERAL_LIST_CHARS, MAX_PROMQL_CHARS
 from dsdbd.promql.errors import parse_error
 from dsdbd.promql.syntax import tree
 from dsdbd.promql.syntax.durations import INSTANT, QueryTimes
@@ -20,10 +20,9 @@ def parse(
     query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes = INSTANT
 ) -> tree.Node:
     """Parse a query that may use the given aggregation operators and functions. Raises QueryParseError."""
-    if len(query) > MAX_PROMQL_CHARS:
-        reason = f"the query has {len(query)} characters, but the limit is {MAX_PROMQL_CHARS} (MAX_PROMQL_CHARS)"
-        raise parse_error(query, 0, reason)
+    _check_length(query, MAX_LITERAL_LIST_CHARS, "MAX_LITERAL_LIST_CHARS")
     outline = Outline(query, aggregations, functions, times)
+    _check_length(query, MAX_PROMQL_CHARS + outline.pattern_chars, "MAX_PROMQL_CHARS")
     if outline.parts == ["s1"]:  # A single selector has no grammar or types left to check.
         return tree.Selector(outline.values[1], tree.Shift())
     try:
@@ -31,6 +30,11 @@ def parse(
     except ValueError as error:
         raise parse_error(query, *_locate(outline, error)) from None
     return _Converter(outline.values).node(parsed)
+
+
+def _check_length(query: str, limit: int, name: str) -> None:
+    if len(query) > limit:
+        raise parse_error(query, 0, f"the query has {len(query)} characters, but the limit is {limit} ({name})")
 
 
 def _locate(outline: Outline, error: ValueError) -> tuple[int, str]:

@@ -14,7 +14,7 @@ _Value = TypeVar("_Value")
 NUMBER, STRING, WORD, END = "number", "string", "word", "end"
 _PATTERN = r"""(?>[ \t\r\n]|\#[^\r\n]*+)*+(?:
     (?P<number>0[xX]\w*|\.?[0-9](?>[eE][+-][0-9]|[\w.])*+)
-  | (?P<string>"(?>[^"\\\n]|\\.)*+"|'(?>[^'\\\n]|\\.)*+'|`[^`]*+`)
+  | (?P<string>"(?>[^"\\\n]++|\\.)*+"|'(?>[^'\\\n]++|\\.)*+'|`[^`]*+`)
   | (?P<word>[a-zA-Z_COLON][\wCOLON]*+)
   | (?P<end>\Z)
   | (?P<symbol>[=!<>]=|[=!]~|.)

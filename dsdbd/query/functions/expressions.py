@@ -10,10 +10,10 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-import re2
 
 from dsdbd.model.columns import Bools, Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.patterns import pattern_of
 from dsdbd.query.functions import math_functions
 from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, Pattern, Slot, TagLeaf
 
@@ -225,11 +225,11 @@ def _match_regex(vector: Vector, pattern: str, *, negated: bool) -> Vector:
     """Match strings against a regex, evaluating each distinct string only once."""
     if vector.type is not FieldType.STRING:
         return Vector(FieldType.BOOLEAN, False)
-    compiled = re2.compile(pattern)
+    compiled = pattern_of(pattern)
     if isinstance(vector.values, str):
-        return Vector(FieldType.BOOLEAN, (compiled.search(vector.values) is not None) != negated)
+        return Vector(FieldType.BOOLEAN, compiled.matches(vector.values) != negated)
     encoded = vector.values.dictionary_encode()
-    hits = [(compiled.search(text) is not None) != negated for text in encoded.dictionary.to_pylist()]
+    hits = [compiled.matches(text) != negated for text in encoded.dictionary.to_pylist()]
     if not hits:
         return Vector(FieldType.BOOLEAN, False)
     indices = encoded.indices.fill_null(0).to_numpy(zero_copy_only=False)

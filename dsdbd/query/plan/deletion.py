@@ -10,13 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-import re2
-
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.constant_folding import join_conditions
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.where import split_by_time
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.query.plan.conditions import NO_SERIES, RowCondition, check_condition, split_row_condition
 from dsdbd.query.plan.sources import select_measurements
@@ -162,7 +161,7 @@ def _tag_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
         case ast.StringLiteral(text) if op in _EQUALITY_OPERATORS:
             names_measurement = text == scope.measurement
         case ast.RegexLiteral(pattern) if op in _REGEX_OPERATORS:
-            names_measurement = re2.search(pattern, scope.measurement) is not None
+            names_measurement = pattern_of(pattern).matches(scope.measurement)
         case _:
             raise RequestError(
                 "invalid tag comparison operator: a delete supports = and != with a string, and =~ and !~ with a "

@@ -8,16 +8,17 @@ from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
 import msgspec
-import re2
 from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name, to_text
 from dsdbd.influxql.where import TimePart, TimeRange, split_by_time
-from dsdbd.limits import MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
+from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.memo import BoundedCache
+from dsdbd.model.patterns import pattern_of
+from dsdbd.model.predicate import has_long_pattern
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.functions import math_functions
 from dsdbd.query.functions.aggregates import SELECTORS
@@ -104,7 +105,7 @@ def time_bounds(times: TimeRange, interval_ns: int, now_ns: int) -> tuple[int, i
 def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
     if source.regex is None:
         return [source.name] if source.name in names else []
-    return matching_names(names, [re2.compile(source.regex.pattern)])
+    return matching_names(names, [pattern_of(source.regex.pattern)])
 
 
 def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
@@ -610,12 +611,24 @@ def _source_plans(
             else:
                 rows = split_row_condition(without_absent_fields(condition, schema, whole), schema)
             plan = MeasurementPlan("", predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
+            if len(measurements) > 1 and (rows.filter is not None or has_long_pattern(rows.predicate)):
+                _check_repeated_size(plan, len(measurements))
             if subquery is not None:
                 plan = replace(plan, derived=True, windows=subquery.bucketed)
             known[id(schema)] = plan
         measurement = MeasurementPlan(name, plan.predicate, plan.filter, plan.filter_fields, plan.derived, plan.windows)
         by_place.setdefault(place, []).append(measurement)
     return [SourcePlan(database, policy, plans) for (database, policy), plans in by_place.items()]
+
+
+def _check_repeated_size(plan: MeasurementPlan, count: int) -> None:
+    """Raise RequestError if an encoded plan, which repeats its condition for each measurement, would be too large."""
+    size_bytes = len(msgspec.msgpack.encode(plan))
+    if size_bytes * count > MAX_INTERNAL_BODY_BYTES:
+        raise RequestError(
+            f"a condition of {size_bytes} bytes cannot be applied to {count} measurements at once; select at most "
+            f"{MAX_INTERNAL_BODY_BYTES // size_bytes} measurements, or list fewer values"
+        )
 
 
 def _common_sources(parts: list[PlanPart]) -> list[SourcePlan]:

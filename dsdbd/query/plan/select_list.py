@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Set
 
-import re2
 from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
@@ -13,6 +12,7 @@ from dsdbd.influxql.constant_folding import fold_constants
 from dsdbd.influxql.format.expressions import column_name
 from dsdbd.limits import MAX_WILDCARD_TAGS
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.patterns import pattern_of
 from dsdbd.query.functions import math_functions
 from dsdbd.query.schema import MeasurementSchema, SubqueryColumns
 
@@ -88,8 +88,7 @@ def expand_fields(
 def _name_filter(expr: ast.Wildcard | ast.RegexLiteral) -> Callable[[str], bool]:
     if isinstance(expr, ast.Wildcard):
         return lambda _: True
-    compiled = re2.compile(expr.pattern)
-    return lambda name: compiled.search(name) is not None
+    return pattern_of(expr.pattern).matches
 
 
 def _wildcard_columns(

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
-import re2
 from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
+from dsdbd.model.patterns import Pattern, pattern_of
 from dsdbd.query.plan.conditions import with_field_casts
 from dsdbd.query.plan.subqueries import has_subqueries
 from dsdbd.query.schema import Schemas, matching_names
 
-SourceName = tuple[str | None, str | None, "str | re2._Regexp"]
+SourceName = tuple[str | None, str | None, "str | Pattern"]
 
 
 def sources_of(select: ast.Select) -> list[SourceName]:
@@ -108,5 +108,5 @@ def select_measurements(sources: Sequence[ast.Source], names: Collection[str]) -
     return matching_names(names, map(_name_or_pattern, measurements))
 
 
-def _name_or_pattern(source: ast.Measurement) -> str | re2._Regexp:
-    return source.name if source.regex is None else re2.compile(source.regex.pattern)
+def _name_or_pattern(source: ast.Measurement) -> str | Pattern:
+    return source.name if source.regex is None else pattern_of(source.regex.pattern)

@@ -8,12 +8,12 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-import re2
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql import ast_show as show
 from dsdbd.model.columns import Column, Int64s
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import SeriesSet
 from dsdbd.query.tables.series_rows import SeriesRows
 
@@ -105,8 +105,8 @@ def _dimension_keys(dimensions: Sequence[ast.Expr], known_keys: set[str]) -> lis
             case ast.VarRef(name):
                 keys.add(name)
             case ast.RegexLiteral(pattern):
-                compiled = re2.compile(pattern)
-                keys |= {key for key in known_keys if compiled.search(key)}
+                compiled = pattern_of(pattern)
+                keys |= {key for key in known_keys if compiled.matches(key)}
             case _:
                 keys |= known_keys
     return sorted(keys)

@@ -8,13 +8,13 @@ from typing import Any
 
 import numpy as np
 import pyarrow.compute as pc
-import re2
 from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.model.columns import Bools
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
@@ -141,7 +141,7 @@ def _name_matches(op: str, measurement: str, value: ast.Expr) -> bool:
         case ast.StringLiteral(text):
             return (measurement == text) == (op == "=")
         case ast.RegexLiteral(pattern):
-            return (re2.search(pattern, measurement) is not None) == (op in ("=", "=~"))
+            return pattern_of(pattern).matches(measurement) == (op in ("=", "=~"))
     raise RequestError("_name can only be compared with a string or a regular expression")
 
 

@@ -13,7 +13,6 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import re2
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
@@ -22,6 +21,7 @@ from dsdbd.influxql.where import ALL_TIMES, TimeRange, split_condition
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
@@ -324,8 +324,8 @@ def _key_filter(op: str, key: ast.StringLiteral | ast.RegexLiteral | ast.ListLit
         case ast.ListLiteral(texts):
             return lambda name: name in texts
         case ast.RegexLiteral(pattern):
-            compiled = re2.compile(pattern)
-            return cache(lambda name: (compiled.search(name) is not None) == (op == "=~"))
+            compiled = pattern_of(pattern)
+            return cache(lambda name: compiled.matches(name) == (op == "=~"))
 
 
 def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[SeriesRows | SeriesBlock]:

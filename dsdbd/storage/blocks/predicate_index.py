@@ -13,7 +13,10 @@ from typing import Any
 
 import re2
 
-from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, literal_alternatives
+from dsdbd.model.literal_lists import (
+    literal_alternatives,
+)
+from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
 

@@ -8,9 +8,9 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-import re2
 
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate, required_values
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
@@ -30,8 +30,9 @@ def matching(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int)
         if isinstance(predicate, TagEquals):
             mask = _is_among(column, {predicate.value})
         else:
-            by_value = pc.match_substring_regex(StringDictionary.of(column.values).array, predicate.pattern)
-            mask = _by_series(column, by_value, if_absent=re2.search(predicate.pattern, "") is not None)
+            pattern = pattern_of(predicate.pattern)
+            by_value = pattern.mask(StringDictionary.of(column.values).array)
+            mask = _by_series(column, by_value, if_absent=pattern.matches(""))
         return ~mask if predicate.negated else mask
     is_all = isinstance(predicate, AllOf)
     if not is_all and all(isinstance(part, TagEquals) for part in predicate.parts):
@@ -71,7 +72,7 @@ def _is_among(column: TagColumn, values: set[str]) -> Bools:
 
 def _by_series(column: TagColumn, by_value: Any, *, if_absent: bool) -> Bools:
     # The code of an absent tag is -1, which selects the last element.
-    return np.append(by_value.to_numpy(zero_copy_only=False), if_absent).take(column.codes)
+    return np.append(np.asarray(by_value), if_absent).take(column.codes)
 
 
 def may_match(predicate: TagPredicate, keys: Any) -> Bools:

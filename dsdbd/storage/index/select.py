@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 import numpy as np
-import re2
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, literal_alternatives
+from dsdbd.model.literal_lists import (
+    literal_alternatives,
+)
+from dsdbd.model.patterns import pattern_of
+from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.storage.index.series_table import SeriesTable
 
 _ROWS_PER_CHUNK = 1 << 20
@@ -22,7 +25,7 @@ Up to this size, one pass is faster than a lookup per value.
 _MAX_LITERAL_CHARS = 1_000
 """The maximum length of a tag regex that is checked for being a list of literals, such as ``^(a|b)$``.
 
-Such a regex is matched without RE2.
+Its values are looked up separately. A longer list is compared with all values of the tag at once.
 """
 _NO_ROWS: Int64s = np.empty(0, dtype=np.int64)
 
@@ -63,7 +66,7 @@ def _matching(table: SeriesTable, predicate: TagMatches, count: int, within: Int
         return select_rows(table, AllOf(parts) if negated else AnyOf(parts), count, within)
     place = table.places.get(key)
     if place is None:
-        return within if (re2.search(pattern, "") is not None) != negated else _NO_ROWS
+        return within if pattern_of(pattern).matches("") != negated else _NO_ROWS
     return _with_codes(table, place, table.dictionaries[place].matching(pattern) != negated, count, within)
 
 

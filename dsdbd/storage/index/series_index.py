@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.digest import UInt64s, series_hashes
 from dsdbd.model.memo import LimitedDict, MemoLimit
-from dsdbd.model.predicate import AllOf, TagPredicate
+from dsdbd.model.predicate import AllOf, TagPredicate, has_long_pattern
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.accounting import KeyCaches, Meter
@@ -298,7 +298,7 @@ class SeriesIndex:
             self._selections = self._columns.version, (known := LimitedDict(_SELECTIONS))
         if (found := known.get((measurement, predicate))) is not None:
             return found
-        if len(numbers := select(predicate)) > _MAX_CACHED_SERIES:
+        if len(numbers := select(predicate)) > _MAX_CACHED_SERIES or has_long_pattern(predicate):
             return self.subset(measurement, numbers)
         found = SeriesSet(measurement, self.keys, numbers, Tags(self._columns, numbers), None, {})
         size_bytes = _SELECTION_BYTES + _BYTES_PER_NAME * (len(numbers) + len(self._columns.dictionaries))

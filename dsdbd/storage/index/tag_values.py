@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray, HashTable
@@ -118,7 +119,7 @@ class ValueDictionary:
         self._packed: _PackedValues | None = None
         """The packed buffer that holds all values once there are too many for the Python dict."""
         self._texts = _NO_TEXTS
-        self._matches: dict[str, Bools] = {}
+        self._matches: dict[str | bytes, Bools] = {}
         self._ranks: dict[bool, Int32s] = {}
         self.has_escapes = False
         self.has_backslash = False
@@ -234,14 +235,14 @@ class ValueDictionary:
 
     def matching(self, pattern: str) -> Bools:
         """Return a boolean mask, indexed by dictionary code, of the tag values that match an RE2 pattern."""
-        texts = self.texts()
-        matched = self._matches.get(pattern)
+        texts, compiled = self.texts(), pattern_of(pattern)
+        matched = self._matches.get(compiled.key)
         start = 0 if matched is None else len(matched)
         if matched is None or start < len(texts):
-            fresh = pc.match_substring_regex(texts.array[start:], pattern).to_numpy(zero_copy_only=False)
+            fresh = compiled.mask(texts.array[start:])
             matched = fresh if matched is None else np.concatenate([matched, fresh])
             kept = list(self._matches.items())[1 - _MAX_CACHED_PATTERNS :]
-            self._matches = {**dict(kept), pattern: matched}
+            self._matches = {**dict(kept), compiled.key: matched}
         return matched[: len(texts)]
 
     def ranks(self, *, last: bool) -> Int32s:

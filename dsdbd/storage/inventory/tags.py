@@ -10,9 +10,9 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
-import re2
 
 from dsdbd.model.columns import Bools, Int32s
+from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import parse_key
@@ -228,7 +228,7 @@ def _matches(predicate: TagPredicate, tag_of: Callable[[str], Tag], count: int) 
     if isinstance(predicate, TagEquals):
         values, if_absent = pc.equal(tag.values, large_string_scalar(predicate.value)), not predicate.value
     else:
-        values = pc.match_substring_regex(tag.values, predicate.pattern)
-        if_absent = re2.search(predicate.pattern, "") is not None
-    found = tag.having(values.to_numpy(zero_copy_only=False), count, if_absent=if_absent)
+        pattern = pattern_of(predicate.pattern)
+        values, if_absent = pattern.mask(tag.values), pattern.matches("")
+    found = tag.having(np.asarray(values), count, if_absent=if_absent)
     return ~found if predicate.negated else found

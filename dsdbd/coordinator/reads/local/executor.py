@@ -10,7 +10,6 @@ import errno
 from operator import attrgetter, methodcaller
 from typing import TYPE_CHECKING, Any, cast
 
-import re2
 import structlog
 
 from dsdbd import query
@@ -24,6 +23,7 @@ from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import decode_batch
+from dsdbd.model.patterns import pattern_of
 from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.runs import FoundSamples
@@ -286,7 +286,7 @@ def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, Measure
 
 
 def _measurement_filters(request: ReadRequest) -> list[Any]:
-    return [*request.names, *map(re2.compile, request.patterns)]
+    return [*request.names, *map(pattern_of, request.patterns)]
 
 
 def _between(readers: Iterable[StoredReader], min_ns: int, max_ns: int) -> list[StoredReader]:

@@ -21,7 +21,7 @@ from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text
 from dsdbd.influxql.format.expressions import to_text
-from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, read_queries, select_statement
+from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, portions, read_queries, select_statement
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
 from dsdbd.promql.labels import BOUND_LABEL
@@ -96,21 +96,20 @@ class RemoteReadHandler:
         names = measurements(
             query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
         )
-        if not names:
-            return found
-        statement = select_statement(query, database, policy.name, names)
         reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
-        with (
-            track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
-            client.cancel_when_gone(cancelled),
-        ):
-            answer = await reader.select(
-                statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
-            )
-            async with contextlib.aclosing(answer) as parts:
-                async for part in parts:
-                    hold.grow(await reader.work(_add, found, query, part))
-                    _check_size(hold.size_bytes)
+        for some in portions(query, names):
+            statement = select_statement(query, database, policy.name, some)
+            with (
+                track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
+                client.cancel_when_gone(cancelled),
+            ):
+                answer = await reader.select(
+                    statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
+                )
+                async with contextlib.aclosing(answer) as parts:
+                    async for part in parts:
+                        hold.grow(await reader.work(_add, found, query, part))
+                        _check_size(hold.size_bytes)
         return found
 
 
