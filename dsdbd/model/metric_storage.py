@@ -45,6 +45,9 @@ The string is the padded Base64 form of a valid ``prometheus.Histogram`` message
 of the point that has the marker ``HISTOGRAM``. Such a point of ``NAME_bucket{le="+Inf"}`` has no stored series for its
 other bounds.
 """
+BOUND_TAG, INFINITE_BOUND = "le", "+Inf"
+"""The tag of the bucket series, and its value in the series that stores a native histogram."""
+_BOUND_FIELD = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]+)?")
 _NONFINITE = "__nonfinite__"
 
 ESCAPE = "\ufdd0"
@@ -78,6 +81,11 @@ def is_marker(field: str) -> bool:
     return field[:2] == "__" and (
         field in (STALE, HISTOGRAM, NATIVE) or field.startswith(_NONFINITE) or is_summary_field(field)
     )
+
+
+def is_bound_field(field: str) -> bool:
+    """Return True if a field of an OpenTelemetry histogram is named after the upper bound of a bucket."""
+    return _BOUND_FIELD.fullmatch(field) is not None
 
 
 def nonfinite_code(value: float) -> float:

@@ -249,6 +249,10 @@ class Demands(msgspec.Struct, frozen=True):
     used_series: list[Any] = []
 
 
+PointTimes = list[tuple[bytes, list[bytes]]]
+"""Pairs of ascending timestamps (little-endian int64) and the keys of the series that have points at those times."""
+
+
 class SelectPlan(msgspec.Struct, frozen=True):
     """The executable plan of a SELECT statement.
 
@@ -269,6 +273,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
             it, so they must not receive a plan that sets it.
         offset_months: The number of months by which calendar buckets are shifted.
         demands: Set if the plan may read summaries. Otherwise, a plan without calls reads them as they are stored.
+        classic_points: Stored points that an owner must not also derive from its native histograms.
     """
 
     min_ns: int
@@ -296,6 +301,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     months: int = 0
     offset_months: int = 0
     demands: Demands | None = None
+    classic_points: PointTimes = []
 
     @property
     def calendar(self) -> CalendarBuckets:

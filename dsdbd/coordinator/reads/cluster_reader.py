@@ -15,6 +15,7 @@ from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, NoResult
+from dsdbd.coordinator.reads.classic_buckets import native_measurements, with_classic_points
 from dsdbd.coordinator.reads.ended_groups import as_chosen
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
@@ -167,7 +168,10 @@ class ClusterReader:
                 except Unavailable:
                     cancelled.points.used = points
             places = places or shards_between(self._node.metadata.state, request.database, request.policy, *times)
-        return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
+        read, state = ShardsRequest(request, places, plan, *times), self._node.metadata.state
+        if plan is not None and (native := native_measurements(state, request, plan)):
+            read = await with_classic_points(read, native, state, self._scatter, cancelled)
+        return await self._scatter.gather(read, cancelled)
 
     def pruned(
         self,
@@ -290,6 +294,8 @@ class ClusterReader:
             return None
         if places is None:
             places = self.pruned(request, plan, (plan.min_ns, plan.max_ns), cancelled.options)
+        elif native_measurements(self._node.metadata.state, request, plan):
+            return None  # The other shards may store some of the buckets.
         shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
         return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 

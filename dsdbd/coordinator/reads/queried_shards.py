@@ -84,7 +84,7 @@ def requested_shards(state: MetaState, by_id: Mapping[int, ShardPlace], request:
     places = sorted([place for place in found if place.policy is policy], key=_start)
     if len(places) == len(wanted):
         return tuple(places)
-    is_delete = not places and request.kind in ("schema", "rows")
+    is_delete = not places and request.kind in ("schema", "rows", "whole histograms")
     others = lookups.dropped_shards(state) if is_delete else replaced_shards(state)
     return (*places, *(place for place in others if place.shard.id in wanted))
 

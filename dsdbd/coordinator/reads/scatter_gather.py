@@ -66,7 +66,8 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
     statement for ``show``, a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``, and PromQL's
     ``Selection`` and ``ListRequest`` for ``samples`` and ``labels``. ``loads`` has no argument, and
-    ``collisions`` has the encoded batch of a write.
+    ``collisions`` has the encoded batch of a write. ``native times``, ``classic points`` and ``whole histograms``
+    have a plan, and need feature level 10.
     A result with more than ``most_rows`` rows is replaced by ``NoResult``; 0 allows any number.
     ``names`` and ``patterns`` limit a schema or a read repair to some measurements.
     ``metadata_index`` is the version of the coordinator's metadata.

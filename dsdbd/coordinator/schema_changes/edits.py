@@ -12,13 +12,22 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, quote_string
 from dsdbd.limits import MAX_KEY_BYTES
 from dsdbd.model.field_keys import with_keys
-from dsdbd.model.field_type import field_of
+from dsdbd.model.field_type import FieldType, field_of
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
-from dsdbd.model.metric_storage import NAME_LABEL, field_of_nonfinite, is_marker
+from dsdbd.model.metric_storage import (
+    BOUND_TAG,
+    INFINITE_BOUND,
+    NAME_LABEL,
+    NATIVE,
+    VALUE,
+    field_of_nonfinite,
+    is_marker,
+)
 from dsdbd.model.predicate import TagEquals, matches
 from dsdbd.model.series import Series, parse_key
 from dsdbd.model.summaries import with_checked_row_counts
 from dsdbd.model.summary_fields import field_of_state
+from dsdbd.query.histograms.decoding import BadRow, decode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -126,6 +135,8 @@ class _RenameTagKey(_SeriesEdit):
 
     def check(self, points: Points) -> None:
         _check_unused(self._new_key, points)
+        if self._key == BOUND_TAG and _native_histograms(points):
+            raise _needed_by_histograms(f'the tag "{BOUND_TAG}"', points)
         super().check(points)
 
     def _change_tags(self, tags: dict[str, str]) -> None:
@@ -136,13 +147,23 @@ class _RenameTagValue(_SeriesEdit):
     def __init__(self, statement: ast.RenameTagValue) -> None:
         tag = f'"{statement.key}" = {quote_string(statement.value)}'
         super().__init__(statement.name, f'tag value not found: {tag} in measurement "{statement.name}"')
-        self._key, self._new_value = statement.key, statement.new_value
+        self._key, self._value, self._new_value = statement.key, statement.value, statement.new_value
         self.predicate = TagEquals(self._key, statement.value)
         if not statement.value:
             raise RequestError("the old tag value must not be empty")
         if statement.value == statement.new_value:
             raise RequestError("the new tag value must differ from the old value")
         _check_name("tag value", self._new_value, Series("m", (("k", self._new_value),)))
+
+    def check(self, points: Points) -> None:
+        if self._key == BOUND_TAG and (texts := _native_histograms(points)):
+            try:
+                is_used = self._value == INFINITE_BOUND or any(self._value in one.bounds for one in decode(texts))
+            except BadRow as error:
+                raise RequestError(f"nothing was renamed: a field {NATIVE} is invalid: {error.args[1]}") from error
+            if is_used:
+                raise _needed_by_histograms(f"the bound {quote_string(self._value)}", points)
+        super().check(points)
 
     def existing(self, points: Points) -> Points | None:
         has_value = np.array([parse_key(key).tag(self._key) == self._new_value for key in points.series], np.bool_)
@@ -199,6 +220,8 @@ class _RenameField(FieldEdit):
 
     def check(self, points: Points) -> None:
         _check_unused(self._new_field, points)
+        if self._field == VALUE and _native_histograms(points):
+            raise _needed_by_histograms(f'the field "{VALUE}"', points)
 
     def apply(self, points: Points) -> list[Points]:
         return with_keys(points, [self._renamed(key) if self._is_changed(key) else key for key in points.fields])
@@ -233,6 +256,26 @@ def _in_points_with(points: Points, is_wanted: Callable[[str], object]) -> Bools
     )
     rows: Bools = found[np.cumsum(is_first) - 1]
     return rows
+
+
+# --- native histograms
+
+
+def _native_histograms(points: Points) -> list[str]:
+    """Return the stored histograms from which queries derive bucket series."""
+    columns = [one for key, one in points.fields.items() if field_of(key) == NATIVE and one.type is FieldType.STRING]
+    if not columns:
+        return []
+    is_infinite = np.array([parse_key(key).tag(BOUND_TAG) == INFINITE_BOUND for key in points.series], np.bool_)
+    rows = np.flatnonzero(is_infinite[points.series_index])
+    return [text for one in columns for text in one.take(rows).to_arrow().drop_null().to_pylist()]
+
+
+def _needed_by_histograms(what: str, points: Points) -> RequestError:
+    return RequestError(
+        f'nothing was renamed: {what} is part of the native histograms in "{points.measurement}"; copy their buckets '
+        "to ordinary series with SELECT value INTO ... GROUP BY *, and rename it in the copy"
+    )
 
 
 # --- new names

@@ -7,15 +7,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdbd import query
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.writes.matching_points import MatchingPoints, PointCount
 from dsdbd.coordinator.writes.partial_summaries import SummaryCheck, ranges_to_check
 from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import field_of
-from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.metric_storage import NATIVE, is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.summary_fields import interval_of
+from dsdbd.query.histograms.predicates import tests_bound
 from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import RowCondition
 
@@ -59,6 +61,7 @@ class DeleteTargets(NamedTuple):
                 await self._check_summaries(policy, plan)
                 deletions = []
                 for one in plan:
+                    await self._check_histograms(policy, one)
                     if isinstance(one, query.ValueDeletion):
                         deletions += await self._look_up(policy, found[one.measurement], one)
                     else:
@@ -78,6 +81,7 @@ class DeleteTargets(NamedTuple):
             schemas = await self._schemas(policy, sorted({one.measurement for one in plan}), low, high)
             counts = {name: PointCount(name, schemas[name]) for name in sorted(schemas)}
             for one in (one for one in plan if one.measurement in schemas):
+                await self._check_histograms(policy, one)
                 schema, count = schemas[one.measurement], counts[one.measurement]
                 if isinstance(one, query.ValueDeletion):
                     rows = one.condition
@@ -119,6 +123,20 @@ class DeleteTargets(NamedTuple):
                     for rows, verify in check.scans():
                         wanted = query.ValueDeletion(one.measurement, rows, *times)
                         await self._scan(policy, schema, wanted, verify, check.columns)
+
+    async def _check_histograms(self, policy: RetentionPolicy, one: Deletion | ValueDeletion) -> None:
+        """Raise RequestError if a delete selects only some buckets of a native histogram."""
+        rows = one.condition if isinstance(one, query.ValueDeletion) else RowCondition(one.predicate or EVERY_SERIES)
+        if NATIVE in rows.fields or (rows.filter is None and not tests_bound(rows.predicate)):
+            return
+        name, times = one.measurement, (one.min_ns, one.max_ns)
+        # The metadata may not list the measurements of dropped or restored shards.
+        fields = policy.schema.get(name) or (await self._schemas(policy, [name], *times)).get(name, _NO_SCHEMA).fields
+        if NATIVE in fields and (places := lookups.shards_overlapping(self.database, policy, *times)):
+            measurement = MeasurementPlan(name, predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
+            plan = SelectPlan(*times, [SourcePlan(self.database.name, policy.name, [measurement])], [], [], [])
+            request = ReadRequest("whole histograms", self.database.name, policy.name, [])
+            await self.reader.cluster.gather(request, plan, times, self.cancelled, places)
 
     async def policies_with(self, measurement: str, policies: Sequence[RetentionPolicy]) -> list[RetentionPolicy]:
         """Return the retention policies that may hold points of a measurement."""

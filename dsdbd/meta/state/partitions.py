@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from dsdbd.model.memo import Memo
+from dsdbd.model.metric_storage import BOUND_TAG, INFINITE_BOUND
 from dsdbd.model.predicate import required_values
 from dsdbd.model.series import Series, parse_key, series_hash, stable_hash
 
@@ -65,6 +66,8 @@ def matching_positions(partition: Partition | None, shard_count: int, predicate:
     The result is never empty, so that an owner still reports an invalid request.
     """
     values = None if partition is None else required_values(predicate, partition.tag)
+    if partition is not None and partition.tag == BOUND_TAG and values:
+        values = {*values, INFINITE_BOUND}  # This series holds all buckets of a native histogram.
     if partition is None or values is None or "" in values or not values.isdisjoint(partition.spread):
         return range(shard_count)
     return sorted({value_hash(value, partition.salt) % shard_count for value in values}) or [0]

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 
 import msgspec
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.model.metric_storage import HISTOGRAM, is_bound_field
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
 from dsdbd.query.functions import math_functions
 from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, Pattern, TagLeaf
@@ -124,6 +125,21 @@ def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
     return predicate
 
 
+def references(expr: ast.Expr) -> Iterator[ast.VarRef]:
+    """Yield the fields and tags that an expression names."""
+    match expr:
+        case ast.VarRef():
+            yield expr
+        case ast.ParenExpr(inner):
+            yield from references(inner)
+        case ast.BinaryExpr(_, lhs, rhs):
+            yield from references(lhs)
+            yield from references(rhs)
+        case ast.Call(_, args):
+            for arg in args:
+                yield from references(arg)
+
+
 def _conjuncts(expr: ast.Expr) -> list[ast.Expr]:
     if type(expr) is ast.BinaryExpr and expr.op == "AND":
         return _conjuncts(expr.lhs) + _conjuncts(expr.rhs)
@@ -133,7 +149,12 @@ def _conjuncts(expr: ast.Expr) -> list[ast.Expr]:
 def _is_tag(expr: ast.Expr, schema: MeasurementSchema) -> bool:
     if type(expr) is not ast.VarRef or expr.type not in (None, "tag"):
         return False
-    return expr.type == "tag" or expr.name not in schema.fields
+    return expr.type == "tag" or not (expr.name in schema.fields or is_implied_field(expr.name, schema))
+
+
+def is_implied_field(name: str, schema: MeasurementSchema) -> bool:
+    """Return True for a bound of a histogram. The count at a bound can be known even if no row stores it."""
+    return HISTOGRAM in schema.fields and name not in schema.tags and is_bound_field(name)
 
 
 def _tag_predicate(expr: ast.Expr, schema: MeasurementSchema) -> TagPredicate | None:

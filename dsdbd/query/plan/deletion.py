@@ -17,7 +17,7 @@ from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.where import split_by_time
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.query.plan.conditions import NO_SERIES, RowCondition, check_condition, split_row_condition
+from dsdbd.query.plan.conditions import NO_SERIES, RowCondition, check_condition, references, split_row_condition
 from dsdbd.query.plan.sources import select_measurements
 from dsdbd.query.schema import MeasurementSchema
 
@@ -115,7 +115,7 @@ def _row_condition(condition: ast.Expr | None, scope: _Scope) -> RowCondition:
     if condition is None:
         return RowCondition()
     rows = split_row_condition(_resolve(condition, scope), scope.schema)
-    if rows.filter is not None and any(_is_measurement_name(ref, scope) for ref in _references(condition)):
+    if rows.filter is not None and any(_is_measurement_name(ref, scope) for ref in references(condition)):
         raise RequestError(
             "nothing was deleted: _name cannot be combined with a condition on fields; specify the measurement in FROM"
         )
@@ -136,7 +136,7 @@ def _resolve(expr: ast.Expr, scope: _Scope) -> ast.Expr:
 
 def _resolve_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
     schema = scope.schema
-    maybe_fields = [ref for ref in _references(comparison) if not _is_tag(ref, scope.field_names)]
+    maybe_fields = [ref for ref in references(comparison) if not _is_tag(ref, scope.field_names)]
     missing = [ref for ref in maybe_fields if ref.name not in schema.fields]
     if any(ref.type is not None or ref.name not in schema.tags for ref in missing):
         return ast.BooleanLiteral(False)
@@ -211,17 +211,3 @@ def _comparisons(expr: ast.Expr | None) -> Iterator[ast.BinaryExpr]:
             yield from _comparisons(rhs)
         case ast.BinaryExpr():
             yield expr
-
-
-def _references(expr: ast.Expr) -> Iterator[ast.VarRef]:
-    match expr:
-        case ast.VarRef():
-            yield expr
-        case ast.ParenExpr(inner):
-            yield from _references(inner)
-        case ast.BinaryExpr(_, lhs, rhs):
-            yield from _references(lhs)
-            yield from _references(rhs)
-        case ast.Call(_, args):
-            for arg in args:
-                yield from _references(arg)

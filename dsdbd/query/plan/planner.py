@@ -17,6 +17,7 @@ from dsdbd.influxql.where import TimePart, TimeRange, split_by_time
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.memo import BoundedCache
+from dsdbd.model.metric_storage import BOUND_TAG, HISTOGRAM, NATIVE, VALUE
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import has_long_pattern
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -43,6 +44,8 @@ from dsdbd.query.plan.calls import add_top_bottom_columns, call_type, check_inpu
 from dsdbd.query.plan.conditions import (
     check_condition,
     constant,
+    is_implied_field,
+    references,
     split_row_condition,
     without_absent_fields,
     without_tag_casts,
@@ -143,6 +146,8 @@ def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable 
     """
     if schema.mixed_fields or not schema.tags.isdisjoint(schema.fields):
         return None
+    if select.target is not None and NATIVE in schema.fields:
+        return None  # The columns of a copy depend on its condition.
     clauses = select.fill, repr(select.fill_value), select.sort, select.timezone, select.target is None
     limits = select.limit, select.offset, select.slimit, select.soffset
     columns = tuple(schema.fields), tuple(map(id, schema.fields.values())), schema.tags
@@ -158,6 +163,14 @@ def _copies_points(select: ast.Select, fields: Sequence[ast.Field]) -> bool:
     if select.target is None or select.limit or select.offset:
         return False
     return all(type(field.expr) is ast.Wildcard for field in fields)
+
+
+def _may_split_histograms(select: ast.Select, schema: MeasurementSchema) -> bool:
+    """Return True if a copy may select only some buckets of a native histogram, and must store them as series."""
+    if select.condition is None or NATIVE not in schema.fields or BOUND_TAG not in schema.tags:
+        return False
+    names = {ref.name for ref in references(select.condition)}
+    return NATIVE not in names and not names.isdisjoint((BOUND_TAG, VALUE, HISTOGRAM))
 
 
 class _TypeMismatch(RequestError):
@@ -251,6 +264,8 @@ class Planner:
         listed = [field for field in select.fields if not is_time_column(field.expr)]
         is_copy = _copies_points(select, listed) and self.source_schema.tags.issubset(self.dimensions)
         visible = self.source_schema if is_copy else without_markers(self.source_schema)
+        if is_copy and _may_split_histograms(select, visible):
+            visible = replace(visible, fields={name: kind for name, kind in visible.fields.items() if name != NATIVE})
         self.fields = expand_fields(listed, visible, grouped)
         self._listed_fields = self.fields
         if select.target is None:
@@ -440,6 +455,8 @@ class Planner:
             return Ref(ref.name, self.source_schema.fields[ref.name].value)
         if ref.type != "field" and ref.name in self.source_schema.tags:
             return Ref(ref.name, "tag")
+        if ref.type != "tag" and is_implied_field(ref.name, self.source_schema):
+            return Ref(ref.name, "float")
         return Ref(ref.name, "unknown")
 
     def _expr(self, expr: ast.Expr) -> Expr:

@@ -20,12 +20,13 @@ from dsdbd.influxql import ast_show as show
 from dsdbd.influxql.where import ALL_TIMES, TimeRange, split_condition
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.metric_storage import is_marker
+from dsdbd.model.metric_storage import BOUND_TAG, is_marker
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.show.bucket_series import BucketSeries, depends_on_bounds, native_measurements
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
     comparisons,
@@ -88,7 +89,10 @@ def show_partial(
     accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
     lists_all_values = condition is None and isinstance(statement, _TAG_VALUES)
     inventories = InventoryReader(statement, partial(_question, statement, condition, accepts), extracts, cancelled)
-    for reader, names in _shards_and_names(readers, times, inventories):
+    parts = _shards_and_names(readers, times, inventories)
+    if depends_on_bounds(statement, condition, lists_bounds=isinstance(statement, _TAG_VALUES) and accepts(BOUND_TAG)):
+        parts = chain(parts, _bucket_series(statement, readers, times, extracts, cancelled))
+    for reader, names in parts:
         if isinstance(listing, NameListing) and condition is None and isinstance(statement, _MEASUREMENTS):
             listing.add_names(names)
             continue
@@ -247,6 +251,22 @@ def _shards_and_names(
             is_whole = times.is_unbounded or (isinstance(within, CatalogReader) and within.is_within(low, high))
             names = inventories.read(within, None if is_whole else (low, high))
             yield within if is_whole else SeriesInTime(within, low, high), names
+
+
+def _bucket_series(
+    statement: show.SchemaStatement,
+    readers: Sequence[ShardReader],
+    times: TimeRange,
+    extracts: SizedCache | None,
+    cancelled: Callable[[], bool],
+) -> Iterator[tuple[ShardReader, list[str]]]:
+    """Yield a reader for the derived series of each measurement that has native histograms."""
+    low = MIN_TIME_NS if times.min_ns is None else times.min_ns
+    high = MAX_TIME_NS if times.max_ns is None else times.max_ns
+    for reader in readers:
+        if (within := reader.between(low, high)) is not None:
+            for name in native_measurements(statement, within):
+                yield BucketSeries(within, (low, high), extracts, cancelled), [name]
 
 
 def _rows_needed(statement: show.SchemaStatement) -> int:

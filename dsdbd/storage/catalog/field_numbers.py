@@ -10,6 +10,7 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import TYPES, FieldType, has_changed_types
+from dsdbd.model.metric_storage import HISTOGRAM, NATIVE
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.index.accounting import Meter
 
@@ -36,6 +37,7 @@ class FieldNumbers:
         retyped: The IDs of the fields whose key has more than one type.
         has_typed_keys: Whether any key includes a type (see ``model.field_type``).
         has_summaries: Whether any field holds downsampling summaries.
+        histograms: The measurements that have a marker field of histograms.
     """
 
     def __init__(self, meter: Meter | None = None) -> None:
@@ -43,6 +45,7 @@ class FieldNumbers:
         self.retyped: set[int] = set()
         self.has_typed_keys = False
         self.has_summaries = False
+        self.histograms: set[str] = set()
         self._numbers: dict[tuple[str, str, FieldType], int] = {}
         self._fields: list[NumberedField] = []
         self._of: dict[str, list[int]] = {}
@@ -85,6 +88,8 @@ class FieldNumbers:
                 self._of.setdefault(field.measurement, []).append(found)
                 self.has_typed_keys |= has_changed_types((field.key,))
                 self.has_summaries |= is_summary_field(field.key)
+                if field.key.startswith((HISTOGRAM, NATIVE)):
+                    self.histograms.add(field.measurement)
                 numbers, (name, key, _) = self._numbers, field
                 others = [numbers[name, key, kind] for kind in TYPES if (name, key, kind) in numbers]
                 if others:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.field_type import has_changed_types
+from dsdbd.model.metric_storage import HISTOGRAM, NATIVE
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.summary_fields import is_summary_field
@@ -91,6 +92,18 @@ class ColdShard:
         if len(measurements) >= _MANY_MEASUREMENTS and self.version() is not None:
             return any(is_summary_field(key) for one in self.shard.manifest.current().schemas for key, _ in one.fields)
         return any(is_summary_field(key) for name in measurements for key in self.snapshot(name).types)
+
+    def histograms(self, measurements: Sequence[str] | None) -> set[str]:
+        """Return those of the measurements, or of all measurements for None, that may hold histograms."""
+        shard, found, unsure = self.shard, set(), measurements or []
+        if measurements is None or len(measurements) >= _MANY_MEASUREMENTS:
+            with locked(shard.state.lock):
+                unsure = list(shard.state.names()) if shard.state.heads() else []
+            manifest = shard.manifest.current()
+            if marked := [at for at, one in enumerate(manifest.schemas) if _has_histograms(dict(one.fields))]:
+                found = {manifest.names[at] for at in manifest.parts.name[np.isin(manifest.parts.schema, marked)]}
+        found.update(name for name in unsure if _has_histograms(take_snapshot(shard, name, self._cache).types))
+        return found if measurements is None else found.intersection(measurements)
 
     def version(self) -> Hashable:
         """Return a value that identifies the shard's rows, or None if some of them have not been flushed."""
@@ -247,6 +260,11 @@ class ColdShard:
             if fits and not snapshot.unflushed and not wanted.is_sample:
                 self._cache.put(key, found, size_bytes)
         return found
+
+
+def _has_histograms(keys: Iterable[str]) -> bool:
+    text = "".join(keys)
+    return HISTOGRAM in text or NATIVE in text
 
 
 def _stored_summary(snapshot: Snapshot) -> MeasurementSummary:

@@ -69,6 +69,10 @@ class CatalogReader:
         check_may_scan(_NAME_COST * len(self._catalog.names))
         return self._catalog.names
 
+    def histograms(self, measurements: list[str] | None) -> set[str]:
+        """Return those of the measurements, or of all measurements for None, that may hold histograms."""
+        return self._shards.histograms(measurements)
+
     def load(self, names: Collection[str]) -> None:
         """Load the fields and series of several measurements for SHOW, which is much faster than one by one."""
         catalog = self._catalog

@@ -340,6 +340,12 @@ class ShardSet:
         self._load()
         return self.spans[0].state.catalog.fields.has_summaries
 
+    def histograms(self, measurements: Sequence[str] | None) -> set[str]:
+        """Return those of the measurements, or of all measurements for None, that may hold histograms."""
+        self._load()
+        found = self.spans[0].state.catalog.fields.histograms
+        return found.copy() if measurements is None else found.intersection(measurements)
+
     def _has_changed_types(self, measurement: str) -> bool:
         """Return True if a field of the measurement may have several types. This is cheaper than ``summary``."""
         self._load()

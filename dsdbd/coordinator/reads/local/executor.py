@@ -30,7 +30,10 @@ from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.downsampling.collisions import collisions_with_stored
+from dsdbd.query.execution.histogram_deletes import check_whole_histograms
 from dsdbd.query.execution.shard_runner import review_summaries
+from dsdbd.query.histograms.classic_points import classic_point_times, native_time_range
+from dsdbd.query.histograms.view import with_histograms
 from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.paging.pager import may_be_paged
 from dsdbd.query.select_limits import CountingReader, check_series
@@ -108,7 +111,8 @@ class LocalExecutor:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
         with (check := _CompletenessCheck(self._node, self._storage.opened, request, plan, shards)):
             source = (plan.sources[0].database, plan.sources[0].policy)
-            readers = self._with_limits(plan, source, shards.readers.open(), cancelled)
+            names = [one.name for one in plan.sources[0].measurements]
+            readers = self._for_plan(plan, source, names, shards.readers.open(), cancelled)
             for batch in query.scan_batches(plan, source, readers, cancelled):
                 check.verify_files()  # The consumer may stop before the end of the scan.
                 yield batch
@@ -134,6 +138,12 @@ class LocalExecutor:
             return encode(survey(readers, request.now_ns, cancelled.check))
         if request.kind == "collisions":
             return encode(collisions_with_stored(decode_batch(request.argument).points, readers, cancelled.check))
+        if request.kind in ("native times", "classic points"):
+            find = native_time_range if request.kind == "native times" else classic_point_times
+            return encode(find(plan or requested_plan(request), readers, cancelled.check))
+        if request.kind == "whole histograms":
+            check_whole_histograms(plan or requested_plan(request), readers, cancelled)
+            return encode(None)
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
     def _with_catalogs(self, readers: Sequence[StoredReader]) -> list[query.ShardReader]:
@@ -158,23 +168,28 @@ class LocalExecutor:
         source = (request.database, request.policy)
         if request.kind.startswith("review "):
             return review_summaries(plan, source, readers, cancelled, request.kind.removeprefix("review ")).encode()
-        limited = self._with_limits(plan, source, readers, cancelled)
+        names = [one.name for part in plan.sources for one in part.measurements]
+        limited = self._for_plan(plan, source, names, readers, cancelled)
         if request.kind == "groups":
             return query.run_groups(plan, source, limited, cancelled)
         try:
             if request.kind == "rows":
                 return query.read_batches(plan, source, limited, cancelled, request.most_rows)
             run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
-            names = [one.name for part in plan.sources for one in part.measurements]
             with_summaries = any(map(methodcaller("may_have_summaries", names), readers))
             return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
             return NoResult.DECLINED
 
-    def _with_limits(
-        self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[StoredReader], cancelled: Cancellation
+    def _for_plan(
+        self,
+        plan: SelectPlan,
+        source: tuple[str, str],
+        names: list[str],
+        readers: Sequence[StoredReader],
+        cancelled: Cancellation,
     ) -> Sequence[query.ShardReader]:
-        """Return readers that enforce the configured SELECT limits. Raises RequestError for too many series."""
+        """Return readers that expand histograms and enforce the SELECT limits. Raises RequestError."""
         settings = self._node.config.cluster
         if settings.max_select_series:
             most = settings.max_select_series
@@ -183,9 +198,11 @@ class LocalExecutor:
             ]
             large = [reader for reader in readers if any(reader.may_have_more_series(*one, most) for one in read)]
             check_series(plan, source, [one for reader in large for one in reader.by_shard()], most)
+        has_histograms = any(map(methodcaller("histograms", names), readers))
+        views = with_histograms(plan, names, readers, cancelled) if has_histograms else readers
         if not settings.max_select_point:
-            return readers
-        return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
+            return views
+        return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in views]
 
 
 class _CompletenessCheck:
