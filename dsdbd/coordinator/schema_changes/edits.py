@@ -156,14 +156,20 @@ class _RenameTagValue(_SeriesEdit):
         _check_name("tag value", self._new_value, Series("m", (("k", self._new_value),)))
 
     def check(self, points: Points) -> None:
-        if self._key == BOUND_TAG and (texts := _native_histograms(points)):
-            try:
-                is_used = self._value == INFINITE_BOUND or any(self._value in one.bounds for one in decode(texts))
-            except BadRow as error:
-                raise RequestError(f"nothing was renamed: a field {NATIVE} is invalid: {error.args[1]}") from error
-            if is_used:
-                raise _needed_by_histograms(f"the bound {quote_string(self._value)}", points)
+        if self._is_native_bound(points):
+            raise _needed_by_histograms(f"the bound {quote_string(self._value)}", points)
         super().check(points)
+
+    def affects(self, points: Points) -> bool:
+        return super().affects(points) or self._is_native_bound(points)
+
+    def _is_native_bound(self, points: Points) -> bool:
+        if self._key != BOUND_TAG or not (texts := _native_histograms(points)):
+            return False
+        try:
+            return self._value == INFINITE_BOUND or any(self._value in one.bounds for one in decode(texts))
+        except BadRow as error:
+            raise RequestError(f"nothing was renamed: a field {NATIVE} is invalid: {error.args[1]}") from error
 
     def existing(self, points: Points) -> Points | None:
         has_value = np.array([parse_key(key).tag(self._key) == self._new_value for key in points.series], np.bool_)

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-import numpy as np
-from msgspec.structs import replace
-
 from dsdbd.influxql import ast
 from dsdbd.influxql import ast_show as show
 from dsdbd.model.metric_storage import BOUND_TAG, NATIVE
@@ -30,7 +27,7 @@ def depends_on_bounds(statement: show.SchemaStatement, condition: ast.Expr | Non
     """Return False if the stored series suffice. A plain SHOW SERIES CARDINALITY reports the size of the index."""
     if isinstance(statement, show.ShowSeries | show.ShowSeriesCardinality):
         return not is_estimate(statement)
-    if lists_bounds or getattr(statement, "dimensions", ()):
+    if lists_bounds or getattr(statement, "dimensions", None):
         return True
     return condition is not None and any(ref.name == BOUND_TAG for ref in references(condition))
 
@@ -54,16 +51,11 @@ class BucketSeries:
         self, reader: ShardReader, times_ns: tuple[int, int], cache: SizedCache | None, cancelled: Callable[[], bool]
     ) -> None:
         self._reader, self._times_ns, self._cache, self._cancelled = reader, times_ns, cache, cancelled
-        self._numbers: dict[bytes, int] = {}
-        """Conditions that compare two tags need the same number for a series in each result."""
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate. Raises RequestError, QueryCancelled or WouldBlock."""
         check_may_wait()
-        keys = self._keys(measurement, predicate)
-        numbers = np.array([self._numbers.setdefault(key, len(self._numbers)) for key in keys], np.int64)
-        found = SeriesSet.of(measurement, list(map(parse_key, keys)))
-        return replace(found, all_keys=list(self._numbers), numbers=numbers)
+        return SeriesSet.of(measurement, list(map(parse_key, self._keys(measurement, predicate))))
 
     def _keys(self, measurement: str, predicate: TagPredicate) -> set[bytes]:
         reader, (low, high), version = self._reader, self._times_ns, None

@@ -175,7 +175,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, reader: ShardReader) -> Bools:
             )
             return same if op == "=" else ~same
     matching = reader.series(every.measurement, _predicate(expr, every.measurement, _counting_comparison))
-    matches: Bools = np.isin(every.numbers, matching.numbers)
+    # A cold shard numbers the series of each selection differently.
+    matches: Bools = np.asarray(pc.is_in(every.key_array(), matching.key_array()))
     return matches
 
 

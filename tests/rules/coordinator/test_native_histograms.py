@@ -134,7 +134,7 @@ def test_results_on_a_cluster(node, seed, partition):
     assert_same_results(node, current, released)
     # Spark reads each shard separately.
     shards = sql(node, current, f"SELECT shard_id FROM system.shards WHERE database = '{current}'")
-    rows = [row for shard in shards for row in sql(node, current, SQL[0], shard=shard)]
+    rows = [row for shard in shards for row in sql(node, current, SQL[0], shards=shard)]
     assert sorted(rows) == sorted(sql(node, released, SQL[0]))
 
 
