@@ -167,7 +167,7 @@ class Applications:
 
         A browser may send CORS preflight requests to them.
         """
-        otlp = self._write.serve(OtlpFormat())
+        otlp = self._write.serve(OtlpFormat(lambda: self._node.metadata.state))
         below_base: dict[str, Handler] = {
             "api/v1/write": self._remote_write,
             "api/v1/read": self._remote_read,

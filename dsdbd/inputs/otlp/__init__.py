@@ -3,6 +3,8 @@
 ``protobuf_body`` and ``json_body`` parse a request, and ``points`` converts its data points to rows. The
 ``opentelemetry-proto`` classes are loaded on the first request, because most nodes never receive one.
 
+A database with ``OTLP TRANSLATION PROMETHEUS`` uses ``translation`` instead of ``points`` and the following schema.
+
 As in Telegraf's ``prometheus-v1`` schema, each metric becomes a measurement with the same name, and each data point
 becomes one row::
 
@@ -18,14 +20,14 @@ The reasons for this schema, and its differences from Telegraf's, are:
 - The bucket bounds of exponential histograms change with the data, and would create new fields indefinitely. These
   buckets are merged up to the next power of two, which drops no values and creates at most a few dozen fields. A
   row has both bounds of each bucket, so that queries can add up series with different bounds (``sparse_buckets``).
-  ``count`` serves as the bucket without an upper bound.
+  ``count`` serves as the bucket without an upper bound. ``__native__`` keeps the sender's resolution for PromQL.
 - All fields are floats. An SDK may send 1 and 1.5 for the same metric as different types, but a field has only one
   type.
 - Delta metrics have the tag ``temporality=delta``, because queries must sum them instead of taking differences.
 - A data point's attributes override those of its scope and resource. With Telegraf's opposite order, data points that
   differ only in such an attribute would overwrite each other.
-- Start times are omitted, because ``non_negative_difference`` detects counter resets. Exemplars (references to traces),
-  descriptions and units are also omitted.
+- Start times are omitted, because ``non_negative_difference`` detects counter resets. Exemplars (references to traces)
+  are also omitted.
 
 The marker fields of ``model.metric_storage`` hold what PromQL needs in addition: ``__histogram__`` distinguishes
 histograms from summaries, ``__stale__`` is the only field of a data point with the flag ``NoRecordedValue``, and

@@ -128,6 +128,8 @@ class _Summary(_Message):
 
 class _Metric(_Message):
     name: str = ""
+    description: str = ""
+    unit: str = ""
     gauge: _Gauge | None = None
     sum: _Sum | None = None
     histogram: _Histogram | None = None

@@ -2,94 +2,92 @@
 
 from __future__ import annotations
 
-import base64
-import functools
-import itertools
 import math
 from typing import TYPE_CHECKING, Any
 
-import msgspec
 import numpy as np
+from msgspec.structs import replace
 
-from dsdbd.errors import BodyTooLarge
+from dsdbd.inputs.otlp.exponential import packed_histogram
+from dsdbd.inputs.otlp.metrics import (
+    NO_RECORDED_VALUE,
+    NO_TIMESTAMP,
+    Budget,
+    Metric,
+    attribute_texts,
+    explicit_buckets,
+    metrics_of,
+    number_fields,
+    number_text,
+    stored_fields,
+)
+from dsdbd.inputs.otlp.prometheus_names import unit_name
 from dsdbd.inputs.rows import RowCollector
 from dsdbd.inputs.series_names import series_of_labels
-from dsdbd.limits import MAX_NEW_KEY_BYTES
+from dsdbd.model.histograms.packing import MIN_SCHEMA
 from dsdbd.model.histograms.sparse_buckets import Bucket, cumulative_counts
-from dsdbd.model.metric_storage import FIXED_BOUNDS, HISTOGRAM, SPARSE_BOUNDS, STALE, nonfinite_code, nonfinite_field
+from dsdbd.model.metric_description import MetricDescription
+from dsdbd.model.metric_storage import (
+    FIXED_BOUNDS,
+    HISTOGRAM,
+    NATIVE,
+    SPARSE_BOUNDS,
+    STALE,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterator
 
     from dsdbd.model.line_protocol.parsed import Parsed
 
     _FieldsOf = Callable[[Any, Any], Iterator[tuple[str, float]]]
 
-_NO_RECORDED_VALUE = 1
-"""The data point flag that marks a series as stale."""
-_DELTA = 1
 _LARGEST_EXPONENT = 1023
 _SMALLEST_EXPONENT = -1074
 
 
-class _Budget:
-    """Limits the total size of OTLP scope and resource attributes, which are repeated in every series key."""
-
-    def __init__(self) -> None:
-        self._left_bytes = MAX_NEW_KEY_BYTES
-
-    def take(self, size_bytes: int) -> None:
-        self._left_bytes -= size_bytes
-        if self._left_bytes < 0:
-            raise BodyTooLarge(
-                f"nothing was stored: the attributes of all data points exceed {MAX_NEW_KEY_BYTES >> 20} MiB; "
-                "send smaller batches, or omit long resource attributes"
-            )
-
-
-def points_of(request: Any) -> Parsed:
+def points_of(request: Any, *, stores_native: bool = False) -> Parsed:
     """Convert an ``ExportMetricsServiceRequest``, from the protobuf library or ``json_body``, to points.
 
-    Each rejected data point is counted as an error. Raises BodyTooLarge.
+    Each rejected data point is counted as an error. ``stores_native`` needs feature level 10. Raises BodyTooLarge.
     """
     rows = RowCollector()
-    budget = _Budget()
+    budget = Budget()
+    descriptions = set()
     for resource in request.resource_metrics:
-        of_resource = _texts(resource.resource.attributes)
+        of_resource = attribute_texts(resource.resource.attributes)
         resource_bytes = _size_bytes(of_resource)
         for group in resource.scope_metrics:
             budget.take(resource_bytes)
             scope = group.scope
             tags = {**of_resource, "otel.library.name": scope.name, "otel.library.version": scope.version}
-            tags |= _texts(scope.attributes)
-            _add_metrics(rows, budget, group.metrics, tags)
-    return rows.parsed()
-
-
-def _add_metrics(rows: RowCollector, budget: _Budget, metrics: Iterable[Any], tags: dict[str, str]) -> None:
-    tag_bytes = _size_bytes(tags)
-    for metric in metrics:
-        kind = next((kind for kind in _FIELDS if metric.HasField(kind)), None)
-        if kind is None:
-            continue
-        data = getattr(metric, kind)
-        budget.take((len(metric.name) + tag_bytes) * max(1, len(data.data_points)))
-        is_delta = getattr(data, "aggregation_temporality", None) == _DELTA
-        _add_points(rows, metric.name, {"temporality": "delta", **tags} if is_delta else tags, data, _FIELDS[kind])
+            tags |= attribute_texts(scope.attributes)
+            tag_bytes = _size_bytes(tags)
+            for metric in metrics_of(group):
+                budget.take((len(metric.name) + tag_bytes) * max(1, len(metric.data.data_points)))
+                _add_points(rows, metric, {"temporality": "delta", **tags} if metric.is_delta else tags, stores_native)
+                name = f"{metric.name}_{metric.type}" if metric.kind in ("gauge", "sum") else metric.name
+                descriptions.add(MetricDescription(name, metric.type, metric.description, unit_name(metric.unit)))
+    return replace(rows.parsed(), descriptions=descriptions)
 
 
 def _size_bytes(tags: dict[str, str]) -> int:
     return sum(len(name) + len(value) for name, value in tags.items())
 
 
-def _add_points(rows: RowCollector, name: str, tags: dict[str, str], data: Any, fields_of: _FieldsOf) -> None:
+def _add_points(rows: RowCollector, metric: Metric, tags: dict[str, str], stores_native: bool) -> None:
+    name, data, fields_of = metric.name, metric.data, _FIELDS[metric.kind]
+    stores_native &= metric.kind == "exponential_histogram"
     for point in data.data_points:
         if not point.time_unix_nano:
-            rows.refused.add(1, name.encode(), "a data point has no timestamp")
+            rows.refused.add(1, name.encode(), NO_TIMESTAMP)
             continue
-        series = series_of_labels(name, {**tags, **_texts(point.attributes)})
+        series = series_of_labels(name, {**tags, **attribute_texts(point.attributes)})
         try:
-            fields = [(STALE, 1.0)] if point.flags & _NO_RECORDED_VALUE else _stored(fields_of(data, point))
+            is_stale = point.flags & NO_RECORDED_VALUE
+            fields = stored_fields([(STALE, 1.0)] if is_stale else fields_of(data, point))
+            if stores_native and not is_stale and point.scale >= MIN_SCHEMA:  # The fields hold lower scales exactly.
+                fields.append((NATIVE, packed_histogram(point, is_delta=metric.is_delta)))
         except ValueError as problem:
             rows.refused.add(1, series.key(), str(problem))
             continue
@@ -97,38 +95,19 @@ def _add_points(rows: RowCollector, name: str, tags: dict[str, str], data: Any, 
             rows.add(series, point.time_unix_nano, fields)
 
 
-def _stored(fields: Iterable[tuple[str, float]]) -> list[tuple[str, float]]:
-    """Return the fields of a data point, with marker fields in place of NaN and infinite values."""
-    return [
-        (field, value) if math.isfinite(value) else (nonfinite_field(field), nonfinite_code(value))
-        for field, value in fields
-    ]
-
-
 def _of_gauge(_: Any, point: Any) -> Iterator[tuple[str, float]]:
-    return _number("gauge", point)
+    return number_fields("gauge", point)
 
 
 def _of_sum(data: Any, point: Any) -> Iterator[tuple[str, float]]:
-    return _number("counter" if data.is_monotonic else "gauge", point)
-
-
-def _number(field: str, point: Any) -> Iterator[tuple[str, float]]:
-    """Yield the value of a data point as ``field``, if it has a value."""
-    for name in ("as_double", "as_int"):
-        if point.HasField(name):
-            yield field, float(getattr(point, name))
-            return
+    return number_fields("counter" if data.is_monotonic else "gauge", point)
 
 
 def _of_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]:
     yield HISTOGRAM, FIXED_BOUNDS
     yield from _totals(point)
-    bounds, counts = point.explicit_bounds, point.bucket_counts
-    if counts and not 0 <= len(counts) - len(bounds) <= 1:
-        raise ValueError(f"the histogram has {len(counts)} counts for {len(bounds)} bounds")
-    for bound, count in zip(bounds, itertools.accumulate(counts), strict=False):
-        yield _number_text(bound), float(count)
+    for bound, count in explicit_buckets(point):
+        yield number_text(bound), count
 
 
 def _of_exponential_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]:
@@ -136,7 +115,7 @@ def _of_exponential_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]
     yield from _totals(point)
     negative, positive = _by_power(point.negative, point.scale), _by_power(point.positive, point.scale)
     for bound, count in cumulative_counts(negative, positive, point.zero_threshold, float(point.zero_count)):
-        yield _number_text(bound), count
+        yield number_text(bound), count
 
 
 def _by_power(buckets: Any, scale: int) -> list[Bucket]:
@@ -169,7 +148,7 @@ def _of_summary(_: Any, point: Any) -> Iterator[tuple[str, float]]:
     yield "count", float(point.count)
     yield "sum", point.sum
     for one in point.quantile_values:
-        yield _number_text(one.quantile), one.value
+        yield number_text(one.quantile), one.value
 
 
 def _totals(point: Any) -> Iterator[tuple[str, float]]:
@@ -187,36 +166,3 @@ _FIELDS: dict[str, _FieldsOf] = {
     "summary": _of_summary,
 }
 """Maps each metric type to the function that yields the fields of its data points."""
-
-
-@functools.lru_cache(maxsize=4096)
-def _number_text(value: float) -> str:
-    """Format a number as Telegraf does (``0.005``, ``10``), with an exponent only for extreme magnitudes."""
-    if value == 0:
-        return "0"
-    return np.format_float_positional(value, trim="-") if 1e-9 < abs(value) < 1e21 else repr(value)
-
-
-def _texts(attributes: Iterable[Any]) -> dict[str, str]:
-    return {one.key: one.value.string_value or _text(_plain(one.value)) for one in attributes}
-
-
-def _text(value: Any) -> str:
-    """Format an attribute value as a string. Lists and maps are encoded as JSON."""
-    if isinstance(value, str):
-        return value
-    return _number_text(value) if isinstance(value, float) else msgspec.json.encode(value).decode()
-
-
-def _plain(value: Any) -> Any:
-    """Convert an attribute value to a Python object. Bytes become a Base64 string, as in OTLP's JSON encoding."""
-    for name in ("string_value", "bool_value", "int_value", "double_value"):
-        if value.HasField(name):
-            return getattr(value, name)
-    if value.HasField("array_value"):
-        return [_plain(one) for one in value.array_value.values]
-    if value.HasField("kvlist_value"):
-        return {one.key: _plain(one.value) for one in value.kvlist_value.values}
-    if value.HasField("bytes_value"):
-        return value.bytes_value if isinstance(value.bytes_value, str) else base64.b64encode(value.bytes_value).decode()
-    return ""

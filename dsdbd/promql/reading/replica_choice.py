@@ -28,12 +28,16 @@ _MAX_LEAD_MS = 120_000
 _FAR = np.array([1 << 60, 1 << 61])
 
 
-class Resets(enum.Enum):
-    """Whether the reader of the samples would mistake a decrease for a counter reset."""
+class Use(enum.IntEnum):
+    """What the reader does with the samples."""
 
-    IGNORED = enum.auto()
-    POSSIBLE = enum.auto()
-    COUNTED = enum.auto()
+    AGGREGATE = enum.auto()
+    """The number of samples matters, and decreases do not."""
+    UNKNOWN = enum.auto()
+    COUNTER = enum.auto()
+    """Every decrease is a reset."""
+    RATE = enum.auto()
+    """Like ``COUNTER``. In addition, a distance of more than 1.1 scrape intervals looks like the end of the series."""
 
 
 class _Line(NamedTuple):
@@ -59,15 +63,15 @@ def _padded(times: Int64s) -> Int64s:
     return np.concatenate([-_FAR[::-1], times, _FAR])
 
 
-def chosen_values(replicas: Sequence[Int64s], times: Int64s, values: Floats, resets: Resets) -> Int64s:
+def chosen_values(replicas: Sequence[Int64s], times: Int64s, values: Floats, use: Use) -> Int64s:
     """Return the indexes of the samples to use, given those of each replica by ascending time."""
     chosen = replicas[0]
     for rows in filter(len, replicas[1:]):
-        at, after = _in_gaps(_padded(times[chosen]), _padded(times[rows]))
-        if len(at) and resets is not Resets.IGNORED:
+        at, after = _in_gaps(_padded(times[chosen]), _padded(times[rows]), use)
+        if len(at) and use is not Use.AGGREGATE:
             first, other = _Line.of(times[chosen], values[chosen]), _Line.of(times[rows], values[rows])
-            is_skipped = _lags(first, other, after - 1, at, resets) | _lags(
-                first.mirrored(), other.mirrored(), len(first.times) - 1 - after, len(other.times) - 1 - at, resets
+            is_skipped = _lags(first, other, after - 1, at, use) | _lags(
+                first.mirrored(), other.mirrored(), len(first.times) - 1 - after, len(other.times) - 1 - at, use
             )
             at, after = at[~is_skipped], after[~is_skipped]
         if len(at):
@@ -75,7 +79,7 @@ def chosen_values(replicas: Sequence[Int64s], times: Int64s, values: Floats, res
     return chosen
 
 
-def _in_gaps(first: Int64s, other: Int64s) -> tuple[Int64s, Int64s]:
+def _in_gaps(first: Int64s, other: Int64s, use: Use) -> tuple[Int64s, Int64s]:
     """Return the indexes of the other replica's samples that replace missing ones, and of the first one's next samples.
 
     Each sample stands for one scrape interval around it, so a gap receives as many samples as it lacks.
@@ -97,8 +101,10 @@ def _in_gaps(first: Int64s, other: Int64s) -> tuple[Int64s, Int64s]:
     interval = np.where(distances[:, 2] < unknown, distances[:, 1], distances[:, 0])  # the lower median
     has_before, has_after = since <= NEAR_MS, until <= NEAR_MS
     # The boundary is off center, so that jitter does not matter for replicas that are half an interval apart.
-    ahead = interval * 29 // 64
-    is_covered = has_before & (since < interval - ahead) | has_after & (until <= ahead)
+    ahead, behind = interval * 29 // 64, interval - interval * 29 // 64
+    if use is Use.RATE:
+        ahead = behind = interval // 16
+    is_covered = has_before & (since < behind) | has_after & (until <= ahead)
     is_covered |= has_before & has_after & (since + until <= interval * 3 // 2)
     # At the start and the end of a series, one replica is always a little earlier, although nothing is missing.
     is_covered |= has_before & ~has_after & ~is_known[:, 1] & (since < interval)
@@ -106,9 +112,9 @@ def _in_gaps(first: Int64s, other: Int64s) -> tuple[Int64s, Int64s]:
     return at[~is_covered], after[~is_covered]
 
 
-def _lags(first: _Line, other: _Line, before: Int64s, at: Int64s, resets: Resets) -> Bools:
+def _lags(first: _Line, other: _Line, before: Int64s, at: Int64s, use: Use) -> Bools:
     """Return which samples ``at`` show an older state of a counter than the first replica's samples ``before``."""
-    lags: Bools = other.times[at] - first.times[before] <= (NEAR_MS if resets is Resets.COUNTED else _MAX_HOLD_MS)
+    lags: Bools = other.times[at] - first.times[before] <= (NEAR_MS if use >= Use.COUNTER else _MAX_HOLD_MS)
     before, at = before[lags], at[lags]
     switch, last, value, falls = first.times[before], first.values[before], other.values[at], other.falls()
     start, end = other.times.searchsorted(switch - NEAR_MS), other.times.searchsorted(switch + NEAR_MS, "right") - 1
@@ -119,7 +125,7 @@ def _lags(first: _Line, other: _Line, before: Int64s, at: Int64s, resets: Resets
     # A decrease is real if the other replica has just seen a new one. If it was not running, only the size can tell.
     is_behind = (value < last) & ((seen <= shown) | (_count(falls, recent, at) == 0))
     is_behind &= (other.times[start] <= switch) | ((abs(value) >= abs(last) / 2) & (abs(last) >= abs(value) / 2))
-    if resets is Resets.POSSIBLE:  # Values that are constant or often fall are gauges.
+    if use is Use.UNKNOWN:  # Values that are constant or often fall are gauges.
         rises = _count(np.flatnonzero(other.values[1:] > other.values[:-1]), start, end) > 0
         rises |= (first.values[before - 1] < last) & (switch - first.times[before - 1] <= NEAR_MS)
         is_behind &= rises & (_count(falls, start, end) <= 1)

@@ -13,11 +13,10 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.promql.labels import BOUND_LABEL, Labels, without_label
-from dsdbd.promql.reading.replica_choice import CONTEXT_MS, Resets, chosen_markers, chosen_values
+from dsdbd.promql.reading.replica_choice import CONTEXT_MS, Use, chosen_markers, chosen_values
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
-from dsdbd.promql.summary_demands import COUNTERS
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system.memory import query_memory
 
@@ -57,7 +56,7 @@ def deduplicated(
     check_may_scan(cost)
     query_memory.reserve(cost * SAMPLE_BYTES)
     stored = SeriesRuns(found.runs, allows_conflicts=allows_conflicts).joined()
-    is_kept, runs, resets = np.zeros(len(stored.values), np.bool_), [], _resets(selection.function)
+    is_kept, runs, use = np.zeros(len(stored.values), np.bool_), [], _use(selection.function)
     for block in _blocks(stored, label):
         rows, groups, ranks, merged = np.array(block.members).T
         sizes = stored.offsets[rows + 1] - stored.offsets[rows]
@@ -72,7 +71,7 @@ def deduplicated(
                 np.repeat(ranks, sizes), times, magnitudes(values) if magnitudes else values, is_stale(values)
             )
             has_buckets = len(block.labels) > groups[-1] + 1
-            is_chosen &= _chosen_buckets(scrapes, resets) if has_buckets else _chosen(scrapes, resets)
+            is_chosen &= _chosen_buckets(scrapes, use) if has_buckets else _chosen(scrapes, use)
         at, series = at[is_chosen], np.repeat(merged, sizes)[is_chosen]
         if len(at):
             is_kept[at] = True
@@ -84,10 +83,12 @@ def deduplicated(
     return result
 
 
-def _resets(function: str) -> Resets:
-    if function in (*COUNTERS, "resets"):
-        return Resets.COUNTED
-    return Resets.IGNORED if function.endswith("_over_time") and function != "last_over_time" else Resets.POSSIBLE
+def _use(function: str) -> Use:
+    if function in ("rate", "increase"):
+        return Use.RATE
+    if function in ("irate", "resets"):
+        return Use.COUNTER
+    return Use.AGGREGATE if function.endswith("_over_time") and function != "last_over_time" else Use.UNKNOWN
 
 
 def _blocks(stored: Samples, label: str) -> Iterator[_Block]:
@@ -127,7 +128,7 @@ class _Scrapes(NamedTuple):
         return [np.flatnonzero(self.ranks == rank) for rank in range(self.ranks.max() + 1)]
 
 
-def _chosen(scrapes: _Scrapes, resets: Resets, is_incomplete: Bools | None = None) -> Bools:
+def _chosen(scrapes: _Scrapes, use: Use, is_incomplete: Bools | None = None) -> Bools:
     """Return the mask of the scrapes to use. An incomplete scrape is used only if no replica has a complete one."""
     is_chosen, replicas = np.zeros(len(scrapes.times), np.bool_), scrapes.replicas()
     if scrapes.is_marker.any():
@@ -135,11 +136,11 @@ def _chosen(scrapes: _Scrapes, resets: Resets, is_incomplete: Bools | None = Non
         replicas = [rows[~scrapes.is_marker[rows]] for rows in replicas]
     if is_incomplete is not None:
         replicas = [rows[is_incomplete[rows] == wanted] for wanted in (False, True) for rows in replicas]
-    is_chosen[chosen_values(replicas, scrapes.times, scrapes.values, resets)] = True
+    is_chosen[chosen_values(replicas, scrapes.times, scrapes.values, use)] = True
     return is_chosen
 
 
-def _chosen_buckets(samples: _Scrapes, resets: Resets) -> Bools:
+def _chosen_buckets(samples: _Scrapes, use: Use) -> Bools:
     """Return the mask of the samples to use, if a scrape can have several. Its largest bucket represents it."""
     order = np.concatenate([rows[np.argsort(samples.times[rows], kind="stable")] for rows in samples.replicas()])
     ranks, times = samples.ranks[order], samples.times[order]
@@ -153,7 +154,7 @@ def _chosen_buckets(samples: _Scrapes, resets: Resets) -> Bools:
     values = np.fmax.reduceat(np.where(np.isnan(samples.values), np.nan, samples.values)[order], starts)
     scrapes = _Scrapes(ranks, times, values, np.logical_and.reduceat(samples.is_marker[order], starts))
     is_chosen = np.empty(len(order), np.bool_)
-    is_chosen[order] = np.repeat(_chosen(scrapes, resets, is_incomplete), sizes)
+    is_chosen[order] = np.repeat(_chosen(scrapes, use, is_incomplete), sizes)
     return is_chosen
 
 

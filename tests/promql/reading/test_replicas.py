@@ -66,7 +66,8 @@ def test_each_missed_scrape_is_replaced_by_its_counterpart(offset):
     kept = [list(own) for own in replicas]
     for start in range(550, 0, -50):
         del kept[start // 50 % 2][start : start + choose.choice((1, 2, 3, 20, 45))]
-    merged = one(*kept, function="rate")
+    assert all(after - before <= 15 for (before, _), (after, _) in pairwise(one(*kept, function="rate")))
+    merged = one(*kept)
     assert len(merged) == 600
     assert set(kept[0]) <= set(merged) <= {*kept[0], *kept[1]}
     assert all(6 < after - before < 24 for (before, _), (after, _) in pairwise(merged))

@@ -37,7 +37,7 @@ def pair(node, api):
 
 def test_queries(pair):
     assert pair.instant("count_over_time(x[1h])", END_MS).series == [((), [(END_MS, 240)])]
-    assert values(pair.range("sum(rate(x[1m]))", 60_000, END_MS, 60_000)) == pytest.approx([1] * 60, rel=0.02)
+    assert values(pair.range("sum(rate(x[5m]))", 301_000, END_MS, 1000)) == pytest.approx([1] * 3300)
     assert values(pair.instant("resets(x[1h:5s])", END_MS)) == [0]
     assert values(pair.instant("x[30s]", 615_000)) == [5586, 5606]
     assert pair.instant('count_over_time(x{replica="b"}[1h])', END_MS).series == [((), [(END_MS, 220)])]

@@ -12,14 +12,16 @@ from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.responses import JSON, error_response, header_text, json_response
 from dsdbd.inputs.intake import INLINE_BYTES
+from dsdbd.meta.state import MetaState, lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.model.line_protocol.parsed import Parsed
 
 _PROTOBUF = "application/x-protobuf"
+_NATIVE_LEVEL = 10
 _MAX_REASONS = 3
 _SHOWN_CHARS = 200
 """The maximum length of a series name in an error message. Series names can be up to 64 KB long."""
@@ -29,6 +31,9 @@ class OtlpFormat(BodyFormat):
     """The OTLP body format. The protobuf message classes are loaded with the first request."""
 
     inline_bytes = INLINE_BYTES
+
+    def __init__(self, state: Callable[[], MetaState]) -> None:
+        self._state = state
 
     def params(self, request: web.Request) -> Mapping[str, str]:
         """Return the request's parameters under the names that ``/write`` uses.
@@ -54,16 +59,20 @@ class OtlpFormat(BodyFormat):
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:
         """Parse the points in a protobuf or JSON request. Raises RequestError."""
-        del target, now_ns
+        del now_ns
         from dsdbd.inputs.otlp.json_body import read_json
         from dsdbd.inputs.otlp.points import points_of
         from dsdbd.inputs.otlp.protobuf_body import read_protobuf
+        from dsdbd.inputs.otlp.translation import translated
 
         reader = {_PROTOBUF: read_protobuf, JSON: read_json}.get(content_type)
         if reader is None:
             raise RequestError(f'Content-Type "{content_type}" is not supported; send {_PROTOBUF} or {JSON}')
+        state = self._state()
         try:
-            return points_of(reader(body))
+            if lookups.database_options(state, target.database).translates_otlp:
+                return translated(reader(body))
+            return points_of(reader(body), stores_native=state.feature_level >= _NATIVE_LEVEL)
         except ValueError as error:
             raise RequestError(f"cannot parse the metrics: {error}") from error
 
@@ -72,16 +81,21 @@ class OtlpFormat(BodyFormat):
     ) -> web.StreamResponse:
         """Return 200, with the number of rejected data points and the reasons if there are any."""
         del target
-        count = parsed.error_count + parsed.conflict_count + sum(drop.count for drop in dropped)
+        from dsdbd.inputs.otlp.translation import Translated
+
+        lost = sum(drop.count for drop in dropped)
+        if dropped and isinstance(parsed, Translated):
+            lost = len(parsed.data_points) - sum(dropped[-1].stored or ())
+        count = parsed.error_count + parsed.conflict_count + lost
         reasons = [f"{error.text[:_SHOWN_CHARS]}: {error.reason}" for error in (*parsed.errors, *parsed.conflicts)]
         reasons += [drop.reason for drop in dropped]
         message = "; ".join([*reasons[:_MAX_REASONS], *["…"] * (len(reasons) > _MAX_REASONS)])
         if request.content_type == JSON:
             partial = {"partialSuccess": {"rejectedDataPoints": str(count), "errorMessage": message}}
-            return json_response(partial if count else {})
+            return json_response(partial if reasons else {})
         from dsdbd.inputs.otlp.protobuf_body import partial_success
 
-        return web.Response(body=partial_success(count, message) if count else b"", content_type=_PROTOBUF)
+        return web.Response(body=partial_success(count, message) if reasons else b"", content_type=_PROTOBUF)
 
     def refuse(self, request: web.Request, error: DSDBError) -> web.StreamResponse:
         """Return the error as a ``google.rpc.Status`` message, which the OpenTelemetry Collector logs.

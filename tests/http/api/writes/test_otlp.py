@@ -8,6 +8,7 @@ from aiohttp.test_utils import make_mocked_request
 
 from dsdbd.errors import DSDBError, Forbidden, NoLeader, OutcomeUnknown, Overloaded
 from dsdbd.http.api.writes.otlp import OtlpFormat
+from dsdbd.meta.state import MetaState
 
 
 @pytest.mark.parametrize(
@@ -16,7 +17,7 @@ from dsdbd.http.api.writes.otlp import OtlpFormat
 )
 def test_errors(error: type[DSDBError], status: int, retry_after: str | None) -> None:
     request = make_mocked_request("POST", "/v1/metrics", headers={"Content-Type": "application/json"})
-    response = OtlpFormat().refuse(request, error("what\nhappened"))
+    response = OtlpFormat(MetaState).refuse(request, error("what\nhappened"))
     assert isinstance(response, web.Response)
     assert (response.status, response.reason, response.headers.get("Retry-After")) == (
         status,
