@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.promql.labels import BOUND_LABEL, Labels, without_label
-from dsdbd.promql.reading.replica_choice import CONTEXT_MS, Use, chosen_markers, chosen_values
+from dsdbd.promql.reading.replica_choice import CONTEXT_MS, NEAR_MS, Use, chosen_markers, chosen_values
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
@@ -25,14 +25,19 @@ _COMPARED_SCRAPES, _COMPARED_MS = 4, 90_000
 """A scrape is incomplete if one of this many scrapes before or after it, within this time, has more buckets."""
 
 
-class _Block(NamedTuple):
+class _Members(NamedTuple):
     """Stored series, ordered by group and replica. A group is a merged series or histogram.
 
-    ``members`` has the row in the stored samples, the group, the rank of the replica, and the index in ``labels``.
+    Each series has a row in the stored samples, a group, the rank of its replica, and the index of its merged labels.
     """
 
-    members: list[tuple[int, int, int, int]]
-    labels: dict[Labels, int]
+    rows: Int64s
+    groups: Int64s
+    ranks: Int64s
+    merged: Int64s
+
+    def take(self, at: Int64s | Bools) -> _Members:
+        return _Members(*[column[at] for column in self])
 
 
 def with_context(selection: Selection) -> Selection:
@@ -56,27 +61,24 @@ def deduplicated(
     check_may_scan(cost)
     query_memory.reserve(cost * SAMPLE_BYTES)
     stored = SeriesRuns(found.runs, allows_conflicts=allows_conflicts).joined()
-    is_kept, runs, use = np.zeros(len(stored.values), np.bool_), [], _use(selection.function)
-    for block in _blocks(stored, label):
-        rows, groups, ranks, merged = np.array(block.members).T
-        sizes = stored.offsets[rows + 1] - stored.offsets[rows]
-        at = np.repeat(stored.offsets[rows + 1] - np.cumsum(sizes), sizes) + np.arange(sizes.sum())
-        time_ms, values = stored.time_ms[at], stored.values[at]
-        first_ms = time_ms.min()
-        span_ms = time_ms.max() - first_ms + 2 * CONTEXT_MS
-        is_chosen = (time_ms >= selection.min_ms) & (time_ms <= selection.max_ms)
-        if ranks.any():
-            times = time_ms + np.repeat(groups * span_ms - first_ms, sizes)
-            scrapes = _Scrapes(
-                np.repeat(ranks, sizes), times, magnitudes(values) if magnitudes else values, is_stale(values)
-            )
-            has_buckets = len(block.labels) > groups[-1] + 1
-            is_chosen &= _chosen_buckets(scrapes, use) if has_buckets else _chosen(scrapes, use)
-        at, series = at[is_chosen], np.repeat(merged, sizes)[is_chosen]
-        if len(at):
-            is_kept[at] = True
-            at = at[np.argsort(series * span_ms + time_ms[is_chosen], kind="stable")]
-            runs.append(_runs(list(block.labels), np.bincount(series), stored.time_ms[at], stored.values[at]))
+    if not stored.labels:
+        return replace(found, histograms=[])
+    members, labels = _members(stored, label)
+    is_healthy, sizes = _are_healthy(stored, members), np.diff(stored.offsets)
+    firsts, merged, is_first = (
+        members.take(is_healthy & (members.ranks == 0)),
+        np.empty_like(sizes),
+        np.zeros(len(sizes), np.bool_),
+    )
+    is_first[firsts.rows], merged[members.rows] = True, members.merged
+    is_selected = (stored.time_ms >= selection.min_ms) & (stored.time_ms <= selection.max_ms)
+    is_kept = np.repeat(is_first, sizes) & is_selected
+    counts = np.add.reduceat(is_kept, stored.offsets[:-1])
+    runs = _runs(labels, merged[counts > 0], counts[counts > 0], stored.time_ms[is_kept], stored.values[is_kept])
+    for block in _blocks(members.take(~is_healthy), sizes):
+        at, series = _merge(stored, block, is_selected, _use(selection.function), magnitudes)
+        is_kept[at], starts = True, _starts(series)
+        runs += _runs(labels, series[starts], np.diff(starts, append=len(at)), stored.time_ms[at], stored.values[at])
     markers = list(_kept_markers(found.histograms, stored.where(is_kept), label)) if found.histograms else []
     result = replace(found, runs=runs, histograms=markers)
     result.discarded += max(cost - result.cost(), 0)
@@ -91,8 +93,8 @@ def _use(function: str) -> Use:
     return Use.AGGREGATE if function.endswith("_over_time") and function != "last_over_time" else Use.UNKNOWN
 
 
-def _blocks(stored: Samples, label: str) -> Iterator[_Block]:
-    """Yield whole groups, in blocks that usually fit in the CPU cache."""
+def _members(stored: Samples, label: str) -> tuple[_Members, list[Labels]]:
+    """Group the stored series, and return them with the labels of the merged series."""
     groups: dict[tuple[Labels, bool], list[tuple[str, int, Labels]]] = {}
     for row, labels in enumerate(stored.labels):
         named = dict(labels)
@@ -100,19 +102,66 @@ def _blocks(stored: Samples, label: str) -> Iterator[_Block]:
         merged = tuple(named.items())
         key = (tuple(named.items()), True) if named.pop(BOUND_LABEL, "") else (merged, False)
         groups.setdefault(key, []).append((replica, row, merged))
-    block, sizes, size, number = _Block([], {}), np.diff(stored.offsets).tolist(), 0, 0
-    for members in groups.values():
+    cells: list[int] = []
+    indexes: dict[Labels, int] = {}
+    for number, members in enumerate(groups.values()):
         ranks: dict[str, int] = {}
         for replica, row, merged in sorted(members):
-            rank, index = ranks.setdefault(replica, len(ranks)), block.labels.setdefault(merged, len(block.labels))
-            block.members.append((row, number, rank, index))
-            size += sizes[row]
-        number += 1
-        if size >= _BLOCK_SAMPLES:
-            yield block
-            block, size, number = _Block([], {}), 0, 0
-    if size:
-        yield block
+            cells += row, number, ranks.setdefault(replica, len(ranks)), indexes.setdefault(merged, len(indexes))
+    return _Members(*np.array(cells).reshape(-1, 4).T), list(indexes)
+
+
+def _starts(numbers: Int64s) -> Int64s:
+    """Return the start of each run of equal non-negative numbers."""
+    return np.flatnonzero(np.diff(numbers, prepend=-1))
+
+
+def _are_healthy(stored: Samples, members: _Members) -> Bools:
+    """Return the members of the groups for which ``_merge`` would certainly choose exactly the first replica."""
+    rows, groups, ranks, _ = members
+    starts, lasts, times, heads = stored.offsets[:-1], stored.offsets[1:] - 1, stored.time_ms, _starts(groups)
+    steps = np.empty_like(times)
+    np.subtract(times[1:], times[:-1], out=steps[:-1])
+    steps[lasts] = NEAR_MS
+    shortest = np.minimum.reduceat(np.minimum.reduceat(steps, starts)[rows], heads)[groups]
+    steps[lasts] = 0
+    is_regular = np.maximum.reduceat(steps, starts)[rows] <= np.minimum(shortest * 3 // 2, NEAR_MS)
+    first, last = times[starts[rows]], times[lasts[rows]]
+    is_covered = (first[heads][groups] - first < shortest) & (last - last[heads][groups] < shortest)
+    is_healthy = (
+        np.where(ranks, is_covered, is_regular) & ~np.logical_or.reduceat(is_stale(stored.values), starts)[rows]
+    )
+    if (is_next_bucket := (groups[1:] == groups[:-1]) & (ranks[1:] == ranks[:-1])).any():
+        checksums = np.add.reduceat(times * times * times, starts)[rows]
+        is_healthy[1:] &= ~is_next_bucket | ~np.diff([checksums, (lasts - starts)[rows]]).any(axis=0)
+    by_group: Bools = np.logical_and.reduceat(is_healthy, heads)
+    return by_group[groups]
+
+
+def _blocks(members: _Members, sizes: Int64s) -> Iterator[_Members]:
+    """Yield whole groups, in blocks that usually fit in the CPU cache."""
+    if len(members.rows):
+        heads = _starts(members.groups)
+        cuts = heads[_starts(np.cumsum(sizes[members.rows])[heads] // _BLOCK_SAMPLES)]
+        yield from map(members.take, np.split(np.arange(len(members.rows)), cuts[1:]))
+
+
+def _merge(
+    stored: Samples, block: _Members, is_selected: Bools, use: Use, magnitudes: Callable[[Floats], Floats] | None
+) -> tuple[Int64s, Int64s]:
+    """Return the indexes of the samples to use and of their merged labels, ordered by series and time."""
+    groups, merged = (np.unique(numbers, return_inverse=True)[1] for numbers in (block.groups, block.merged))
+    sizes = stored.offsets[block.rows + 1] - stored.offsets[block.rows]
+    at = np.repeat(stored.offsets[block.rows + 1] - np.cumsum(sizes), sizes) + np.arange(sizes.sum())
+    time_ms, values = stored.time_ms[at], stored.values[at]
+    time_ms -= time_ms.min()
+    span_ms = time_ms.max() + 2 * CONTEXT_MS
+    times, numbers = time_ms + np.repeat(groups * span_ms, sizes), magnitudes(values) if magnitudes else values
+    scrapes = _Scrapes(np.repeat(block.ranks, sizes), times, numbers, is_stale(values))
+    is_chosen = _chosen_buckets(scrapes, use) if merged.max() > groups[-1] else _chosen(scrapes, use)
+    chosen = np.flatnonzero(is_chosen & is_selected[at])
+    chosen = chosen[np.argsort(np.repeat(merged * span_ms, sizes)[chosen] + time_ms[chosen], kind="stable")]
+    return at[chosen], np.repeat(block.merged, sizes)[chosen]
 
 
 class _Scrapes(NamedTuple):
@@ -158,10 +207,10 @@ def _chosen_buckets(samples: _Scrapes, use: Use) -> Bools:
     return is_chosen
 
 
-def _runs(labels: list[Labels], sizes: Int64s, time_ms: Int64s, values: Floats) -> Runs:
-    rows = np.flatnonzero(sizes)
-    ends = np.cumsum(sizes[rows])
-    return Runs([labels[row] for row in rows.tolist()], ends - sizes[rows], ends, time_ms * NS_PER_MS, values)
+def _runs(labels: list[Labels], indexes: Int64s, sizes: Int64s, time_ms: Int64s, values: Floats) -> list[Runs]:
+    """Return consecutive runs with the given indexes in ``labels``, if there are any."""
+    ends, own = np.cumsum(sizes), [labels[index] for index in indexes.tolist()]
+    return [Runs(own, ends - sizes, ends, time_ms * NS_PER_MS, values)] if own else []
 
 
 def _kept_markers(histograms: list[Runs], kept: Samples, label: str) -> Iterator[Runs]:
@@ -171,7 +220,9 @@ def _kept_markers(histograms: list[Runs], kept: Samples, label: str) -> Iterator
     for index, labels in enumerate(markers.labels):
         time_ms, values = markers.series(index)
         if labels in rows and len(at := np.flatnonzero(np.isin(time_ms, kept.series(rows[labels])[0]))):
-            yield _runs([without_label(labels, label)], np.array([len(at)]), time_ms[at], values[at])
+            yield from _runs(
+                [without_label(labels, label)], np.array([0]), np.array([len(at)]), time_ms[at], values[at]
+            )
 
 
 def deduplicated_list(entries: list[Labels] | list[str], label: str) -> list[Labels] | list[str]:

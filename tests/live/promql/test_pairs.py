@@ -123,6 +123,7 @@ def compare(api, reference, start_ms, end_ms):
         f"pairs: {len(merged)} samples instead of {len(expected)}; the largest deviation of {len(deviations)} rates is "
         f"{max(deviations.values()):.3%}; {len(compared)} windows had punctual scrapes"
     )
-    if not compared:
-        pytest.skip("the host delayed scrapes in every window, so the rates cannot be compared")
-    assert max(compared) < 0.02
+    assert max(compared, default=0) < 0.02
+    # This comparison does not need punctual scrapes.
+    slopes = [one.instant("deriv(work_total[1h])", end_ms).series[0][1][0][1] for one in (api, reference)]
+    assert slopes[0] == pytest.approx(slopes[1], rel=0.02)

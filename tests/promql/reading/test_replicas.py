@@ -6,6 +6,7 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
+from dsdbd.promql.reading import replicas as merging
 from dsdbd.promql.reading.replicas import deduplicated, with_context
 from dsdbd.promql.reading.runs import FoundSamples, Runs
 from dsdbd.promql.reading.samples import SeriesRuns, is_stale
@@ -156,3 +157,26 @@ def test_result_depends_neither_on_the_range_nor_on_other_series(seed):
             for key, samples in merge(alone, function, start, start + 299.999).items():
                 pieces.setdefault(key, []).extend(samples)
     assert pieces == whole
+
+
+@pytest.mark.parametrize("function", ["", "rate"])
+def test_shortcut_for_healthy_groups_equals_the_plain_path(function, monkeypatch):
+    choose, stored, masks, are_healthy = random.Random(function), {}, [], merging._are_healthy
+    for name in range(1500):
+        interval, jitter, count = choose.choice((1, 15, 300)), choose.choice((0, 0.02, 0.3)), choose.choice((1, 2, 9))
+        for replica in "abc"[: choose.randint(1, 3)]:
+            offset = choose.uniform(0, 1.3)
+            times = [(n + offset + choose.uniform(0, jitter)) * interval for n in range(count)]
+            for bound in ("1", "2") if name % 2 else ("",):
+                samples = [(at, STALE if choose.random() < 0.01 else at) for at in times if choose.random() < 0.97]
+                stored[f"{name}_", bound, replica] = samples
+    expected = merge(stored, function, 2, 2000)
+
+    def without_shortcut(*arguments):
+        masks.append(are_healthy(*arguments))
+        return np.zeros_like(masks[0])
+
+    monkeypatch.setattr(merging, "_are_healthy", without_shortcut)
+    monkeypatch.setattr(merging, "_BLOCK_SAMPLES", 500)
+    assert merge(stored, function, 2, 2000) == expected
+    assert 0.2 < masks[0].mean() < 0.8
