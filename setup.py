@@ -24,6 +24,7 @@ HEADERS = {
     "dsdbd/promql/compiled": ["kernels.hpp", "../query/output/row_writer.hpp"],
     "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
+    "dsdbd/query/histograms/compiled_layouts": [],
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],
     "dsdbd/storage/scan/compiled_scan": ["small_scan.hpp"],
 }

@@ -79,9 +79,11 @@ class Batch(NamedTuple):
         series = self._series(distinct // width, TagColumn((distinct % width).astype(np.int32), texts))
         is_wanted, parts = matching(predicate, series), []
         for one, pair, owner in zip(self.decoded, pairs, owners, strict=True):
-            number = distinct.searchsorted(pair)[:, owner]
-            is_kept = is_wanted[number] & np.isfinite(one.counts.T)
-            parts.append((number[is_kept], np.broadcast_to(one.rows, number.shape)[is_kept], one.counts.T[is_kept]))
+            number = distinct.searchsorted(pair)
+            is_used = is_wanted[number].any(axis=1)
+            number, counts = number[is_used][:, owner], one.counts.T[is_used]
+            is_kept = is_wanted[number] & np.isfinite(counts)
+            parts.append((number[is_kept], np.broadcast_to(one.rows, number.shape)[is_kept], counts[is_kept]))
         number, row, value = map(np.concatenate, zip(*parts, strict=True))
         time_ns = self.chunk.time_ns[self.rows]
         rank = time_ns.argsort(kind="stable").argsort()

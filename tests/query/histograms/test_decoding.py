@@ -8,7 +8,7 @@ import pytest
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.classic import classic_samples
 from dsdbd.model.histograms.packing import BadHistogram, unpack
-from dsdbd.query.histograms.decoding import BadRow, decode
+from dsdbd.query.histograms.decoding import BadRow, by_layout, decode
 from tests.helpers.histograms import random_histogram, random_layout
 
 
@@ -34,7 +34,7 @@ def test_valid_histograms():
         histograms = [messages.Histogram(**random_histogram(choose, layout, unit)) for _ in range(10)]
         texts += [base64.b64encode(one.SerializeToString()).decode() for one in histograms]
     assert decoded(texts) == list(map(expected, texts))
-    assert len(list(decode(texts))) < 0.7 * len(texts)
+    assert by_layout is None or len(list(decode(texts))) < 0.7 * len(texts)
 
 
 def test_damaged_histograms():

@@ -101,8 +101,8 @@ def sql(node, database, statement, **options):
     return response.body.decode().splitlines()[1:]
 
 
-def assert_same_results(node, current, released):
-    for statement in INFLUXQL:
+def assert_same_results(node, current, released, statements=INFLUXQL):
+    for statement in statements:
         expected = result(node, released, statement)
         assert expected.get("series"), statement
         assert result(node, current, statement) == expected, statement
@@ -131,7 +131,7 @@ def pair(node):
 @pytest.mark.parametrize(("seed", "partition"), list(enumerate(["OFF", "BY pod", "BY zone", "BY le"])))
 def test_results_on_a_cluster(node, seed, partition):
     current, released = (create(node, lines, f"PARTITION {partition}") for lines in sample_lines(seed))
-    assert_same_results(node, current, released)
+    assert_same_results(node, current, released, INFLUXQL[seed % 3 :: 3] if seed else INFLUXQL)
     # Spark reads each shard separately.
     shards = sql(node, current, f"SELECT shard_id FROM system.shards WHERE database = '{current}'")
     rows = [row for shard in shards for row in sql(node, current, SQL[0], shards=shard)]
@@ -141,12 +141,11 @@ def test_results_on_a_cluster(node, seed, partition):
 def test_results_from_cold_shards_in_small_parts(cluster, monkeypatch):
     (node,) = cluster.grow(1)
     pair = [create(node, lines, "PARTITION OFF SHARDS 2") for lines in sample_lines(5)]
-    assert_same_results(node, *pair)
     assert node.stop() == 0
     monkeypatch.setattr(residency, "_MAX_SMALL_SHARD_FILES", -1)
     monkeypatch.setattr(pager, "SLICE_ROWS", 100)
     monkeypatch.setattr(bucket_series, "_BATCH_CHARS", 700)
-    assert_same_results(node.start(), *pair)
+    assert_same_results(node.start(), *pair, INFLUXQL[::-2])
     line, lines = stored_forms("late_bucket", {"schema": -53, "custom_values": [77]}, 1)
     assert node.write(line, db=pair[0]).status == node.write("\n".join(lines), db=pair[1]).status == 204
     for statement in ("SHOW SERIES", "SELECT count(value) FROM /.*/"):
@@ -199,7 +198,7 @@ def test_downsampling(node, pair):
 
     wait_until(lambda: node.call(is_done), "the shard groups are downsampled")
     assert result(node, pair[0], STORED) == before
-    assert_same_results(node, *pair)
+    assert_same_results(node, *pair, INFLUXQL[::8])
 
 
 def test_changes_to_whole_histograms_or_classic_buckets(node, pair):

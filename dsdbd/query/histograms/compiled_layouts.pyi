@@ -1,0 +1,3 @@
+from collections.abc import Sequence
+
+def by_layout(texts: Sequence[str]) -> dict[tuple[bytes, bool, int, int], bytearray]: ...
