@@ -21,7 +21,7 @@ HEADERS = {
         "tables.hpp",
         "text.hpp",
     ],
-    "dsdbd/promql/compiled": ["kernels.hpp", "../query/output/row_writer.hpp"],
+    "dsdbd/promql/compiled": ["kernels.hpp", "histograms/kernels.hpp", "../query/output/row_writer.hpp"],
     "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
     "dsdbd/query/histograms/compiled_layouts": [],

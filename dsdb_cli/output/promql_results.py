@@ -12,6 +12,7 @@ from dsdb_cli.output.results import Response, Result, Series
 from dsdbd.model.timestamps import PRECISION_NS, format_rfc3339nano
 
 _METRIC_NAME = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*")
+_INTERVALS = ("({},{}]", "[{},{})", "({},{})", "[{},{}]")
 _LABEL_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
@@ -26,10 +27,27 @@ def response_of(document: Mapping[str, Any], epoch: str | None) -> Response:
         columns, rows = ["series", "time", "value"], []
         for one in result:
             name = series_name(one["metric"])
-            samples = one["values"] if kind == "matrix" else [one["value"]]
-            rows += [[name, _time_text(seconds, epoch), value] for seconds, value in samples]
+            rows += [[name, _time_text(seconds, epoch), value] for seconds, value in _samples(one)]
     messages = [(level, str(text)) for level in ("warning", "info") for text in document.get(f"{level}s") or ()]
     return Response([Result([Series("", {}, columns, rows)] if rows else [], messages)], document=document)
+
+
+def _samples(series: Mapping[str, Any]) -> list[tuple[Any, str]]:
+    """Return the timestamps and values of a series in a vector or a matrix."""
+    floats, histograms = (
+        [series[key]] if key in series else series.get(f"{key}s", []) for key in ("value", "histogram")
+    )
+    texts = [(seconds, _histogram_text(one)) for seconds, one in histograms]
+    return sorted([*floats, *texts], key=lambda sample: float(sample[0]))
+
+
+def _histogram_text(histogram: Mapping[str, Any]) -> str:
+    """Format a native histogram, such as ``{count:3, sum:4.5, (1,2]:3}``."""
+    buckets = [
+        f"{_INTERVALS[int(rule)].format(lower, upper)}:{count}"
+        for rule, lower, upper, count in histogram.get("buckets", ())
+    ]
+    return "{" + ", ".join([f"count:{histogram['count']}", f"sum:{histogram['sum']}", *buckets]) + "}"
 
 
 def series_name(labels: Mapping[str, str]) -> str:

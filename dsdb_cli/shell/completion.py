@@ -24,7 +24,8 @@ _KEYWORD_TEXT = """
 KEYWORDS = tuple(_KEYWORD_TEXT.split())
 _PROMQL_FUNCTION_TEXT = """
     abs absent absent_over_time avg avg_over_time bottomk ceil changes clamp clamp_max clamp_min count count_over_time
-    count_values delta deriv floor histogram_fraction histogram_quantile idelta increase irate label_join label_replace
+    count_values delta deriv floor histogram_avg histogram_count histogram_fraction histogram_quantile histogram_stddev
+    histogram_stdvar histogram_sum idelta increase irate label_join label_replace
     last_over_time max max_over_time min min_over_time predict_linear quantile quantile_over_time rate resets round
     scalar sort sort_desc stddev sum sum_over_time time timestamp topk vector
 """

@@ -48,6 +48,8 @@ other bounds.
 BOUND_TAG, INFINITE_BOUND = "le", "+Inf"
 """The tag of the bucket series, and its value in the series that stores a native histogram."""
 _BOUND_FIELD = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]+)?")
+NATIVE_LEVEL = 10
+"""The feature level from which every node understands ``NATIVE``."""
 _NONFINITE = "__nonfinite__"
 
 ESCAPE = "\ufdd0"

@@ -1,9 +1,9 @@
 # cython: language_level=3
-"""Python bindings for ``kernels.hpp``. All arrays must be contiguous."""
+"""Python bindings for ``kernels.hpp`` and ``histograms/kernels.hpp``. All arrays must be contiguous."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport INT64_MIN, int64_t, uint8_t
+from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint8_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 from libcpp.vector cimport vector
@@ -27,6 +27,24 @@ cdef extern from "kernels.hpp" namespace "promql" nogil:
         const double*, const uint8_t*, const int64_t*, int64_t, int64_t, int64_t, double*, uint8_t*
     ) except +
     char* write_points(char*, const int64_t*, const double*, int64_t)
+
+cdef extern from "histograms/kernels.hpp" namespace "histograms" nogil:
+    cdef struct Head:
+        int64_t size
+    cdef struct Block:
+        Head* heads
+        int32_t* keys
+        double* counts
+    cdef cppclass Layout:
+        int64_t schema
+        double zero_threshold
+        vector[double] custom
+    cdef cppclass Decoder:
+        vector[Layout] layouts
+        int64_t buckets
+        bint decode(const int32_t*, int64_t, const uint8_t*, int64_t, Block) except +
+    int64_t c_add "histograms::add"(Block, const int64_t*, const double*, const int64_t*, int64_t, Block) except +
+    bint c_decreases "histograms::decreases"(Block, int64_t, int64_t)
 
 cdef struct Piece:
     const int64_t* times
@@ -165,3 +183,58 @@ def points(time_ms, values, int64_t start, int64_t stop):
         return PyBytes_FromStringAndSize(text, write_points(text, times + start, numbers + start, stop - start) - text)
     finally:
         free(text)
+
+
+cdef Block block_of(object heads, object keys, object counts) except *:
+    return Block(
+        <Head*> address(heads, sizeof(Head) * len(heads)),
+        <int32_t*> address(keys, 4 * len(keys)),
+        <double*> address(counts, 8 * len(keys)),
+    )
+
+
+def decode_histograms(offsets, data, head_type):
+    """Decode histograms like ``_decode`` in ``histograms/decoding.py``, or return None for an unusual encoding."""
+    cdef int64_t count = len(offsets) - 1, size = len(data)
+    cdef const int32_t* bounds = <int32_t*> address(offsets, 4 * (count + 1))
+    cdef const uint8_t* text = <uint8_t*> address(data, size)
+    heads, keys, counts = empty(count, head_type), empty(size, np.int32), empty(size)
+    cdef Block out = block_of(heads, keys, counts)
+    cdef Decoder decoder
+    cdef bint is_decoded
+    if size <= VALUES_WITH_GIL:
+        is_decoded = decoder.decode(bounds, count, text, size, out)
+    else:
+        with nogil:
+            is_decoded = decoder.decode(bounds, count, text, size, out)
+    if not is_decoded:
+        return None
+    layouts = [(one.schema, one.zero_threshold, one.custom) for one in decoder.layouts]
+    return heads, keys[:decoder.buckets], counts[:decoder.buckets], layouts
+
+
+def add_histograms(heads, keys, counts, rows, weights, offsets):
+    """Add groups of rows like ``_add`` in ``histograms/arithmetic.py``. The rows must exist."""
+    cdef Block table = block_of(heads, keys, counts)
+    cdef int64_t groups = len(offsets) - 1, size = 0, at
+    cdef const int64_t* bounds = <int64_t*> address(offsets, 8 * (groups + 1))
+    cdef const int64_t* members = <int64_t*> address(rows, 8 * bounds[groups])
+    cdef const double* factors = <double*> address(weights, 8 * bounds[groups])
+    for at in range(bounds[0], bounds[groups]):
+        size += table.heads[members[at]].size
+    sums, new_keys, new_counts = empty(groups, heads.dtype), empty(size, np.int32), empty(size)
+    size = c_add(table, members, factors, bounds, groups, block_of(sums, new_keys, new_counts))
+    return sums, new_keys[:size], new_counts[:size]
+
+
+def decreases(heads, keys, counts, previous, current):
+    """Compare pairs of rows like ``_decreases`` in ``histograms/arithmetic.py``. The rows must exist."""
+    cdef Block table = block_of(heads, keys, counts)
+    cdef int64_t pairs = len(current), at
+    cdef const int64_t* before = <int64_t*> address(previous, 8 * pairs)
+    cdef const int64_t* after = <int64_t*> address(current, 8 * pairs)
+    results = empty(pairs, BOOL)
+    cdef uint8_t* mask = <uint8_t*> address(results, 0)
+    for at in range(pairs):
+        mask[at] = c_decreases(table, before[at], after[at])
+    return results

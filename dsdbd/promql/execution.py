@@ -13,8 +13,10 @@ from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
 from dsdbd.promql.evaluation.budget import Budget, Limits
 from dsdbd.promql.evaluation.evaluator import Evaluator, Value, scalar_vector
+from dsdbd.promql.evaluation.native.evaluator import HistogramEvaluator
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
@@ -42,6 +44,8 @@ class Result(NamedTuple):
 
     value: Value
     notes: set[str]
+    table: Table | None = None
+    """The native histograms to which the value refers."""
 
 
 def evaluate(
@@ -60,14 +64,40 @@ def evaluate(
         notes.add(downsampling_note(found))
     scopes = bucket_scopes(query, steps) if any(runs.histograms for runs in found.values()) else {}
     samples = selected_samples(found, scopes, partial(charge, limits, used), notes)
-    evaluator = Evaluator(query, samples, Budget(cancelled, limits), {})
+    evaluator = evaluator_for(query, samples, Budget(cancelled, limits), {}, table := table_of(found))
     value = evaluator.run(query.expression, steps)
     for selection, runs in found.items():
-        if not samples[selection].labels:
+        if runs.native_histograms and not has_floats(runs, samples[selection]):
             notes.update(histogram_notes(runs))
     if usage is not None:
         usage.add(used, samples.values())
-    return Result(shaped(value, steps), notes | evaluator.notes)
+    return Result(shaped(value, steps), notes | evaluator.notes, table)
+
+
+def table_of(found: Mapping[Selection, FoundSamples]) -> Table | None:
+    """Return the table that all selections with native histograms share."""
+    for one in found.values():
+        if one.table is not None:
+            return one.table
+    return None
+
+
+def evaluator_for(
+    query: Query,
+    samples: Mapping[Selection, SeriesRuns],
+    budget: Budget,
+    known: Mapping[tuple[int, Steps], Vector],
+    table: Table | None,
+) -> Evaluator:
+    """Return an evaluator, which looks for native histograms only if there are any."""
+    return (
+        HistogramEvaluator(query, samples, budget, known, table) if table else Evaluator(query, samples, budget, known)
+    )
+
+
+def has_floats(found: FoundSamples, samples: SeriesRuns) -> bool:
+    """Return True if a selection has series but no native histograms."""
+    return bool(samples.labels) and found.table is None
 
 
 def shaped(value: Value, steps: Steps) -> Value:
@@ -80,10 +110,10 @@ def shaped(value: Value, steps: Steps) -> Value:
 
 
 def histogram_notes(found: FoundSamples) -> list[str]:
-    """Return the warnings for a selection that has no series."""
+    """Return the warnings for a selection that may have missed classic histograms, unless ``has_floats``."""
     return [
-        f'PromQL warning: the histogram "{name}" is stored as a classic histogram; query {name}_bucket, '
-        f"{name}_count or {name}_sum"
+        f'PromQL warning: the histogram "{name}" is stored as a classic histogram in all or part of the time range; '
+        f"query {name}_bucket, {name}_count or {name}_sum"
         for name in found.native_histograms
     ]
 
@@ -113,13 +143,15 @@ class SlicedResult:
         self._labels: dict[Labels, Labels] = {}
         self._parts: list[Runs] = []
         self._notes: set[str] = set()
+        self._table = Table()
         self._size = 0
 
     def add(self, result: Result) -> None:
         """Add the next slice. Raises EvaluationError if the result becomes too large."""
         assert isinstance(result.value, Samples), "only range queries are sliced"
         labels, offsets, time_ms, values = result.value
-        self._size += len(values)
+        cells, values = self._table.cells, self._table.adopt(values, result.table)
+        self._size += len(values) + self._table.cells - cells
         labels = list(map(self._labels.setdefault, labels, labels))  # The slices share one copy of each label set.
         if self._size + self._limits.label_cells(len(self._labels)) > self._limits.cells:
             raise EvaluationError(
@@ -132,4 +164,4 @@ class SlicedResult:
     def finish(self) -> Result:
         """Return the result of the whole query."""
         query_memory.reserve(self._size * SAMPLE_BYTES // 2)
-        return Result(SeriesRuns(self._parts, are_ms=True).joined(), self._notes)
+        return Result(SeriesRuns(self._parts, are_ms=True).joined(), self._notes, self._table)

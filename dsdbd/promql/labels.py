@@ -20,6 +20,8 @@ from dsdbd.model.patterns import Pattern, pattern_of
 Labels = tuple[tuple[str, str], ...]
 """The (name, value) pairs of a series, sorted by name. No value is empty."""
 BOUND_LABEL = "le"
+DELTA = ("temporality", "delta")
+"""The label of an OpenTelemetry series in which each sample counts only what happened since the previous one."""
 OPERATORS = ("=", "!=", "=~", "!~")
 """The matcher operators, in the order of their numbers in the remote read protocol."""
 

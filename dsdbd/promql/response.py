@@ -12,6 +12,9 @@ from dsdbd.promql import kernel
 from dsdbd.promql.errors import Info
 from dsdbd.promql.evaluation.evaluator import Value
 from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.histograms.layout import CUSTOM
+from dsdbd.promql.histograms.references import is_histogram, rows_of
+from dsdbd.promql.histograms.table import Table, portions
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.reading.samples import Samples
@@ -47,9 +50,14 @@ def listing(entries: list[Labels] | list[str]) -> Iterator[bytes]:
     yield b"]"
 
 
-def query_data(value: Value, time_ms: int) -> Iterator[bytes]:
+def query_data(value: Value, time_ms: int, table: Table | None = None) -> Iterator[bytes]:
     """Yield the result of a query. Anything but a range vector is a value at a single step, ``time_ms``."""
-    if isinstance(value, Samples):
+    if table and isinstance(value, Samples | Vector) and is_histogram(value.values).any():
+        is_range = isinstance(value, Samples)
+        yield b'{"resultType":"%b","result":[' % (b"matrix" if is_range else b"vector")
+        samples = value if isinstance(value, Samples) else value.samples(np.array([time_ms]))
+        yield from _with_histograms(samples.pruned(), table, is_range)
+    elif isinstance(value, Samples):
         yield b'{"resultType":"matrix","result":['
         yield from _matrix(value)
     elif isinstance(value, Vector):
@@ -75,6 +83,50 @@ def _matrix(samples: Samples) -> Iterator[bytes]:
             head = b'%b%b,"values":[' % (opening, _encode(dict(labels))) if first == start else b","
             yield head + points(samples.time_ms, samples.values, first, stop) + (b"]}" if stop == end else b"")
             opening = b',{"metric":'
+
+
+def _with_histograms(samples: Samples, table: Table, is_range: bool) -> Iterator[bytes]:
+    """Yield series whose samples may be native histograms."""
+    mask = is_histogram(samples.values)
+    floats, histograms = samples.where(~mask), _histograms(table, samples.time_ms[mask], rows_of(samples.values[mask]))
+    offsets, counts = floats.offsets.tolist(), np.diff(samples.offsets - floats.offsets).tolist()
+    opening, closing = (b's":[', b"]") if is_range else (b'":', b"")
+    for row, (labels, start, end) in enumerate(zip(samples.labels, offsets, offsets[1:], strict=False)):
+        yield b'%b{"metric":%b' % (b"," if row else b"", _encode(dict(labels)))
+        for first in range(start, end, _SAMPLES_AT_ONCE):
+            stop = min(first + _SAMPLES_AT_ONCE, end)
+            yield (b',"value' + opening if first == start else b",") + points(*floats[2:], first, stop)
+        yield closing if start < end else b""
+        for number in range(counts[row]):
+            yield (b"," if number else b',"histogram' + opening) + next(histograms)
+        yield closing + b"}" if counts[row] else b"}"
+
+
+def _histograms(table: Table, time_ms: Int64s, rows: Int64s) -> Iterator[bytes]:
+    """Yield each histogram with its timestamp."""
+    table.charge = lambda _added, _processed: None
+    for part in portions(table.heads["size"][rows] * 8):
+        encoded, times = [b""] * len(rows[part]), time_ms[part].tolist()
+        for at, layout, whole in table.blocks(rows[part]):
+            heads, all_keys, counts = whole.where(whole.counts != 0)
+            keys, places = np.unique(all_keys, return_inverse=True)
+            lower, upper = layout.bounds(keys)
+            # A bucket includes its upper bound (0), its lower bound (1) or both (3).
+            is_closed = lower == -np.inf if layout.schema == CUSTOM else keys == 0
+            ranges = zip(np.where(is_closed, 3, keys < 0).tolist(), _numbers(lower), _numbers(upper), strict=True)
+            openings = np.array([b"%d,%b,%b," % one for one in ranges], object)[places].tolist()
+            buckets = list(map(bytes.__add__, openings, _numbers(counts)))
+            totals = zip(_numbers(heads["count"]), _numbers(heads["sum"]), strict=True)
+            for index, (start, size), own in zip(at.tolist(), heads[["start", "size"]].tolist(), totals, strict=True):
+                listed = b',"buckets":[[%b]]' % b"],[".join(buckets[start : start + size]) if size else b""
+                encoded[index] = b'[%b,{"count":%b,"sum":%b%b}]' % (_seconds(times[index]).encode(), *own, listed)
+        yield from encoded
+
+
+def _numbers(values: Floats) -> list[bytes]:
+    """Encode each value as a JSON string."""
+    count = len(values)
+    return points(np.zeros(count, np.int64), values.copy(), 0, count)[3:-1].split(b"],[0,") if count else []
 
 
 def _single_points(time_ms: int, values: Floats) -> list[bytes]:

@@ -56,7 +56,7 @@ def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: V
         if node.name in ("count", "count_values", "group"):
             return Value()
         return value._replace(origin=value.origin or "series") if node.name == "sum" else value
-    if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless"):
+    if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless", *tree.TRIMS):
         return value
     if (other := _constant(node.right if operand is node.left else node.left)) is None:
         # Owners read each selector separately, so one factor of a product must be steady by itself.

@@ -55,7 +55,6 @@ def run(text):
         ("up offset (9 ^ 999)", "1:11", "NaN or infinite"),
         ("up[min_of(1, (-1) ^ 0.5)]", "1:4", "NaN or infinite"),
         ("up[5m * up]", "1:9", "expected a duration"),
-        ("histogram_count(up)", "1:1", "NAME_count"),
     ],
 )
 def test_error_has_position_and_reason(text, position, reason):

@@ -20,6 +20,7 @@ from dsdbd.promql.batching.slices import Slicer
 from dsdbd.promql.errors import SampleLimitExceeded, TooLarge
 from dsdbd.promql.evaluation.budget import Limits
 from dsdbd.promql.execution import SlicedResult, Usage, evaluate
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, without_label
 from dsdbd.promql.reading.examples import EXAMPLES, MAX_EXAMPLES
 from dsdbd.promql.reading.listing import ListRequest, merge_lists
@@ -28,6 +29,7 @@ from dsdbd.promql.reading.replicas import deduplicated, deduplicated_list, with_
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
+from dsdbd.promql.reading.unpacking import unpacked
 from dsdbd.promql.summary_demands import SelectorDemands, function_demands, selector_demands
 from dsdbd.promql.syntax.tree import RangeSelector
 
@@ -149,6 +151,7 @@ class _Reader:
     ) -> dict[Selection, FoundSamples]:
         """Return the samples of the series that also satisfy the matchers of a batch. Raises TooLarge."""
         found: dict[Selection, FoundSamples] = {}
+        table: Table | None = None
         used, on_bounds = 0, [one for one in batch if one.name == BOUND_LABEL]
         for number, selection in enumerate(selections, 1):
             if number % _SELECTIONS_PER_TURN == 0:
@@ -165,6 +168,11 @@ class _Reader:
                 samples.runs = [runs.matching(on_bounds) for runs in samples.runs]  # Owners always add le="+Inf".
             elif needs_all_bounds(samples, selection):
                 samples = await self._read(wanted.without(BOUND_LABEL).within(batch), limits, used)
+            if samples.packed:
+                unpack = partial(unpacked, samples, selection, table := table or Table())
+                samples = await self._threads.step(
+                    unpack, self._cancelled, may_be_small=samples.cost() <= SMALL_QUERY_VALUES
+                )
             if self.replica_label:
                 merge, is_small = (
                     partial(deduplicated, samples, selection, self.replica_label),

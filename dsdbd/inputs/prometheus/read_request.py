@@ -10,7 +10,16 @@ from typing import TYPE_CHECKING
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.model.histograms import messages
-from dsdbd.model.metric_storage import HISTOGRAM, NAME_LABEL, STALE, VALUE, nonfinite_field, original_label, stored_name
+from dsdbd.model.metric_storage import (
+    HISTOGRAM,
+    NAME_LABEL,
+    NATIVE,
+    STALE,
+    VALUE,
+    nonfinite_field,
+    original_label,
+    stored_name,
+)
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches
 from dsdbd.promql.labels import OPERATORS, Matcher, check_pattern
 from dsdbd.promql.reading.selection import Selection, tag_predicate
@@ -66,8 +75,10 @@ def portions(query: Selection, names: Sequence[str]) -> list[Sequence[str]]:
     return [names[start : start + count] for start in range(0, len(names), count)]
 
 
-def select_statement(query: Selection, database: str, policy: str, names: Iterable[str]) -> ast.Select:
-    """Return a statement that selects the ``FIELDS`` of at least the series of a query, grouped by all tags."""
+def select_statement(
+    query: Selection, database: str, policy: str, names: Iterable[str], fields: Sequence[str] = FIELDS
+) -> ast.Select:
+    """Return a statement that selects some fields of at least the series of a query, grouped by all tags."""
     time, (min_ns, max_ns) = ast.VarRef("time"), query.times_ns()
     conditions: list[ast.Expr] = [
         ast.BinaryExpr(">=", time, ast.TimeLiteral(min_ns)),
@@ -76,7 +87,7 @@ def select_statement(query: Selection, database: str, policy: str, names: Iterab
     predicate = tag_predicate(query.matchers, with_infinite_bound=True)
     conditions += map(_condition, predicate.parts if isinstance(predicate, AllOf) else [predicate])
     return ast.Select(
-        tuple(ast.Field(ast.VarRef(field, "float")) for field in FIELDS),
+        tuple(ast.Field(ast.VarRef(field, "string" if field == NATIVE else "float")) for field in fields),
         tuple(ast.Measurement(name, None, database, policy) for name in names),
         condition=_combined("AND", conditions),
         dimensions=(ast.Wildcard(),),

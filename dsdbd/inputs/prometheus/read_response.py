@@ -6,16 +6,18 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from dsdbd.inputs.prometheus import read_histograms
 from dsdbd.inputs.prometheus.read_request import FIELDS
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import HISTOGRAM, VALUE, original_label
+from dsdbd.promql.histograms.references import is_histogram
 from dsdbd.promql.labels import label_value
 from dsdbd.promql.reading.runs import Runs, sample_values
 from dsdbd.promql.reading.selection import inexact
 from dsdbd.promql.reading.series_labels import labels_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     import numpy.typing as npt
 
@@ -57,9 +59,15 @@ def _labels(labels: Labels) -> bytes:
     return encoded
 
 
-def encode_result(samples: Samples) -> list[bytes]:
-    """Encode the series that one query returns."""
-    return [_labels(labels) + _encode_samples(*samples.series(index)) for index, labels in enumerate(samples.labels)]
+def encode_result(samples: Samples, texts: Sequence[str] = ()) -> list[bytes]:
+    """Encode the series that one query returns. Its native histograms refer to the stored ``texts``."""
+    mask = is_histogram(samples.values)
+    floats = samples.where(~mask)
+    series = [_labels(labels) + _encode_samples(*floats.series(index)) for index, labels in enumerate(samples.labels)]
+    if not texts:
+        return series
+    histograms = samples.where(mask)
+    return [one + read_histograms.encode(texts, *histograms.series(index)) for index, one in enumerate(series)]
 
 
 def encode_response(results: Iterable[list[bytes]]) -> bytes:

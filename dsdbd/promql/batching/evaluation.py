@@ -7,14 +7,27 @@ from functools import partial
 
 import numpy as np
 
+from dsdbd.promql.batching.histogram_sums import adopted
 from dsdbd.promql.batching.merging import Merger
-from dsdbd.promql.batching.plan import Part
+from dsdbd.promql.batching.plan import Part, parts_in_scalars
 from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
 from dsdbd.promql.evaluation.budget import Budget, Limits
-from dsdbd.promql.evaluation.evaluator import Evaluator
+from dsdbd.promql.evaluation.native.context import Context
+from dsdbd.promql.evaluation.native.evaluator import HistogramEvaluator
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Vector
-from dsdbd.promql.execution import Result, Usage, charge, downsampling_note, histogram_notes, shaped
+from dsdbd.promql.execution import (
+    Result,
+    Usage,
+    charge,
+    downsampling_note,
+    evaluator_for,
+    has_floats,
+    histogram_notes,
+    shaped,
+    table_of,
+)
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.reading.sparse_buckets import BoundSurvey, selected_samples
@@ -35,7 +48,8 @@ class BatchedEvaluation:
         self._query, self._steps, self._cancelled = query, steps, cancelled
         self._budget = Budget(cancelled, limits)
         self._known: dict[tuple[int, Steps], Vector] = {}
-        self._rest = Evaluator(query, {}, self._budget, self._known)
+        self._table = Table()
+        self._rest = HistogramEvaluator(query, {}, self._budget, self._known, self._table)
         self._scopes = bucket_scopes(query, steps)
         self._bounds: BoundSurvey | None = None
         self._seen = {selection: FoundSamples() for selection in query.selections(steps)}
@@ -53,9 +67,12 @@ class BatchedEvaluation:
     def begin(self, part: Part) -> Merger:
         """Return the merger for the batches of a part."""
         node = part.node
-        return Merger(part, self._rest.parameter(node, part.steps) if isinstance(node, tree.Aggregation) else None)
+        parameter = self._rest.parameter(node, part.steps) if isinstance(node, tree.Aggregation) else None
+        return Merger(part, parameter, Context(self._table, self._rest.notes))
 
-    def compute(self, part: Part, found: Mapping[Selection, FoundSamples], limits: Limits) -> tuple[Vector, int]:
+    def compute(
+        self, part: Part, found: Mapping[Selection, FoundSamples], limits: Limits
+    ) -> tuple[tuple[Vector, Table], int]:
         """Return the value of a part's operand for a batch, and the most samples or values that it needed at once.
 
         After TooLarge, the series can be passed again in smaller batches. Also raises NeedsSurvey.
@@ -71,22 +88,27 @@ class BatchedEvaluation:
 
         complete(0)
         samples = selected_samples(found, self._scopes, complete, self._rest.notes, survey=self._bounds)
-        evaluator = Evaluator(self._query, samples, budget := Budget(self._cancelled, limits), self._known)
+        table, budget = table_of(found) or Table(), Budget(self._cancelled, limits)
+        known = self._known
+        if self._table and (scalars := list(parts_in_scalars(self._query, part.operand, part.steps))):
+            keys = [(id(one.node), one.steps) for one in scalars]
+            known = {key: adopted(known[key], table, self._table) for key in keys}
+        evaluator = evaluator_for(self._query, samples, budget, known, table)
         vector = evaluator.run(part.operand, part.steps)
         assert isinstance(vector, Vector), "the operand of a part is an instant vector"
         self._rest.notes |= evaluator.notes
         self._usage.add(used, samples.values())
-        self._with_series.update(selection for selection in found if samples[selection].labels)
+        self._with_series.update(selection for selection in found if has_floats(found[selection], samples[selection]))
         for selection, read in found.items():
             seen = self._seen[selection]
             seen.native_histograms = seen.native_histograms or read.native_histograms
             seen.downsampled_ns = max(seen.downsampled_ns, read.downsampled_ns)
-        return vector, max(peak, budget.peak_cells)
+        return (vector, table), max(peak, budget.peak_cells)
 
-    def merge(self, merger: Merger, vector: Vector) -> None:
+    def merge(self, merger: Merger, value: tuple[Vector, Table]) -> None:
         """Add a result of ``compute`` to its part."""
         with np.errstate(all="ignore"):
-            merger.add(vector, self._budget)
+            merger.add(*value, self._budget)
 
     def end(self, part: Part, merger: Merger) -> None:
         """Store the value of a part."""
@@ -102,4 +124,4 @@ class BatchedEvaluation:
             notes.add(downsampling_note(self._seen))
         for selection in self._seen.keys() - self._with_series:
             notes.update(histogram_notes(self._seen[selection]))
-        return Result(shaped(value, self._steps), notes)
+        return Result(shaped(value, self._steps), notes, self._table)

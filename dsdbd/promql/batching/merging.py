@@ -8,21 +8,29 @@ from typing import Any
 
 import numpy as np
 
+from dsdbd.promql.batching.histogram_sums import HistogramSums, adopted
 from dsdbd.promql.batching.plan import Part
 from dsdbd.promql.evaluation import aggregations, label_functions
 from dsdbd.promql.evaluation.budget import Budget
+from dsdbd.promql.evaluation.native.aggregations import ADDITIVE, operand
+from dsdbd.promql.evaluation.native.context import Context, floats_of, histogram_cells
 from dsdbd.promql.evaluation.reducers import SCALE
 from dsdbd.promql.evaluation.vector import Groups, Vector
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.syntax import tree
 
 _ONE_GROUP = tree.Grouping(frozenset(), excludes=False)
 
 
 class Merger:
-    """Computes the value of a part from the values of its operand. ``parameter`` is that of the part's aggregation."""
+    """Computes the value of a part from the values of its operand. ``parameter`` is that of the part's aggregation.
 
-    def __init__(self, part: Part, parameter: Any) -> None:
-        self._node, self._parameter = part.node, parameter
+    The histograms of the result are added to the table of ``context``.
+    """
+
+    def __init__(self, part: Part, parameter: Any, context: Context) -> None:
+        self._node, self._parameter, self._context = part.node, parameter, context
+        self._histograms = HistogramSums(part.steps.size)
         self._name, self._grouping = "" if part.node is part.operand else "group", _ONE_GROUP
         if isinstance(part.node, tree.Aggregation):
             self._name, self._grouping = part.node.name, part.node.grouping
@@ -46,26 +54,36 @@ class Merger:
         largest = self._name == "topk"
         return aggregations.extremes(vector.by_labels(), self._grouping, self._parameter, largest=largest).pruned()
 
-    def add(self, vector: Vector, budget: Budget) -> None:
+    def add(self, vector: Vector, table: Table, budget: Budget) -> None:
         """Add the operand's value for one batch. Raises EvaluationError and the errors of ``Budget``."""
-        new_labels = len(vector.labels)
+        new_labels, context = len(vector.labels), self._context._replace(table=table)
+        table.charge = lambda _added, processed: budget.work(processed)
+        if table:
+            vector = operand(context, self._name, vector) if self._name else adopted(vector, self._context.table, table)
         if self._name == "count_values":
             vector = aggregations.count_values(vector, self._grouping, self._parameter, budget)
         elif self._name not in ("", "bottomk", "topk"):
             labels, of_series = Groups.by(vector.labels, self._grouping)
             vector, new_labels = vector._replace(labels=[labels[one] for one in of_series.tolist()]), len(labels)
+        if table and self._name in ADDITIVE and histogram_cells(vector).any():
+            self._histograms.add(vector, context)
+            vector = floats_of(vector)
+            new_labels = min(new_labels, len(vector.labels))
         columns = [vector.present.astype(np.float64) if self._name == "count" else vector.values]
         if self._name == "avg":
             columns += [vector.values / SCALE, vector.present.astype(np.float64)]
         for pile, values in zip(self._piles, columns, strict=True):
             pile.add(vector._replace(values=values), new_labels)
-        first = self._piles[0]
-        budget.allocate(
-            sum(pile.rows for pile in self._piles), first.steps, budget.limits.label_cells(first.label_sets)
-        )
+        first, sums = self._piles[0], len(self._histograms.sums.labels)
+        others = budget.limits.label_cells(first.label_sets + sums) + self._histograms.table.cells
+        budget.allocate(sum(pile.rows for pile in self._piles) + sums, first.steps, others)
 
     def finish(self) -> Vector:
         """Return the value of the part."""
+        vector = self._of_piles()
+        return self._histograms.finish(self._name, vector, self._context) if self._histograms.sums.labels else vector
+
+    def _of_piles(self) -> Vector:
         vector, *others = [pile.joined() for pile in self._piles]
         if not self._name:
             return vector.by_labels()

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from dsdbd.promql.evaluation.evaluator import HISTOGRAM_STATISTICS
 from dsdbd.promql.evaluation.range_functions import KEEP_NAME, RANGE_FUNCTIONS
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.syntax import tree
 
-_PER_SERIES = frozenset((*RANGE_FUNCTIONS, *VALUE_FUNCTIONS, "predict_linear", "quantile_over_time", "timestamp"))
+_PER_SERIES = frozenset(
+    (*RANGE_FUNCTIONS, *VALUE_FUNCTIONS, *HISTOGRAM_STATISTICS, "predict_linear", "quantile_over_time", "timestamp")
+)
 _ALL_LABELS = tree.Grouping(frozenset(), excludes=True)
 
 
@@ -46,16 +49,23 @@ def parts(query: Query, node: tree.Node, steps: Steps) -> Iterator[Part]:
     elif _is_per_series(operand):
         if isinstance(node, tree.Aggregation) and node.parameter is not None:
             yield from parts(query, node.parameter, steps)
-        selections: dict[Selection, None] = {}
-        for leaf, own_steps in _leaves(query, operand, steps):
-            if isinstance(leaf, tree.Selector | tree.RangeSelector):
-                selections[query.selection(leaf, own_steps)] = None
-            else:
-                yield from parts(query, leaf, own_steps)
-        yield Part(node, operand, steps, list(selections))
+        yield from parts_in_scalars(query, operand, steps)
+        selections = [
+            query.selection(leaf, own_steps)
+            for leaf, own_steps in _leaves(query, operand, steps)
+            if isinstance(leaf, tree.Selector | tree.RangeSelector)
+        ]
+        yield Part(node, operand, steps, list(dict.fromkeys(selections)))
         return
     for child in tree.children(node) if steps.size else ():
         yield from parts(query, child, steps)
+
+
+def parts_in_scalars(query: Query, operand: tree.Node, steps: Steps) -> Iterator[Part]:
+    """Yield the parts whose values the operand of another part needs."""
+    for leaf, own_steps in _leaves(query, operand, steps):
+        if _is_scalar(leaf):
+            yield from parts(query, leaf, own_steps)
 
 
 def _operand(node: tree.Node) -> tree.Node:

@@ -33,7 +33,7 @@ REDUCERS: dict[str, Callable[[Ranges], Floats]] = {
 AGGREGATIONS = frozenset((*REDUCERS, "bottomk", "count_values", "quantile", "topk"))
 
 
-class _Members(NamedTuple):
+class Members(NamedTuple):
     """The values of each group at each step, as ranges that are ordered by step and group.
 
     ``order`` lists the series by group. ``group`` and ``step`` identify each range.
@@ -46,14 +46,15 @@ class _Members(NamedTuple):
     step: Int64s
 
     @staticmethod
-    def of(vector: Vector, groups: Groups) -> _Members:
+    def of(vector: Vector, groups: Groups) -> Members:
+        """Collect the values that are present."""
         order, starts = groups.order()
         present = np.ascontiguousarray(vector.present[order].T)
         counts = np.add.reduceat(present, starts, axis=1, dtype=np.int64)
         step, group = np.nonzero(counts)
         sizes = counts[step, group]
         end = np.cumsum(sizes)
-        return _Members(groups, order, Ranges(vector.values[order].T[present], end - sizes, end), group, step)
+        return Members(groups, order, Ranges(vector.values[order].T[present], end - sizes, end), group, step)
 
     def vector(self, results: Floats, steps: int) -> Vector:
         """Return a series for each group, given a result for each range."""
@@ -69,13 +70,13 @@ def reduce(name: str, vector: Vector, groups: Groups) -> Vector:
         labels, of_series = groups
         cells = np.ascontiguousarray(vector.values), np.ascontiguousarray(vector.present)
         return Vector(labels, *kernel.compiled.group_sums(*cells, of_series, len(labels)))
-    members = _Members.of(vector, groups)
+    members = Members.of(vector, groups)
     return members.vector(REDUCERS[name](members.ranges), vector.values.shape[1])
 
 
 def quantile(vector: Vector, grouping: Grouping, fractions: Floats) -> Vector:
     """Return a quantile of each group."""
-    members = _Members.of(vector, Groups.by(vector.labels, grouping))
+    members = Members.of(vector, Groups.by(vector.labels, grouping))
     return members.vector(reducers.quantile(members.ranges, fractions[members.step]), len(fractions))
 
 
@@ -85,7 +86,7 @@ def extremes(vector: Vector, grouping: Grouping, counts: Floats, *, largest: boo
         raise EvaluationError("Parameter value is NaN")
     if counts.max() >= 2.0**63:
         raise EvaluationError(f"Scalar value {counts.max():g} overflows int64")
-    members = _Members.of(vector, Groups.by(vector.labels, grouping))
+    members = Members.of(vector, Groups.by(vector.labels, grouping))
     keys = -members.ranges.values if largest else members.ranges.values
     is_chosen = np.zeros(len(keys), np.bool_)
     for chosen, indices in members.ranges.by_length():

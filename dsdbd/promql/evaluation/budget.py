@@ -60,21 +60,30 @@ class Budget:
     def __init__(self, cancelled: Callable[[], bool], limits: Limits) -> None:
         self._cancelled = cancelled
         self.limits = limits
-        self.held_cells = self.peak_cells = 0
+        self.held_cells = self.peak_cells = self.bucket_cells = 0
 
     def allocate(self, series: int, steps: int, label_cells: int = 0) -> None:
         """Account for a matrix before it is created. Raises TooLarge and the errors of ``work`` and ``reserve``."""
-        cells = max(series, 1) * steps + label_cells + self.held_cells
+        cells = max(series, 1) * steps + label_cells + self.held_cells + self.bucket_cells
         if cells > self.peak_cells:
             if cells > self.limits.cells:
                 labels = ", plus their labels" if label_cells else ""
+                shape = f"{series} series × {steps} steps{labels}"
+                shape = f"of which {self.bucket_cells} are histogram buckets" if self.bucket_cells else shape
                 raise TooLarge(
-                    f"the query needs {cells} values ({series} series × {steps} steps{labels}), but the limit is "
+                    f"the query needs {cells} values ({shape}), but the limit is "
                     f"{self.limits.cells_text()}; select fewer series, or use a larger step or a shorter range"
                 )
             self.peak_cells = cells
         self.work(series * (steps + SERIES_COST))
         query_memory.reserve(cells * _CELL_BYTES)
+
+    def add_buckets(self, added: int, processed: int) -> None:
+        """Account for the buckets of native histograms, which are held until the evaluation ends."""
+        self.work(processed // 4)
+        if added:
+            self.bucket_cells += added
+            self.allocate(0, 0)
 
     def work(self, values: int) -> None:
         """Account for processing some values. Raises QueryCancelled, or WouldBlock on the event loop."""

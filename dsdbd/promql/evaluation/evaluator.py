@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import numpy as np
 
+from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation import aggregations, histograms, label_functions, operators, range_functions
 from dsdbd.promql.evaluation.budget import Budget
-from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, RANGE_FUNCTIONS
+from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, OF_DELTAS, RANGE_FUNCTIONS
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import WindowFunction, over_windows
+from dsdbd.promql.labels import DELTA
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import Selection
@@ -21,11 +23,15 @@ from dsdbd.promql.syntax import tree
 
 Value = Vector | Floats | Samples | str
 """An instant vector, a scalar with one value per step, a range vector at a single step, or a string."""
+Apply = Callable[[Iterable[Samples], WindowFunction], Vector]
+"""Applies a function to the windows of one range selector or subquery in blocks of samples."""
+HISTOGRAM_STATISTICS = frozenset(f"histogram_{name}" for name in ("avg", "count", "stddev", "stdvar", "sum"))
+"""The functions that ignore everything but native histograms."""
 _OTHER_RANGE_FUNCTIONS = frozenset(("absent_over_time", "predict_linear", "quantile_over_time"))
 _INEFFECTIVE_SORT = "PromQL warning: sort is ineffective for range queries since results are always ordered by labels"
 FUNCTIONS = frozenset(
     (
-        *(*RANGE_FUNCTIONS, *_OTHER_RANGE_FUNCTIONS, *VALUE_FUNCTIONS),
+        *(*RANGE_FUNCTIONS, *_OTHER_RANGE_FUNCTIONS, *VALUE_FUNCTIONS, *HISTOGRAM_STATISTICS),
         *("absent", "histogram_fraction", "histogram_quantile", "label_join", "label_replace", "pi", "scalar"),
         *("sort", "sort_desc", "time", "timestamp", "vector"),
     )
@@ -81,14 +87,14 @@ class Evaluator:
         elif isinstance(node, tree.Call):
             value = self._call(node, steps)
         elif isinstance(node, tree.Aggregation):
-            value = self._aggregate(node, steps)
+            *parameters, operand = self._values(tree.children(node), steps)
+            value = self._aggregate(node, operand, parameters)
         elif isinstance(node, tree.Binary):
-            left, right = self._values((node.left, node.right), steps)
-            value = operators.apply(node, left, right, self._budget)
+            value = self._binary(node, *self._values((node.left, node.right), steps))
         else:
             assert isinstance(node, tree.Negation), "only functions accept range vectors"
             value = self._value(node.operand, steps)
-            value = value._replace(values=-value.values).unnamed() if isinstance(value, Vector) else -value
+            value = self._negated(value).unnamed() if isinstance(value, Vector) else -value
         return value.pruned() if isinstance(value, Vector) else value
 
     def _values(self, nodes: tuple[tree.Node, ...], steps: Steps) -> list[Any]:
@@ -102,6 +108,12 @@ class Evaluator:
             if isinstance(value, Vector):
                 self._budget.allocate(*value.values.shape)
         return values
+
+    def _binary(self, node: tree.Binary, left: Vector | Floats, right: Vector | Floats) -> Vector | Floats:
+        return operators.apply(node, left, right, self._budget)
+
+    def _negated(self, vector: Vector) -> Vector:
+        return vector._replace(values=-vector.values)
 
     # --- selectors and subqueries
 
@@ -123,7 +135,7 @@ class Evaluator:
         return vector.samples(inner.times_ms())
 
     def _over_ranges(
-        self, node: tree.RangeSelector | tree.Subquery, steps: Steps, size: int, function: WindowFunction
+        self, node: tree.RangeSelector | tree.Subquery, steps: Steps, size: int, name: str, function: WindowFunction
     ) -> Vector:
         """Apply a function to the windows of a range selector or subquery, at the first ``size`` steps."""
         source: SeriesRuns | Samples
@@ -133,9 +145,34 @@ class Evaluator:
         else:
             source = samples = self._subquery(node, steps)
             blocks = [samples]
+            if name in OF_DELTAS:
+                self._reject_deltas(name, node, steps, samples)
         self._budget.allocate(len(source.labels), size)
         ends = self._query.window_ends(node.shift, steps.part(0, size))
-        return over_windows(blocks, ends, node.range_ms, function, self._budget).pruned()
+
+        def apply(chosen: Iterable[Samples], applied: WindowFunction) -> Vector:
+            return over_windows(chosen, ends, node.range_ms, applied, self._budget)
+
+        if name not in OF_DELTAS or not any(is_delta := [DELTA in labels for labels in source.labels]):
+            return self._over_blocks(name, function, blocks, apply).pruned()
+        samples = runs.joined().without_stale_markers()
+        mask = np.repeat(is_delta, np.diff(samples.offsets))
+        totals = self._over_blocks(name, function, [samples.where(~mask).pruned()], apply)
+        deltas = self._over_blocks(f"delta {name}", OF_DELTAS[name], [samples.where(mask).pruned()], apply)
+        return Vector.stacked([totals, deltas]).pruned()
+
+    def _over_blocks(self, _name: str, function: WindowFunction, blocks: Iterable[Samples], apply: Apply) -> Vector:
+        return apply(blocks, function)
+
+    def _reject_deltas(self, name: str, node: tree.Subquery, steps: Steps, result: Samples) -> None:
+        """Raise EvaluationError if a subquery has read increments, which its steps repeat or skip."""
+        selections = self._query._replace(expression=node).selections(steps)
+        read = [self._samples[one].labels for one in selections if one in self._samples]
+        if any(DELTA in labels for series in (result.labels, *read) for labels in series):
+            raise EvaluationError(
+                f'{name}() cannot use a subquery of series with temporality="delta", because a subquery repeats or '
+                f"skips their increments; apply the function to the series first, as in sum({name}(x[5m]))"
+            )
 
     def _range_call(self, node: tree.Call, steps: Steps) -> Vector:
         is_quantile = node.name == "quantile_over_time"
@@ -151,7 +188,7 @@ class Evaluator:
             function, is_constant = range_functions.predict_linear(steps.times_ms().astype(np.float64), seconds), False
         else:
             function = RANGE_FUNCTIONS.get(node.name, LAST)
-        vector = self._over_ranges(source, steps, 1 if is_constant else steps.size, function)
+        vector = self._over_ranges(source, steps, 1 if is_constant else steps.size, node.name, function)
         if is_constant:
             self._budget.allocate(len(vector.labels), steps.size)
             vector = Vector(vector.labels, vector.values.repeat(steps.size, 1), vector.present.repeat(steps.size, 1))
@@ -171,6 +208,12 @@ class Evaluator:
             return steps.times_ms() / 1000 if name == "time" else np.full(steps.size, np.pi)
         # The date functions default to the evaluation time.
         arguments = self._values(node.arguments, steps) or [scalar_vector(steps.times_ms() / 1000)]
+        return self._of_values(node, arguments, steps)
+
+    def _of_values(self, node: tree.Call, arguments: list[Any], steps: Steps) -> Vector | Floats:
+        name = node.name
+        if name in HISTOGRAM_STATISTICS:
+            return Vector.empty(steps.size)
         if name in VALUE_FUNCTIONS:
             labels, values, present = arguments[0]
             if name == "clamp":
@@ -184,10 +227,8 @@ class Evaluator:
             case "absent":
                 operand = node.arguments[0]
                 return label_functions.absent(first, operand.matchers if isinstance(operand, tree.Selector) else ())
-            case "histogram_fraction":
-                return histograms.histogram_fraction(arguments[2], first, arguments[1], self.notes)
-            case "histogram_quantile":
-                return histograms.histogram_quantile(arguments[1], self._fractions(first), self.notes)
+            case "histogram_fraction" | "histogram_quantile":
+                return self._estimates(arguments[-1], arguments[:-1]).unnamed()
             case "label_join":
                 return label_functions.label_join(first, self._budget, *arguments[1:])
             case "label_replace":
@@ -206,8 +247,13 @@ class Evaluator:
         assert node.name == "vector", "the parser accepts only the FUNCTIONS"
         return scalar_vector(first)
 
-    def _aggregate(self, node: tree.Aggregation, steps: Steps) -> Vector:
-        *parameters, vector = self._values(tree.children(node), steps)
+    def _estimates(self, vector: Vector, parameters: list[Floats]) -> Vector:
+        """Return a quantile of each histogram, or the fraction between two limits."""
+        if len(parameters) == 1:
+            return histograms.histogram_quantile(vector, self._fractions(parameters[0]), self.notes)
+        return histograms.histogram_fraction(vector, parameters[0], parameters[1], self.notes)
+
+    def _aggregate(self, node: tree.Aggregation, vector: Vector, parameters: list[Any]) -> Vector:
         if node.name == "count_values":
             return aggregations.count_values(vector, node.grouping, parameters[0], self._budget)
         if node.name == "quantile":

@@ -1,4 +1,4 @@
-"""``histogram_quantile`` and ``histogram_fraction`` for classic histograms."""
+"""``histogram_quantile`` and ``histogram_fraction`` for classic histograms. The results keep their metric names."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def _over_histograms(vector: Vector, compute: Callable[[Buckets], Floats], notes
         buckets = _compacted(bounds[rows][:, histogram], counts, exists[:, histogram, step], step)
         cells = np.array(numbers)[histogram], step
         values[cells], present[cells] = compute(buckets), True
-    return Vector(list(histograms), values, present).unnamed()
+    return Vector(list(histograms), values, present)
 
 
 def _sorted_buckets(vector: Vector, notes: set[str]) -> tuple[Vector, Floats, dict[Labels, list[int]]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 import numpy as np
@@ -12,8 +13,9 @@ from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.vector import Groups, Vector, grouping_keys, merged
 from dsdbd.promql.labels import Labels, label_value, labels_text, with_labels, without_name
 from dsdbd.promql.reading.runs import Floats
-from dsdbd.promql.syntax.tree import Binary
+from dsdbd.promql.syntax.tree import TRIMS, Binary
 
+_Compute = Callable[[str, Floats, Floats, Bools], tuple[Floats, Bools]]
 _ARITHMETIC = {
     "+": np.add,
     "-": np.subtract,
@@ -55,31 +57,37 @@ class _Side(NamedTuple):
         return matched
 
 
-def apply(node: Binary, left: Vector | Floats, right: Vector | Floats, budget: Budget) -> Vector | Floats:
+def of_floats(operator: str, left: Floats, right: Floats, present: Bools) -> tuple[Floats, Bools]:
+    """Return the results of an arithmetic or comparison operator, and the mask of those that are defined."""
+    if operator in TRIMS:
+        return np.zeros(present.shape), np.zeros_like(present)
+    operation = _ARITHMETIC.get(operator) or _COMPARISONS[operator]
+    if operator == "^":
+        # NumPy replaces a constant exponent of 0.5 with a square root, which differs for -Inf and -0.
+        right = np.broadcast_to(right, np.broadcast_shapes(left.shape, right.shape)).copy()
+        return np.where((left == -np.inf) & (right == 0.5), np.inf, operation(left, right)), present
+    return operation(left, right), present
+
+
+def apply(
+    node: Binary, left: Vector | Floats, right: Vector | Floats, budget: Budget, compute: _Compute = of_floats
+) -> Vector | Floats:
     """Apply a binary operator to vectors or scalars. Raises EvaluationError if series cannot be matched."""
     if isinstance(left, Vector) and isinstance(right, Vector):
         budget.allocate(len(left.labels) + len(right.labels), left.values.shape[1])
         sides = _Side.of(left, node), _Side.of(right, node)
         if node.operator in ("and", "or", "unless"):
             return _set_operation(node.operator, *sides)
-        return _matched(node, *(sides[::-1] if node.many == "right" else sides), budget)
-    results = _compute(node, *(one.values if isinstance(one, Vector) else one for one in (left, right)))
+        return _matched(node, *(sides[::-1] if node.many == "right" else sides), budget, compute)
+    first, second = (one.values if isinstance(one, Vector) else one for one in (left, right))
     vector = left if isinstance(left, Vector) else right
     if not isinstance(vector, Vector):
-        return results.astype(np.float64)
+        return of_floats(node.operator, first, second, np.ones(1, np.bool_))[0].astype(np.float64)
+    results, present = compute(node.operator, first, second, vector.present)
     if _filters(node):
-        return Vector(vector.labels, vector.values, vector.present & results.astype(np.bool_))
-    return Vector(vector.labels, results.astype(np.float64, copy=False), vector.present).unnamed()
-
-
-def _compute(node: Binary, left: Floats, right: Floats) -> Floats:
-    operation = _ARITHMETIC.get(node.operator) or _COMPARISONS[node.operator]
-    if node.operator == "^":
-        # NumPy replaces a constant exponent of 0.5 with a square root, which differs for -Inf and -0.
-        right = np.broadcast_to(right, np.broadcast_shapes(left.shape, right.shape)).copy()
-        return np.where((left == -np.inf) & (right == 0.5), np.inf, operation(left, right))
-    results: Floats = operation(left, right)
-    return results
+        return Vector(vector.labels, vector.values, present & results.astype(np.bool_))
+    vector = Vector(vector.labels, results.astype(np.float64, copy=False), present)
+    return vector if node.operator in TRIMS else vector.unnamed()
 
 
 def _filters(node: Binary) -> bool:
@@ -94,7 +102,7 @@ def _set_operation(operator: str, left: _Side, right: _Side) -> Vector:
     return Vector(first.labels, first.values, first.present & (left.is_matched(right) == (operator == "and")))
 
 
-def _matched(node: Binary, many: _Side, one: _Side, budget: Budget) -> Vector:
+def _matched(node: Binary, many: _Side, one: _Side, budget: Budget, compute: _Compute) -> Vector:
     """Apply an operator to the pairs of matching series. At each step, a group of ``one`` must have a single series."""
     _check_unique(node, many, one)
     order, starts = one.groups.order()
@@ -108,7 +116,7 @@ def _matched(node: Binary, many: _Side, one: _Side, budget: Budget) -> Vector:
     many_rows, one_rows, present = many_rows[used], one_rows[used], present[used]
     operands = many.vector.values[many_rows], one.vector.values[one_rows]
     left, right = operands[::-1] if node.many == "right" else operands
-    results = _compute(node, left, right)
+    results, present = compute(node.operator, left, right, present)
     labels = _result_labels(node, many, one, many_rows.tolist(), one_rows.tolist())
     if node.many is None:
         keys = [many.groups.labels[group] for group in many.groups.of_series[many_rows].tolist()]
@@ -139,7 +147,7 @@ def _check_unique(node: Binary, many: _Side, one: _Side) -> None:
 
 def _result_labels(node: Binary, many: _Side, one: _Side, many_rows: list[int], one_rows: list[int]) -> list[Labels]:
     labels = [many.vector.labels[row] for row in many_rows]
-    if not _filters(node):
+    if not _filters(node) and node.operator not in TRIMS:
         labels = list(map(without_name, labels))
     names, excludes = node.matching.names, node.matching.excludes
     if node.many is None and (names or not excludes):

@@ -30,10 +30,18 @@ def _last_timestamp(windows: Windows) -> Floats:
 def _extrapolated(windows: Windows, *, is_counter: bool, per_second: bool) -> Floats:
     """Return the change between the first and the last sample, extrapolated towards the edges of the window."""
     values, first, end = windows.ranges
-    start_value, first_ms, last_ms = values[first], windows.time_ms[first], windows.time_ms[end - 1]
-    change = values[end - 1] - start_value
+    change = values[end - 1] - values[first]
     if is_counter:
         _add_resets(change, windows.ranges)
+    return change * extrapolation(windows, values[first], change, is_counter=is_counter, per_second=per_second)
+
+
+def extrapolation(
+    windows: Windows, start_value: Floats, change: Floats, *, is_counter: bool, per_second: bool
+) -> Floats:
+    """Return the factor that extends the change between the first and the last sample to each window."""
+    _, first, end = windows.ranges
+    first_ms, last_ms = windows.time_ms[first], windows.time_ms[end - 1]
     end_ms = windows.ends.first_ms + windows.step * windows.ends.step_ms
     sampled_s = (last_ms - first_ms) / 1000
     interval_s = sampled_s / (end - 1 - first)
@@ -45,8 +53,8 @@ def _extrapolated(windows: Windows, *, is_counter: bool, per_second: bool) -> Fl
     if is_counter:  # A counter is not extrapolated below zero.
         until_zero_s = sampled_s * (start_value / change)
         before_s = np.where((change > 0) & (start_value >= 0) & (until_zero_s < before_s), until_zero_s, before_s)
-    factor = (sampled_s + before_s + after_s) / sampled_s
-    return change * (factor / (windows.range_ms / 1000) if per_second else factor)
+    factor: Floats = (sampled_s + before_s + after_s) / sampled_s
+    return factor / (windows.range_ms / 1000) if per_second else factor
 
 
 def _add_resets(change: Floats, ranges: Ranges) -> None:
@@ -67,8 +75,7 @@ def _idelta(windows: Windows) -> Floats:
 def _irate(windows: Windows) -> Floats:
     values, _, end = windows.ranges
     last, previous = values[end - 1], values[end - 2]
-    interval_s = (windows.time_ms[end - 1] - windows.time_ms[end - 2]) / 1000
-    rates: Floats = np.where(last < previous, last, last - previous) / interval_s
+    rates: Floats = np.where(last < previous, last, last - previous) / windows.last_interval_s()
     return rates
 
 
@@ -80,9 +87,10 @@ def _count_pairs(windows: Windows, holds: Callable[[Floats, Floats], Bools]) -> 
     return within
 
 
-def _differ(previous: Floats, current: Floats) -> Bools:
-    differ: Bools = (previous != current) & ~(np.isnan(previous) & np.isnan(current))
-    return differ
+def differ(previous: Floats, current: Floats) -> Bools:
+    """Compare values, and treat all NaNs as equal."""
+    mask: Bools = (previous != current) & ~(np.isnan(previous) & np.isnan(current))
+    return mask
 
 
 def _regression(windows: Windows) -> tuple[Floats, Floats]:
@@ -130,7 +138,7 @@ LAST = WindowFunction(_last, natively=lambda *windows: kernel.compiled.last_valu
 LAST_TIMESTAMP = WindowFunction(_last_timestamp)
 RANGE_FUNCTIONS = {
     "avg_over_time": _reducing(reducers.mean),
-    "changes": WindowFunction(partial(_count_pairs, holds=_differ)),
+    "changes": WindowFunction(partial(_count_pairs, holds=differ)),
     "count_over_time": _reducing(reducers.count, reads_all=False),
     "delta": _extrapolating(is_counter=False, per_second=False),
     "deriv": WindowFunction(lambda windows: _regression(windows)[0], min_samples=2, reads_all=True),
@@ -149,4 +157,11 @@ RANGE_FUNCTIONS = {
     "sum_over_time": _reducing(reducers.total),
 }
 """The functions whose only argument is a range vector."""
+OF_DELTAS = {
+    "increase": _reducing(reducers.total),
+    "irate": WindowFunction(lambda windows: _last(windows) / windows.last_interval_s(), min_samples=2),
+    "rate": WindowFunction(lambda windows: reducers.total(windows.ranges) / (windows.range_ms / 1000), reads_all=True),
+    "resets": WindowFunction(lambda windows: np.zeros(len(windows.step))),
+}
+"""The functions of counters for series with the label ``DELTA``, whose samples are increments."""
 KEEP_NAME = frozenset(("first_over_time", "last_over_time"))

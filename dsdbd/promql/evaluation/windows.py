@@ -37,6 +37,10 @@ class Windows(NamedTuple):
     ends: Steps
     range_ms: int
 
+    def last_interval_s(self) -> Floats:
+        """Return the time between the last two samples of each window."""
+        return (self.time_ms[self.ranges.end - 1] - self.time_ms[self.ranges.end - 2]) / 1000
+
     def part(self, start: int, stop: int) -> Windows:
         """Return some consecutive windows, with only the samples that they span."""
         values, first, end = self.ranges

@@ -14,10 +14,10 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.limits import MAX_PROMQL_LISTED
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, stored_name
+from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, NATIVE, VALUE, original_label, stored_name
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.promql.errors import TooLarge
-from dsdbd.promql.labels import Labels
+from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.history_lists import version_if_covered
 from dsdbd.promql.reading.inventory_search import InventorySearch
 from dsdbd.promql.reading.metric_names import Metric, Source, candidate_measurements, has_one_metric, sources
@@ -27,10 +27,11 @@ from dsdbd.promql.reading.selection import Selection, inexact
 from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.show.bucket_series import BucketSeries
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.summaries.stored_rows import scan_overlapping
-from dsdbd.storage import CatalogReader, Inventory, inventory_of
+from dsdbd.storage import CatalogReader, ColdShard, Inventory, inventory_of
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
@@ -135,6 +136,9 @@ def _add_shards(
             lister.add_measurements(None)
         else:
             lister.add_inventory(inventory)
+        if request.kind == "series" or request.label == BOUND_LABEL or selection.on(BOUND_LABEL):
+            lister.add_derived_buckets(names)
+        listed.texts.discard("")  # This is the value of le in a native histogram.
         if 0 < request.limit < len(listed.texts):
             # The additional entry shows that the result is truncated.
             listed.texts.intersection_update(heapq.nsmallest(request.limit + 1, listed.texts))
@@ -164,12 +168,27 @@ class _Lister(NamedTuple):
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=names):
             self.check_cancelled()
             for metric, series in _series_by_metric(self.reader, source, self.selection):
-                self.check_cancelled()
-                if self.request.kind == "series":
-                    _add_series(self.listed, series, metric, self.request.limit)
-                else:
-                    self.listed.texts.update(_texts(self.request, metric, series))
-                    self.listed.check_size()
+                self._add_metric(metric, series)
+
+    def add_derived_buckets(self, names: list[str] | None) -> None:
+        """Add the series of the finite bounds of native histograms, which are in no index."""
+        if not isinstance(self.reader, CatalogReader | ColdShard) or not (found := self.reader.histograms(names)):
+            return
+        derived = BucketSeries(self.reader, self.selection.times_ns(), None, self.cancelled)
+        for source in sources(self.reader, self.selection, with_infinite_bound=False, among=list(found)):
+            for metric in source.metrics if NATIVE in source.summary.fields else ():
+                if metric.field == VALUE and metric.has_name_tag is not False and not self.is_full():
+                    series = derived.series(source.measurement, source_predicate(source, with_infinite_bound=False))
+                    if len(rows := _selected_rows(series, metric, source)):
+                        self._add_metric(metric, take_series(series, rows))
+
+    def _add_metric(self, metric: Metric, series: SeriesSet) -> None:
+        self.check_cancelled()
+        if self.request.kind == "series":
+            _add_series(self.listed, series, metric, self.request.limit)
+        else:
+            self.listed.texts.update(_texts(self.request, metric, series))
+            self.listed.check_size()
 
     def add_inventory(self, inventory: Inventory) -> None:
         """Add what the inventory proves, and then read the measurements that may have further entries."""
@@ -257,7 +276,8 @@ def _texts(request: ListRequest, metric: Metric, series: SeriesSet) -> list[str]
     """Return the label names, or the values of the requested label, of the series of a metric."""
     added = dict([(NAME_LABEL, metric.name), *([metric.label] if metric.label else [])])
     if request.kind == "names":
-        return [*added, *(original_label(key) for key in series.tags if len(series.present(key).codes))]
+        names = [*added, *(original_label(key) for key in series.tags if len(series.present(key).codes))]
+        return [name for name in names if added.get(name) != ""]
     if request.label in added:
         return [added[request.label]]
     key = stored_name(request.label)
@@ -301,7 +321,7 @@ def _series_by_metric(reader: ShardReader, source: Source, selection: Selection)
 
 def _series_with_samples(chunk: ScanChunk, field: str) -> SeriesSet:
     """Return the series of a chunk, except for those that have only strings in a field."""
-    _, valid = sample_values(chunk.fields, field, len(chunk))
+    valid = chunk.fields[NATIVE].valid if field == NATIVE else sample_values(chunk.fields, field, len(chunk))[1]
     rows = chunk.run_series if valid is None else np.repeat(chunk.run_series, chunk.run_lengths())[valid]
     return take_series(chunk.series, np.unique(rows))
 

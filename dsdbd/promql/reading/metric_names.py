@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     HISTOGRAM,
     NAME_LABEL,
+    NATIVE,
     STALE,
     VALUE,
     field_of_nonfinite,
@@ -27,6 +28,7 @@ _MAIN_FIELDS = (VALUE, "counter", "gauge")
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[+-]?[0-9]+)?|\+Inf")
 _HISTOGRAM_FIELDS = frozenset((HISTOGRAM, INFINITE_BOUND, "min", "max"))
 _MAX_CANDIDATES = 256
+BUCKETS = "_bucket"
 
 
 class Metric(NamedTuple):
@@ -34,6 +36,7 @@ class Metric(NamedTuple):
 
     Attributes:
         label: The label that the field adds to its series, which is ``le`` or ``quantile`` with the field's name.
+            A native histogram, whose field is ``NATIVE``, has an empty ``le``.
         has_name_tag: If not None, the metric has only those series that have (or lack) the tag ``__name__``.
     """
 
@@ -56,7 +59,7 @@ def candidate_measurements(names: Sequence[str] | None) -> list[str] | None:
     """Return the measurements that can hold metrics with these names, or None if all measurements must be examined."""
     found: dict[str, None] = {}
     for name in names or ():
-        found[stored_name(name)] = None
+        found[stored_name(name)] = found[stored_name(name + BUCKETS)] = None
         while (at := name.rfind("_")) > 0:
             name = name[:at]
             found[stored_name(name)] = None
@@ -89,6 +92,34 @@ def sources(
                 by_label.setdefault(name, []).append(metric)
         for name, metrics in by_label.items():
             yield Source(measurement, summary, metrics, (selection.without(name) if name else selection).matchers)
+        if NATIVE in summary.fields or (with_infinite_bound and _may_end_histograms(measurement, summary.fields)):
+            metric = native_metric(original_label(measurement), summary.fields)
+            # A list names the histogram as well as its buckets.
+            named = selection if with_infinite_bound else selection.within((Matcher(NAME_LABEL, "=", metric.name),))
+            if returns_native(named, metric.name):
+                own = [] if metric.name == original_label(measurement) else [Matcher(BOUND_LABEL, "=", INFINITE_BOUND)]
+                yield Source(measurement, summary, [metric], [*selection.without(BOUND_LABEL).matchers, *own])
+
+
+def native_metric(name: str, fields: Container[str]) -> Metric:
+    """Return the metric for the whole histograms in a measurement, which is ``NAME_bucket`` after a remote write."""
+    return Metric(name if "count" in fields else name.removesuffix(BUCKETS), NATIVE, (BOUND_LABEL, ""))
+
+
+def _matches(selection: Selection, label: str, value: str) -> bool:
+    return all(one.matches(value) for one in selection.on(label))
+
+
+def returns_native(selection: Selection, name: str) -> bool:
+    """Return True if a query gets a histogram as such. A pattern that also matches its buckets gets only those."""
+    if not (_matches(selection, NAME_LABEL, name) and _matches(selection, BOUND_LABEL, "")):
+        return False
+    return selection.exact_names() is not None or not _matches(selection, NAME_LABEL, name + BUCKETS)
+
+
+def _may_end_histograms(measurement: str, fields: Mapping[str, FieldType]) -> bool:
+    """Return True if stale markers may belong to native histograms whose samples are all in other shards."""
+    return STALE in fields and (len(fields) == 1 or measurement.endswith(BUCKETS))
 
 
 def numeric_fields(summary: MeasurementSummary) -> list[str]:

@@ -12,10 +12,10 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType, has_changed_types
-from dsdbd.model.metric_storage import NAME_LABEL, STALE, VALUE, nonfinite_field, original_label
+from dsdbd.model.metric_storage import NAME_LABEL, NATIVE, STALE, VALUE, nonfinite_field, original_label
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.promql.labels import Matcher, whole_pattern
-from dsdbd.promql.reading.metric_names import Metric, candidate_measurements, has_one_metric, metrics_of
+from dsdbd.promql.reading.metric_names import Metric, candidate_measurements, has_one_metric, metrics_of, native_metric
 from dsdbd.storage.inventory.table import StoredFields
 from dsdbd.storage.nonblocking import check_may_wait
 
@@ -97,6 +97,9 @@ class MetricTable:
         self.has_one_metric[at], self.has_several_fields[at] = has_one_metric(summary), len(stored) > 1
         self.is_remote_write[at] = stored <= _REMOTE_WRITE_FIELDS
         self.has_only_markers[at] = STALE in summary.fields and summary.fields.get(VALUE) in (None, FieldType.STRING)
+        if NATIVE in summary.fields:
+            native = [native_metric(name, summary.fields) for name in names]
+            self._add_metrics(native[0], [one.name for one in native], at)
         if exact is None:
             # The metrics of a measurement without a name are the suffixes for all measurements with these fields.
             for metric in metrics_of("", summary, frozenset()):

@@ -5,13 +5,14 @@ Samples are selected and never changed. The buckets of a histogram are selected 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, without_label
 from dsdbd.promql.reading.replica_choice import CONTEXT_MS, NEAR_MS, Use, chosen_markers, chosen_values
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Runs
@@ -49,13 +50,12 @@ def deduplicated(
     found: FoundSamples,
     selection: Selection,
     label: str,
-    magnitudes: Callable[[Floats], Floats] | None = None,
     *,
     allows_conflicts: bool = False,
 ) -> FoundSamples:
     """Return the samples of a selection without the replica label, given those of ``with_context(selection)``.
 
-    ``magnitudes`` maps values to the numbers that reveal counter resets. Raises EvaluationError and WouldBlock.
+    The count of a native histogram reveals its resets. Raises EvaluationError and WouldBlock.
     """
     cost = found.cost()
     check_may_scan(cost)
@@ -76,7 +76,7 @@ def deduplicated(
     counts = np.add.reduceat(is_kept, stored.offsets[:-1])
     runs = _runs(labels, merged[counts > 0], counts[counts > 0], stored.time_ms[is_kept], stored.values[is_kept])
     for block in _blocks(members.take(~is_healthy), sizes):
-        at, series = _merge(stored, block, is_selected, _use(selection.function), magnitudes)
+        at, series = _merge(stored, block, is_selected, _use(selection.function), found.table)
         is_kept[at], starts = True, _starts(series)
         runs += _runs(labels, series[starts], np.diff(starts, append=len(at)), stored.time_ms[at], stored.values[at])
     markers = list(_kept_markers(found.histograms, stored.where(is_kept), label)) if found.histograms else []
@@ -147,7 +147,7 @@ def _blocks(members: _Members, sizes: Int64s) -> Iterator[_Members]:
 
 
 def _merge(
-    stored: Samples, block: _Members, is_selected: Bools, use: Use, magnitudes: Callable[[Floats], Floats] | None
+    stored: Samples, block: _Members, is_selected: Bools, use: Use, table: Table | None
 ) -> tuple[Int64s, Int64s]:
     """Return the indexes of the samples to use and of their merged labels, ordered by series and time."""
     groups, merged = (np.unique(numbers, return_inverse=True)[1] for numbers in (block.groups, block.merged))
@@ -156,7 +156,7 @@ def _merge(
     time_ms, values = stored.time_ms[at], stored.values[at]
     time_ms -= time_ms.min()
     span_ms = time_ms.max() + 2 * CONTEXT_MS
-    times, numbers = time_ms + np.repeat(groups * span_ms, sizes), magnitudes(values) if magnitudes else values
+    times, numbers = time_ms + np.repeat(groups * span_ms, sizes), table.magnitudes(values) if table else values
     scrapes = _Scrapes(np.repeat(block.ranks, sizes), times, numbers, is_stale(values))
     is_chosen = _chosen_buckets(scrapes, use) if merged.max() > groups[-1] else _chosen(scrapes, use)
     chosen = np.flatnonzero(is_chosen & is_selected[at])

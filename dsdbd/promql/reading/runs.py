@@ -21,6 +21,9 @@ from dsdbd.model.metric_storage import (
     nonfinite_field,
     nonfinite_values,
 )
+from dsdbd.promql.histograms.decoding import Packed
+from dsdbd.promql.histograms.references import is_histogram, references, rows_of
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import Labels, Matcher, label_value
 from dsdbd.system.memory.large_buffers import copied, packed
 
@@ -28,6 +31,8 @@ Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
 SERIES_COST = 32
 """The number of samples that take as much memory and time as the labels of a series."""
+COARSE_FIELDS = 0.5
+"""Replaces the marker of an OpenTelemetry histogram whose fields have fewer buckets than its native form."""
 
 
 class Runs(NamedTuple):
@@ -54,9 +59,11 @@ class FoundSamples(msgspec.Struct):
 
     Attributes:
         histograms: The values of the marker field ``HISTOGRAM``, with the labels of the bucket ``le="+Inf"``.
-        native_histograms: The selected names that have no samples because they are stored as classic histograms.
+        native_histograms: The selected names that lack samples because they are stored as classic histograms.
         downsampled_ns: The longest downsampling interval among the samples, or 0.
         discarded: The cost of the samples that the coordinator has read, but removed as duplicates.
+        packed: Runs whose values may refer to the native histograms beside them. ``unpacked`` moves them to ``runs``.
+        table: The histograms to which ``runs`` refer. Their size, as a number of samples, is ``table_cost``.
     """
 
     runs: list[Runs] = msgspec.field(default_factory=list)
@@ -64,12 +71,21 @@ class FoundSamples(msgspec.Struct):
     native_histograms: list[str] = msgspec.field(default_factory=list)
     downsampled_ns: int = 0
     discarded: int = 0
+    packed: list[tuple[Runs, Packed]] = msgspec.field(default_factory=list)
+    table: Table | None = None
+    table_cost: int = 0
+
+    def has_packed_histograms(self) -> bool:
+        """Return False if ``packed`` has only stale markers, which then have no histogram to end."""
+        return any(packed.histograms for _, packed in self.packed)
 
     def cost(self) -> int:
         """Return the number of samples, plus an allowance for the labels."""
-        return sum(
-            [len(one.values) + SERIES_COST * len(one.labels) for one in self.runs + self.histograms], self.discarded
-        )
+        cost, parts = self.table_cost + self.discarded, self.runs + self.histograms
+        for runs, histograms in self.packed:
+            cost += histograms.cost()
+            parts.append(runs)
+        return cost + sum([len(one.values) + SERIES_COST * len(one.labels) for one in parts])
 
     def has_sparse_buckets(self) -> bool:
         """Return True if the buckets of a histogram must be completed."""
@@ -85,6 +101,7 @@ class FoundSamples(msgspec.Struct):
         found = FoundSamples()
         for part in parts:
             found.runs += part.runs
+            found.packed += part.packed
             found.histograms += part.histograms
             found.native_histograms += part.native_histograms
             found.downsampled_ns = max(found.downsampled_ns, part.downsampled_ns)
@@ -92,20 +109,18 @@ class FoundSamples(msgspec.Struct):
 
     def encode(self) -> bytes:
         """Encode the samples for the coordinator."""
-        runs, histograms = (
-            [(_encoded(one.labels), *[np.ascontiguousarray(array).data for array in one[1:]]) for one in part]
-            for part in (self.runs, self.histograms)
-        )
-        return packed((runs, histograms, self.native_histograms, self.downsampled_ns), self.size_bytes())
+        runs, histograms = list(map(_encode_runs, self.runs)), list(map(_encode_runs, self.histograms))
+        native = [(_encode_runs(one), offsets.data, data.data) for one, (offsets, data) in self.packed]
+        message = runs, histograms, self.native_histograms, self.downsampled_ns, native
+        return packed(message if native else message[:-1], self.size_bytes())  # Version 0.3.0 expects four elements.
 
     @staticmethod
     def decode(data: bytes) -> FoundSamples:
         """Decode the response of an owner. Raises CorruptData."""
         try:
-            runs, histograms, names, interval_ns = decode_msgpack(
-                data, tuple[list[_EncodedRuns], list[_EncodedRuns], list[str], int]
-            )
-            return FoundSamples(list(map(_decode_runs, runs)), list(map(_decode_runs, histograms)), names, interval_ns)
+            runs, histograms, names, interval_ns, native = decode_msgpack(data, _Encoded)
+            decoded = list(map(_decode_runs, runs)), list(map(_decode_runs, histograms))
+            return FoundSamples(*decoded, names, interval_ns, packed=[_decode_packed(*one) for one in native])
         except (msgspec.MsgspecError, ValueError) as error:
             raise CorruptData(f"samples of {len(data)} bytes cannot be decoded: {error}") from error
 
@@ -113,8 +128,24 @@ class FoundSamples(msgspec.Struct):
 _EncodedRuns = tuple[list[Labels], memoryview, memoryview, memoryview, memoryview]
 
 
-def _encoded(labels: list[Labels]) -> msgspec.Raw:
-    return msgspec.Raw(msgspec.msgpack.encode(labels))
+class _Encoded(NamedTuple):
+    runs: list[_EncodedRuns]
+    histograms: list[_EncodedRuns]
+    native_histograms: list[str]
+    downsampled_ns: int
+    packed: tuple[tuple[_EncodedRuns, memoryview, memoryview], ...] = ()
+
+
+def _encode_runs(runs: Runs) -> tuple[object, ...]:
+    return msgspec.Raw(msgspec.msgpack.encode(runs.labels)), *[np.ascontiguousarray(array).data for array in runs[1:]]
+
+
+def _decode_packed(encoded: _EncodedRuns, offsets: memoryview, data: memoryview) -> tuple[Runs, Packed]:
+    runs = _decode_runs(encoded)
+    histograms = Packed(np.frombuffer(copied(offsets), np.int32), np.frombuffer(data, np.uint8))
+    if rows_of(runs.values[is_histogram(runs.values)]).max(initial=-1) >= histograms.histograms:
+        raise ValueError("a histogram is missing")
+    return runs, histograms
 
 
 def _decode_runs(encoded: _EncodedRuns) -> Runs:
@@ -148,3 +179,14 @@ def sample_values(columns: Mapping[str, Column], field: str, rows: int) -> tuple
             else:
                 values[at] = nonfinite_values(column.values[at])
     return values, None if valid is None or valid.all() else valid
+
+
+def with_histograms(column: Column | None, values: Floats, valid: Bools | None) -> tuple[Packed, Floats, Bools | None]:
+    """Return the histograms in a column of ``NATIVE``, and the result of ``sample_values`` with references to them."""
+    if column is None or column.type is not FieldType.STRING:
+        return Packed.of(()), values, valid
+    if column.valid is None:
+        return Packed.of(column.values), references(np.arange(len(values))), None
+    at, values = np.flatnonzero(column.valid), values.copy()
+    values[at] = references(np.arange(len(at)))
+    return Packed.of(column.take(at).values), values, None if valid is None else valid | column.valid

@@ -12,6 +12,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     HISTOGRAM,
     NAME_LABEL,
+    NATIVE,
     STALE,
     nonfinite_field,
     original_label,
@@ -24,7 +25,16 @@ from dsdbd.model.summary_fields import intervals_in
 from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.examples import EXAMPLES, Examples
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, Floats, FoundSamples, Runs, sample_values
+from dsdbd.promql.reading.runs import (
+    COARSE_FIELDS,
+    SAMPLE_BYTES,
+    SERIES_COST,
+    Floats,
+    FoundSamples,
+    Runs,
+    sample_values,
+    with_histograms,
+)
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
 from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.promql.reading.summaries import estimate_samples
@@ -62,7 +72,7 @@ class SampleScan:
             return
         is_empty = True
         for source in sources(reader, self._selection, with_infinite_bound=True):
-            is_empty = False
+            is_empty &= source.metrics[0].field == NATIVE and NATIVE not in source.summary.fields
             self._read_source(reader, source)
         for name in (self._selection.exact_names() or ())[:1] if is_empty else ():
             if any(HISTOGRAM in reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")):
@@ -100,7 +110,10 @@ class SampleScan:
         self._charge(0)
         min_ns, max_ns = self._selection.times_ns()
         stored, fields = source.summary.fields, stored_fields(source, source.metrics, STALE, HISTOGRAM)
-        if interval_ns := max(intervals_in(stored), default=0):
+        is_native = source.metrics[0].field == NATIVE
+        if NATIVE in stored and not is_native and any(_has_totals(source, metric) for metric in source.metrics):
+            fields.append(NATIVE)
+        if interval_ns := 0 if is_native else max(intervals_in(stored), default=0):
             fields += state_fields(stored, {metric.field for metric in source.metrics}, ALL_STATES)
         request = ScanRequest(
             measurement=source.measurement,
@@ -112,6 +125,8 @@ class SampleScan:
         chunks: dict[int, list[ScanChunk]] = {}
         for chunk in scan_overlapping(reader, request, stored) if interval_ns else reader.scan(request):
             self._charge(len(chunk) + SERIES_COST * len(chunk.run_starts))
+            if NATIVE in chunk.fields:
+                self._charge(chunk.fields[NATIVE].values.nbytes // 2)
             chunks.setdefault(id(chunk.series), []).append(chunk)
         for of_series_set in chunks.values():
             rows = sorted({row for chunk in of_series_set for row in chunk.run_series.tolist()})
@@ -141,12 +156,22 @@ class SampleScan:
 
     def _add_metric(self, source: Source, metric: Metric, chunks: list[ScanChunk], labels: dict[int, Labels]) -> None:
         for chunk in chunks:
-            self.found.runs += _runs(chunk, labels, *sample_values(chunk.fields, metric.field, len(chunk)))
-            marker = chunk.fields.get(HISTOGRAM)
+            values, valid = sample_values(chunk.fields, metric.field, len(chunk))
+            marker, has_totals, packed = chunk.fields.get(HISTOGRAM), _has_totals(source, metric), None
+            if metric.field == NATIVE or (has_totals and NATIVE in chunk.fields):
+                packed, values, valid = with_histograms(chunk.fields.get(NATIVE), values, valid)
+            if packed is not None and (packed.histograms or metric.field == NATIVE):
+                self.found.packed += [(runs, packed) for runs in _runs(chunk, labels, values, valid)]
+            else:
+                self.found.runs += _runs(chunk, labels, values, valid)
             if marker is None or marker.type is not FieldType.FLOAT:
                 continue
-            if metric.label == (BOUND_LABEL, INFINITE_BOUND) or metric.name == original_label(source.measurement):
-                self.found.histograms += _runs(chunk, labels, marker.values, marker.valid)
+            if has_totals:
+                is_refined = packed is not None and metric.label is not None
+                markers = np.minimum(marker.values, COARSE_FIELDS) if is_refined else marker.values
+                self.found.histograms += _runs(chunk, labels, markers, marker.valid)
+            elif metric.field == NATIVE and valid is not None and (marker.valid is None or marker.valid[~valid].any()):
+                self.found.native_histograms.append(metric.name)
 
     def _charge(self, cost: int) -> None:
         if self._cancelled():
@@ -156,6 +181,12 @@ class SampleScan:
             raise TooManySamples
         check_may_scan(cost // 2 + SERIES_COST)
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)
+
+
+def _has_totals(source: Source, metric: Metric) -> bool:
+    """Return True if a metric can include the bucket ``le="+Inf"``, whose points have the markers of a histogram."""
+    is_measurement = metric.field != NATIVE and metric.name == original_label(source.measurement)
+    return is_measurement or metric.label == (BOUND_LABEL, INFINITE_BOUND)
 
 
 def _runs(chunk: ScanChunk, by_row: Mapping[int, Labels], values: Floats, valid: Bools | None) -> list[Runs]:

@@ -59,7 +59,7 @@ def _from_columns(series: SeriesSet, rows: list[int], metric: Metric) -> list[La
     """Build the labels one tag at a time. Return None if a tag is escaped or a series belongs to another metric."""
     added = dict([(NAME_LABEL, metric.name), *([metric.label] if metric.label else [])])
     columns: dict[str, list[tuple[str, str] | None]] = {
-        name: [(name, text)] * len(rows) for name, text in added.items()
+        name: [(name, text)] * len(rows) for name, text in added.items() if text
     }
     indices, is_complete, named = np.array(rows), True, 0
     for name, column in series.tags.items():

@@ -18,15 +18,20 @@ import numpy as np
 
 from dsdbd.errors import Unavailable
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.histograms.classic import bound_text
 from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
 from dsdbd.promql.errors import Info
+from dsdbd.promql.histograms.cumulative import cumulative
+from dsdbd.promql.histograms.references import is_histogram, rows_of
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
-from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
+from dsdbd.promql.reading.runs import COARSE_FIELDS, Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
 
 _Series = tuple[Labels, Int64s, Floats]
 _NUMBER = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]+)?")
+_MAX_DELAY_MS = 90_000
 _ROUNDING_ERROR = 1e-9
 _STALE_NAN = np.int64(STALE_NAN_BITS).view(np.float64)
 
@@ -51,6 +56,44 @@ class _Bucket(NamedTuple):
     text: str
     time_ms: Int64s
     counts: Floats
+
+
+class _Expansion:
+    """Derives the buckets of the native histograms to which the samples of the bucket ``+Inf`` refer."""
+
+    def __init__(self, table: Table | None, charge: Callable[[int], None]) -> None:
+        self._table, self._charge = table, charge
+        self._samples = 0
+
+    def of(self, stored: list[_Bucket], marked_ms: Int64s, markers: Floats) -> tuple[list[_Bucket], Int64s, Floats]:
+        """Return the buckets and markers of one histogram. Classic buckets that were sent as well take precedence."""
+        *finite, top = sorted(stored, key=lambda bucket: bucket.text == INFINITE_BOUND)
+        if (table := self._table) is None or not (mask := is_histogram(top.counts)).any():
+            return stored, marked_ms, markers
+        if finite and COARSE_FIELDS not in markers:
+            is_classic = mask & _has_classic_buckets(finite, top.time_ms[mask], top.time_ms)
+            markers = np.where(np.isin(marked_ms, top.time_ms[is_classic]), FIXED_BOUNDS, markers)
+            mask &= ~is_classic
+        texts, time_ms = {bucket.bound: bucket.text for bucket in finite}, top.time_ms[mask]
+        derived = [
+            _Bucket(bound, texts.get(bound) or bound_text(bound), time_ms[at], counts)
+            for bound, at, counts in cumulative(table, rows_of(top.counts[mask]), self._add)
+        ]
+        return [*derived, *finite, top._replace(counts=table.magnitudes(top.counts))], marked_ms, markers
+
+    def _add(self, samples: int) -> None:
+        self._samples += samples
+        self._charge(self._samples)
+
+
+def _has_classic_buckets(finite: list[_Bucket], native_ms: Int64s, time_ms: Int64s) -> Bools:
+    """Return whether each scrape has classic buckets. They may arrive later, so a recent scrape with them suffices."""
+    found = np.zeros(len(time_ms), np.bool_)
+    for bucket in finite:
+        latest = bucket.time_ms.searchsorted(time_ms, "right") - 1
+        is_twin = np.isin(bucket.time_ms, native_ms) & ~is_stale(bucket.counts)
+        found |= (latest >= 0) & is_twin[latest] & (time_ms - bucket.time_ms[latest] <= _MAX_DELAY_MS)
+    return found
 
 
 class _Histogram(NamedTuple):
@@ -140,7 +183,9 @@ class BoundSurvey:
         """Record the bounds in a batch, which may be added again. ``charge`` is as for ``selected_samples``."""
         for selection, read in found.items():
             runs, markers = SeriesRuns(read.runs), SeriesRuns(read.histograms, allows_conflicts=True)
-            histograms = _separated(selection, runs.joined(), markers.joined())[1] if read.histograms else []
+            histograms = []
+            if read.histograms:
+                histograms = _separated(selection, runs.joined(), markers.joined(), _Expansion(read.table, charge))[1]
             for name, layouts in _classic_layouts(histograms, {selection: runs}).items():
                 self.layouts.setdefault(name, set()).update(layouts)
             for one in histograms:
@@ -191,7 +236,9 @@ def selected_samples(
     for selection, read in found.items():
         if read.histograms or selection.on(BOUND_LABEL):
             markers = SeriesRuns(read.histograms, allows_conflicts=True).joined()
-            series[selection], marked = _separated(selection, samples[selection].joined(), markers)
+            series[selection], marked = _separated(
+                selection, samples[selection].joined(), markers, _Expansion(read.table, charge)
+            )
             histograms += marked
     if not series:
         return samples
@@ -222,7 +269,9 @@ def selected_samples(
     return samples
 
 
-def _separated(selection: Selection, samples: Samples, markers: Samples) -> tuple[list[_Series], list[_Histogram]]:
+def _separated(
+    selection: Selection, samples: Samples, markers: Samples, expansion: _Expansion
+) -> tuple[list[_Series], list[_Histogram]]:
     """Return the series that do not belong to a histogram with markers, and the histograms with markers."""
     marked = [without_label(labels, BOUND_LABEL) for labels in markers.labels]
     buckets: dict[Labels, list[_Bucket]] = {labels: [] for labels in marked}
@@ -234,7 +283,7 @@ def _separated(selection: Selection, samples: Samples, markers: Samples) -> tupl
         else:
             own.append(_Bucket(bound, text, *samples.series(index)))
     return plain, [
-        _Histogram.of(selection, labels, own, *markers.series(index))
+        _Histogram.of(selection, labels, *expansion.of(own, *markers.series(index)))
         for index, labels in enumerate(marked)
         if (own := buckets.pop(labels, None))
     ]

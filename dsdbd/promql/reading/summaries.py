@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import numpy as np
+
 from dsdbd.errors import NeedsRawPoints
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import ScanChunk
 from dsdbd.promql.errors import EvaluationError
+from dsdbd.promql.labels import DELTA
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.summary_demands import COUNTERS, SAMPLE, function_demands
 from dsdbd.query.logical_plan import Shape
@@ -18,6 +21,16 @@ from dsdbd.query.summaries.points import estimate_points
 
 def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
     """Yield the samples of a field in the selected time range. Raises EvaluationError."""
+    if selection.function not in (*COUNTERS, "resets") or DELTA[0] not in chunk.series.tags:
+        yield from _estimate(chunk, field, selection)
+        return
+    is_delta = chunk.spread(np.array([text == DELTA[1] for text in chunk.series.texts(DELTA[0])], np.int32)) > 0
+    for rows, own in ((~is_delta, selection), (is_delta, selection._replace(function="sum_over_time", demands=None))):
+        if rows.any():
+            yield from _estimate(chunk.where(rows), field, own)
+
+
+def _estimate(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
     demands = selection.demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
     summaries = FieldSummaries(chunk.fields, field)
     try:

@@ -11,10 +11,10 @@ from dsdbd.promql.labels import OPERATORS, Matcher, check_pattern
 from dsdbd.promql.syntax import literals
 from dsdbd.promql.syntax.durations import Duration, QueryTimes
 from dsdbd.promql.syntax.tokens import END, NUMBER, STRING, WORD, Tokens
+from dsdbd.promql.syntax.tree import TRIMS
 
 _BINARY = ("+", "-", "*", "/", "%", "^", "==", "!=", "<", "<=", ">", ">=", "and", "or", "unless", "atan2")
 _EXPERIMENTAL_MODIFIERS = ("anchored", "smoothed")
-_NATIVE_HISTOGRAM_FUNCTIONS = frozenset(f"histogram_{name}" for name in ("avg", "count", "stddev", "stdvar", "sum"))
 _EXPERIMENTAL_FUNCTIONS = frozenset(
     (
         *("double_exponential_smoothing", "end", "fill", "fill_left", "fill_right", "histogram_quantiles", "info"),
@@ -33,12 +33,14 @@ class Outline:
     Attributes:
         parts: The tokens of the outline.
         pattern_chars: The total length of the regular expressions in selectors.
+        operators: The binary operators in order. In ``parts``, the ``TRIMS`` are replaced with comparisons.
         groups: For each call and parenthesized expression, innermost first, its position in the query and its slice of
             ``parts``.
     """
 
     def __init__(self, query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes) -> None:
         """Read a query that may use the given aggregation operators and functions. Raises QueryParseError."""
+        self.operators: list[str] = []
         self.parts: list[str] = []
         self.values: list[Any] = [None]  # The parser rejects a duration of 0.
         self.groups: list[tuple[int, slice]] = []
@@ -93,12 +95,19 @@ class Outline:
                 operators += 1
                 self._check_depth(level + operators)
             self._check_depth(level + operators + height)
-            if not self._copy(*_BINARY):
+            if not self._operator():
                 return operators + height
-            if self.parts[-1] in "<>" and self._tokens.text == "/":
-                raise self._tokens.error('the operators "</" and ">/" are not supported; use histogram_fraction')
             operators += 1
             self._matching()
+
+    def _operator(self) -> bool:
+        """Read a binary operator, and return False if none follows."""
+        if operator := self._tokens.accept(*_BINARY, *TRIMS):
+            if operator in TRIMS and self._tokens.text.lower() == "bool":
+                raise self._tokens.error("bool modifier can only be used on comparison operators")
+            self.operators.append(operator)
+            self.parts.append(operator[0] if operator in TRIMS else operator)
+        return bool(operator)
 
     def _operand(self, level: int) -> int:
         """Read an operand, and return an upper bound on the height of its tree."""
@@ -228,11 +237,6 @@ class Outline:
 
 
 def _unknown_function(name: str) -> str:
-    if name in _NATIVE_HISTOGRAM_FUNCTIONS:
-        return (
-            f'function "{name}" is not supported, because native histograms are stored as classic histograms; use '
-            "the series NAME_count, NAME_sum and NAME_bucket"
-        )
     if name in _EXPERIMENTAL_FUNCTIONS:
         return f'function "{name}" is experimental and not supported'
     return f'unknown function with name "{name[:40]}"'

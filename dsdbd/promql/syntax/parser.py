@@ -29,7 +29,7 @@ def parse(
         parsed = library.parse(" ".join(outline.parts))
     except ValueError as error:
         raise parse_error(query, *_locate(outline, error)) from None
-    return _Converter(outline.values).node(parsed)
+    return _Converter(outline.values, outline.operators).node(parsed)
 
 
 def _check_length(query: str, limit: int, name: str) -> None:
@@ -59,8 +59,8 @@ def _locate(outline: Outline, error: ValueError) -> tuple[int, str]:
 class _Converter:
     """Converts the library's syntax tree of an outline, replacing the placeholders with their ``values``."""
 
-    def __init__(self, values: Sequence[Any]) -> None:
-        self._values = values
+    def __init__(self, values: Sequence[Any], operators: Sequence[str]) -> None:
+        self._values, self._operators = values, iter(operators)
 
     def node(self, parsed: Any, function: str = "") -> tree.Node:
         """Convert an expression, which is an argument of ``function`` unless that is empty."""
@@ -111,7 +111,8 @@ class _Converter:
         return tree.Aggregation(str(parsed.op), self.node(parsed.expr), parameter, grouping)
 
     def _binary(self, parsed: Any) -> tree.Binary:
-        operands, modifier = (str(parsed.op), self.node(parsed.lhs), self.node(parsed.rhs)), parsed.modifier
+        left = self.node(parsed.lhs)
+        operands, modifier = (next(self._operators), left, self.node(parsed.rhs)), parsed.modifier
         if modifier is None or modifier.matching is None:
             return tree.Binary(*operands, modifier is not None and modifier.return_bool)
         names = frozenset(map(self._named, modifier.matching.labels))

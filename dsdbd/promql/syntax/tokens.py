@@ -17,7 +17,7 @@ _PATTERN = r"""(?>[ \t\r\n]|\#[^\r\n]*+)*+(?:
   | (?P<string>"(?>[^"\\\n]++|\\.)*+"|'(?>[^'\\\n]++|\\.)*+'|`[^`]*+`)
   | (?P<word>[a-zA-Z_COLON][\wCOLON]*+)
   | (?P<end>\Z)
-  | (?P<symbol>[=!<>]=|[=!]~|.)
+  | (?P<symbol>[=!<>]=|[=!]~|[<>]/|.)
 )"""
 _TOKEN, _TOKEN_IN_BRACKETS = (
     re.compile(_PATTERN.replace("COLON", colon), re.VERBOSE | re.ASCII) for colon in (":", "")

@@ -8,6 +8,9 @@ import msgspec
 
 from dsdbd.promql.labels import Matcher
 
+TRIMS = ("</", ">/")
+"""The operators that remove the observations above or below a limit from a native histogram."""
+
 
 class Shift(msgspec.Struct, frozen=True):
     """The ``offset`` and ``@`` modifiers of a selector or subquery."""

@@ -16,7 +16,7 @@ from tests.inputs.prometheus.requests import STALE_NAN
 STALE = "stale"
 
 
-def merge(stored, function="", start=-1e6, end=1e6, magnitudes=None):
+def merge(stored, function="", start=-1e6, end=1e6):
     """Deduplicate {(name, le, replica): [(seconds, value)]}."""
     selection, found = Selection((), round(start * 1000), round(end * 1000), function), FoundSamples()
     read = with_context(selection)
@@ -26,7 +26,7 @@ def merge(stored, function="", start=-1e6, end=1e6, magnitudes=None):
             values = np.array([STALE_NAN if value == STALE else float(value) for _, value in own])
             time_ns = np.array([ms for ms, _ in own]) * 10**6
             found.runs.append(Runs([labels], np.array([0]), np.array([len(own)]), time_ns, values))
-    result = SeriesRuns(deduplicated(found, selection, "replica", magnitudes).runs).joined()
+    result = SeriesRuns(deduplicated(found, selection, "replica").runs).joined()
     merged = {}
     for row, labels in enumerate(result.labels):
         time_ms, values = result.series(row)
@@ -106,11 +106,6 @@ def test_reset_between_replicas_that_do_not_overlap():
 @pytest.mark.parametrize("gauge", [lambda _: 0, lambda at: at * 7 % 11, lambda at: -at])
 def test_lower_gauge_takes_over_at_once(gauge):
     assert one(scrapes(0, 600, lambda _: 20), scrapes(5, 900, gauge))[40:] == scrapes(605, 900, gauge)
-
-
-def test_magnitudes_are_compared_instead_of_values():
-    first, second = scrapes(0, 600, lambda at: -at), scrapes(5, 900, lambda at: 30 - at)
-    assert one(first, second, magnitudes=abs) == first + second[41:]
 
 
 def test_stale_markers():

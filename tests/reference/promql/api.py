@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 import struct
 import urllib.parse
@@ -11,13 +12,15 @@ from typing import Any
 
 import pyarrow as pa
 
+from dsdbd.model.histograms import messages
 from tests.inputs.prometheus.requests import request_1, series
 from tests.live.daemons import Answer, request
+from tests.reference.promql.histograms import Histogram, result_numbers
 
 Labels = tuple[tuple[str, str], ...]
 """The sorted names and values of a series' labels."""
 Samples = list[tuple[int, float]]
-"""Pairs of a timestamp in milliseconds and a value."""
+"""Pairs of a timestamp in milliseconds and a value, which may be a ``Histogram`` or its numbers."""
 STALE: float = struct.unpack("<d", struct.pack("<Q", 0x7FF0000000000002))[0]
 """The stale marker. It is a NaN, so test for it with ``is``."""
 _WRITE_HEADERS = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
@@ -72,9 +75,27 @@ def parse_result(answer: Answer) -> Result:
         result = [{"metric": {}, "value": result}]
     found = []
     for one in result:
-        pairs = one["values"] if kind == "matrix" else [one["value"]]
-        found.append((labels_of(one["metric"]), [(round(time * 1000), float(value)) for time, value in pairs]))
+        samples = []
+        for key, convert in (("value", float), ("histogram", result_numbers)):
+            pairs = one.get(f"{key}s", ()) if kind == "matrix" else [one[key]] if key in one else ()
+            own = [(round(time * 1000), convert(value)) for time, value in pairs]
+            samples = list(heapq.merge(samples, own, key=lambda sample: sample[0]))
+        found.append((labels_of(one["metric"]), samples))
     return Result(kind, found, **annotations)
+
+
+def _agree(expected, actual, is_close) -> bool:
+    expected = expected.numbers() if isinstance(expected, Histogram) else expected
+    left, right = (one if isinstance(one, tuple) else (one,) for one in (expected, actual))
+    return len(left) == len(right) and all(
+        a == b or (math.isnan(a) and math.isnan(b)) or is_close(a, b) for a, b in zip(left, right, strict=True)
+    )
+
+
+def _encoded(labels: Labels, samples: Samples) -> bytes:
+    floats = [sample for sample in samples if not isinstance(sample[1], Histogram)]
+    histograms = [value.message(time_ms) for time_ms, value in samples if isinstance(value, Histogram)]
+    return series(dict(labels), *floats) + messages.TimeSeries(histograms=histograms).SerializeToString()
 
 
 def series_difference(
@@ -100,7 +121,7 @@ def series_difference(
             return f"{format_labels(labels)}: the timestamps are not strictly ascending"
         for time in sorted(values.keys() | returned.keys()):
             a, b = values.get(time), returned.get(time)
-            if a is None or b is None or not (a == b or (math.isnan(a) and math.isnan(b)) or is_close(a, b)):
+            if a is None or b is None or not _agree(a, b, is_close):
                 return f"{format_labels(labels)} at {seconds(time)}: expected {a}, got {b}"
     return None
 
@@ -118,7 +139,7 @@ class Api:
 
     def write(self, data: Iterable[tuple[Labels, Samples]]) -> None:
         """Store samples with one remote write request, which must succeed."""
-        self.write_encoded(*(series(dict(labels), *samples) for labels, samples in data if samples))
+        self.write_encoded(*(_encoded(labels, samples) for labels, samples in data if samples))
 
     def write_encoded(self, *all_series: bytes) -> None:
         body = request_1(*all_series)

@@ -56,9 +56,9 @@ def category(script: str, case: Eval, histograms: Iterable[Labels]) -> str:
         script: The file name without its extension.
         histograms: The series with native histogram samples that the script has loaded so far.
     """
-    if case.expects_histograms or _selects_any(case.query, histograms):
-        return NATIVE
     if script == "duration_expression":  # step(), range(), min_of() and max_of() are stable only in durations.
         return STABLE
     syntax = re.sub(rf"{STRING}|@\s*(?:start|end)\s*\(\s*\)", "", case.query)
-    return EXPERIMENTAL if script in _FEATURE_SCRIPTS or _EXPERIMENTAL_SYNTAX.search(syntax) else STABLE
+    if script in _FEATURE_SCRIPTS or _EXPERIMENTAL_SYNTAX.search(syntax):
+        return EXPERIMENTAL
+    return NATIVE if case.expects_histograms or _selects_any(case.query, histograms) else STABLE

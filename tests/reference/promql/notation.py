@@ -9,7 +9,7 @@
 
     clear
 
-An empty line or a comment ends a command. ``{{...}}`` is a native histogram, whose content is not parsed.
+An empty line or a comment ends a command. ``{{...}}`` is a native histogram.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from tests.reference.promql.api import STALE, Labels, Samples, labels_of
+from tests.reference.promql.histograms import Histogram, of_classic
 
 STRING = r"""(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`)"""
 NAME = r"[a-zA-Z_:][\w:]*"
@@ -28,6 +29,7 @@ _MATCHER = re.compile(rf"({NAME}|{STRING})\s*(?:(=~|!~|!=|=)\s*({STRING}))?")
 _SERIES = re.compile(rf"({NAME})?\s*({BRACES})?(@st)?(.*)")
 _NUMBER = r"(?:(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|inf|nan)"
 _VALUES = re.compile(rf"(_|stale|[+-]?{_NUMBER})([+-]{_NUMBER})?(?:x(\d+))?", re.IGNORECASE)
+_HISTOGRAMS = re.compile(r"\{\{([^}]*)\}\}(?:([+-])\{\{([^}]*)\}\})?(?:x(\d+))?")
 _LOAD = re.compile(r"load(_with_nhcb)?\s+(\S+)")
 _RANGE = r"from\s+(?P<start>\S+)\s+to\s+(?P<end>\S+)\s+step\s+(?P<step>\S+)"
 _EVAL = re.compile(
@@ -51,7 +53,7 @@ class Clear:
 
 @dataclass
 class Load:
-    """Adds series. ``histograms`` lists the series with native histogram samples, which are not in ``series``."""
+    """Adds series. ``histograms`` lists the series with native histogram samples."""
 
     series: dict[Labels, Samples] = field(default_factory=dict)
     histograms: set[Labels] = field(default_factory=set)
@@ -100,7 +102,14 @@ def matchers(name: str | None, braces: str | None) -> list[tuple[str, str, str]]
 def expand(text: str, start_ms: int, step_ms: int) -> Samples:
     """Return the samples of a value list such as ``1 2+3x4 _x2 stale``."""
     values: list[float | None] = []
-    for word in text.split():
+    for word in re.findall(r"(?:\{\{[^}]*\}\}|\S)+", text):
+        if found := _HISTOGRAMS.fullmatch(word):
+            values.append(Histogram.parse(found[1]))
+            for _ in range(int(found[4] or 0)):
+                values.append(
+                    values[-1].plus(Histogram.parse(found[3]), int(f"{found[2]}1")) if found[2] else values[-1]
+                )
+            continue
         if not (found := _VALUES.fullmatch(word)):
             raise ValueError(f"invalid value {word!r}")
         first, increment, count = found.groups()
@@ -114,30 +123,42 @@ def expand(text: str, start_ms: int, step_ms: int) -> Samples:
     return [(start_ms + index * step_ms, value) for index, value in enumerate(values) if value is not None]
 
 
-def _series(line: str, start_ms: int, step_ms: int) -> tuple[Labels, Samples | None]:
-    """Parse a series line. The samples are None if there is a native histogram among them."""
+def _series(line: str, start_ms: int, step_ms: int) -> tuple[Labels, Samples]:
     found = _SERIES.fullmatch(line)
     assert found
     name, braces, start_times, values = found.groups()
     labels = labels_of({label: value for label, _, value in matchers(name, braces) if value})
     if start_times:
         return labels, []
-    return labels, None if "{{" in values else expand(values, start_ms, step_ms)
+    return labels, expand(values, start_ms, step_ms)
 
 
 def _load(header: re.Match[str], lines: list[str]) -> Load:
     load = Load()
     for line in lines:
         labels, samples = _series(line, 0, duration_ms(header[2]))
-        if samples is None:
+        if "{{" in line:
             load.histograms.add(labels)
-        elif samples:
+        if samples:
             load.series[labels] = samples
-        named = dict(labels)
-        if header[1] and "le" in named and named["__name__"].endswith("_bucket"):
-            del named["le"]
-            load.histograms.add(labels_of(named | {"__name__": named["__name__"].removesuffix("_bucket")}))
+    if header[1]:
+        _add_custom_histograms(load)
     return load
+
+
+def _add_custom_histograms(load: Load) -> None:
+    """Add each classic histogram again as a native histogram with custom buckets."""
+    counts = {}
+    for labels, samples in load.series.items():
+        named = dict(labels)
+        if re.fullmatch(rf"(?i)[+-]?{_NUMBER}", bound := named.pop("le", "")) and named["__name__"].endswith("_bucket"):
+            own = counts.setdefault(labels_of(named | {"__name__": named["__name__"].removesuffix("_bucket")}), {})
+            for time_ms, value in samples:
+                own.setdefault(time_ms, {}).setdefault(float(bound), value)
+    for labels, own in counts.items():
+        sums = dict(load.series.get(labels_of(dict(labels) | {"__name__": dict(labels)["__name__"] + "_sum"}), ()))
+        load.histograms.add(labels)
+        load.series[labels] = [(time, one) for time in sorted(own) if (one := of_classic(own[time], sums.get(time, 0)))]
 
 
 def _steps(found: re.Match[str]) -> Steps:
@@ -166,7 +187,7 @@ def _eval(number: int, header: re.Match[str], lines: list[str]) -> Eval:
             case.series.append(((), [(at_ms, float(line))]))
         else:
             labels, samples = _series(line, steps[0], steps[2])
-            case.expects_histograms |= samples is None
+            case.expects_histograms |= "{{" in line
             if samples:
                 case.series.append((labels, samples))
     return case

@@ -2,10 +2,9 @@
 
     python -m tests.reference.promql.scripts DIRECTORY [--url http://localhost:8088]
 
-Series are loaded by remote write, into a new database after each ``clear``, and queries are sent over HTTP. Series with
-native histogram samples are not loaded, and the cases that select them are skipped. Prints each stable float case that
-fails, and a table. The exit status is 1 if such a case has a wrong result; differences in warnings, infos and error
-messages are only counted.
+Series are loaded by remote write, into a new database after each ``clear``, and queries are sent over HTTP. Prints each
+stable case that fails, and a table. The exit status is 1 if such a case fails; differences in warnings, infos and
+error messages are only counted.
 """
 
 from __future__ import annotations
@@ -27,7 +26,17 @@ from tests.reference.promql.servers import new_database, running_node, running_p
 _TOLERANCE = 1e-6
 _MINUTE_MS = 60_000
 _DEPENDS_ON_RANGE = re.compile(r"\b(start|end|range|step)\s*\(")
-_COLUMNS = ("cases", "native", "experimental", "exp. passed", "stable", "passed", "failed", "annotations")
+_COLUMNS = (
+    "cases",
+    "native",
+    "nat. passed",
+    "experimental",
+    "exp. passed",
+    "stable",
+    "passed",
+    "failed",
+    "annotations",
+)
 
 
 @dataclass(frozen=True)
@@ -119,10 +128,8 @@ def run_script(path: Path, empty_database: Callable[[], contextlib.AbstractConte
             if isinstance(command, Load):
                 histograms |= command.histograms
                 api.write(command.series.items())
-            elif (kind := category(path.stem, command, histograms)) == NATIVE:
-                yield Outcome(path, command, kind)
             else:
-                yield Outcome(path, command, kind, *run_case(api, command))
+                yield Outcome(path, command, category(path.stem, command, histograms), *run_case(api, command))
 
 
 def table_row(name: str, outcomes: Sequence[Outcome]) -> str:
@@ -131,7 +138,8 @@ def table_row(name: str, outcomes: Sequence[Outcome]) -> str:
     )
     failed = sum(bool(one.failure) for one in stable)
     counts = (
-        *(len(outcomes), len(native), len(experimental), sum(not one.failure for one in experimental)),
+        *(len(outcomes), len(native), sum(not one.failure for one in native)),
+        *(len(experimental), sum(not one.failure for one in experimental)),
         *(len(stable), len(stable) - failed, failed, sum(bool(one.annotation) for one in stable)),
     )
     return f"{name:22}" + "".join(f"{count:>13}" for count in counts)
@@ -166,16 +174,17 @@ def main() -> int:
             except ScriptError as error:
                 is_invalid = True
                 print(f"INVALID {path.name}: {error}")
-    shown = [one for one in outcomes if one.category == STABLE or chosen.experimental]
+    shown = [one for one in outcomes if one.category != EXPERIMENTAL or chosen.experimental]
     print(*(f"ANNOTATION {one}" for one in shown if one.annotation), sep="\n")
     print(*(f"FAILED {one}" for one in shown if one.failure), sep="\n")
     print(f"{'script':22}" + "".join(f"{column:>13}" for column in _COLUMNS))
     for path in paths:
         print(table_row(path.stem, [one for one in outcomes if one.script == path]))
     print(table_row("all", outcomes))
-    passed = [not one.failure for one in outcomes if one.category == STABLE]
-    print(f"{sum(passed)} of {len(passed)} stable float cases passed ({sum(passed) / max(len(passed), 1):.1%})")
-    return 1 if is_invalid or not all(passed) else 0
+    for kind in (STABLE, NATIVE):
+        passed = [not one.failure for one in outcomes if one.category == kind]
+        print(f"{sum(passed)} of {len(passed)} {kind} cases passed ({sum(passed) / max(len(passed), 1):.1%})")
+    return 1 if is_invalid or any(one.failure for one in outcomes if one.category != EXPERIMENTAL) else 0
 
 
 if __name__ == "__main__":

@@ -136,7 +136,10 @@ def test_sums_of_sparse_buckets_count_the_observations(node, api, write, seed):
         assert len(found) >= min_bounds
         for ((_, bound),), samples in found:
             assert samples == [(time, sum(one <= float(bound) for one in total)) for time, total in everything.items()]
-    assert "rpc_bucket" in api.instant("rpc", 8).warnings[0]
+    for time, (count, _, *numbers) in api.range("sum(rpc)", 1, 8, 1).series[0][1]:
+        assert count == len(everything[time]) == sum(numbers[3::4])
+        for lower, upper, within in zip(numbers[1::4], numbers[2::4], numbers[3::4], strict=True):
+            assert within == sum(lower <= one <= upper for one in everything[time])
 
 
 def test_histograms_at_different_times_can_be_subtracted(node, api):
@@ -192,10 +195,12 @@ def test_custom_bounds_can_be_added_to_equal_classic_bounds(api):
 
 @pytest.mark.parametrize("missing", ["2", "+Inf"])
 def test_partly_stored_sample_is_ignored(node, api, missing):
-    """The buckets of a sample can reach their shards at different times."""
+    """The bucket series that version 0.3.0 writes can reach their shards at different times."""
     write_custom(api, "a", 1, [1, 2], [1, 1, 1])
-    write_custom(api, "a", 2, [1, 2], [5, 5, 5])
-    node.rows(f"DELETE FROM rpc_bucket WHERE le = '{missing}' AND time = 2ms", db=api.database)
+    points = {"1": "value=5", "2": "value=10", "+Inf": "value=15,__histogram__=3"}
+    lines = [f"rpc_bucket,__name__=rpc_bucket,le={le},pod=a {points[le]} 2000000" for le in points.keys() - {missing}]
+    assert node.write("\n".join(lines), db=api.database).status == 204
+    assert bool(api.instant("rpc", 2).warnings) == (missing != "+Inf")
     assert values_by("le", api.instant("rpc_bucket", 2)) == {"1": 1, "2": 2, "+Inf": 3}
 
 

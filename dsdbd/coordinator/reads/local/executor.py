@@ -23,6 +23,7 @@ from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import decode_batch
+from dsdbd.model.metric_storage import NATIVE_LEVEL
 from dsdbd.model.patterns import pattern_of
 from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.narrowed import narrowed
@@ -160,6 +161,8 @@ class LocalExecutor:
                 scan.read(CountingReader(reader, cancelled.points, most) if most else reader)
         except TooManySamples:
             return NoResult.DECLINED
+        if self._node.metadata.state.feature_level < NATIVE_LEVEL and not scan.found.has_packed_histograms():
+            scan.found.packed.clear()  # The coordinator may run a version that cannot decode them.
         return scan.found
 
     def _run_plan(

@@ -26,6 +26,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.promql import response
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.vector import Vector
+from dsdbd.promql.histograms.references import is_histogram
 from dsdbd.promql.reading.runs import SERIES_COST
 from dsdbd.promql.reading.samples import Samples
 from dsdbd.promql.reading.selection import NS_PER_MS
@@ -198,12 +199,13 @@ class QueryApi:
             parse = partial(query_parameters.instant_query, params, now_ms)
         is_short = len(params.get("query", "")) <= _MAX_INLINE_CHARS
         query = parse() if is_short else await cancelled.guard(self._reader.work(parse))
-        value, notes = await self._reader.promql.run(query, request.source, cancelled)
+        value, notes, table = await self._reader.promql.run(query, request.source, cancelled)
         size = 1
         if isinstance(value, Samples | Vector):
             value = _first_series(value, limit, notes) if limit else value
             size = value.values.size + len(value.labels) * SERIES_COST
-        return _Data(response.query_data(value, query.start_ms), size, notes)
+            size += table.cells if table and is_histogram(value.values).any() else 0
+        return _Data(response.query_data(value, query.start_ms, table), size, notes)
 
     async def _list(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
         if request.endpoint in _FIXED_DATA:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
@@ -21,26 +22,32 @@ from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.inputs.prometheus import read_histograms
 from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, portions, read_queries, select_statement
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
+from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL
 from dsdbd.promql.reading.replicas import deduplicated, with_context
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
+from dsdbd.promql.reading.unpacking import unpacked
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.query_tracking.registration import track
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.cluster.load.byte_budget import Hold
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
+    from dsdbd.influxql import ast
     from dsdbd.meta.state import RetentionPolicy
     from dsdbd.promql.reading.selection import Selection
-    from dsdbd.query import ResultPart
+    from dsdbd.query import ResultPart, SeriesRows
 
 
 class RemoteReadHandler:
@@ -73,6 +80,11 @@ class RemoteReadHandler:
                 found = await self._select(request, read, database, policy, hold, options)
                 if needs_all_bounds(found, query):
                     found = await self._select(request, read.without(BOUND_LABEL), database, policy, hold, options)
+                for names in portions(query, read_histograms.measurements(query, policy.schema.items())):
+                    stored = read_histograms.stored_series(read)
+                    statement = select_statement(stored, database, policy.name, names, read_histograms.FIELDS)
+                    add = partial(read_histograms.add_rows, found, query)
+                    await self._run(request, read, statement, database, add, hold, options)
                 results.append(await self._services.reader.work(_encode, found, query, label))
             packed = await asyncio.to_thread(_encode_and_compress, results)
             headers = {"Content-Encoding": "snappy"}
@@ -92,30 +104,43 @@ class RemoteReadHandler:
         options: ReadOptions,
     ) -> FoundSamples:
         """Read the samples of a query. Raises RequestError if the result is too large."""
-        found, cancelled = FoundSamples(), Cancellation(options)
+        found = FoundSamples()
         names = measurements(
             query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
         )
-        reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
         for some in portions(query, names):
             statement = select_statement(query, database, policy.name, some)
-            with (
-                track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
-                client.cancel_when_gone(cancelled),
-            ):
-                answer = await reader.select(
-                    statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
-                )
-                async with contextlib.aclosing(answer) as parts:
-                    async for part in parts:
-                        hold.grow(await reader.work(_add, found, query, part))
-                        _check_size(hold.size_bytes)
+            await self._run(request, query, statement, database, partial(add_rows, found, query), hold, options)
         return found
 
+    async def _run(
+        self,
+        request: web.Request,
+        query: Selection,
+        statement: ast.Select,
+        database: str,
+        add: Callable[[SeriesRows], int],
+        hold: Hold,
+        options: ReadOptions,
+    ) -> None:
+        """Pass the rows of a statement to ``add``, which returns their size in a response."""
+        cancelled = Cancellation(options)
+        reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
+        with (
+            track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
+            client.cancel_when_gone(cancelled),
+        ):
+            answer = await reader.select(
+                statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
+            )
+            async with contextlib.aclosing(answer) as parts:
+                async for part in parts:
+                    hold.grow(await reader.work(_add, add, part))
+                    _check_size(hold.size_bytes)
 
-def _add(found: FoundSamples, query: Selection, part: ResultPart) -> int:
-    """Add a batch of SELECT result rows to ``found``, and return their size in a response."""
-    return sum(add_rows(found, query, rows) for rows in iterate_series(part.series))
+
+def _add(add: Callable[[SeriesRows], int], part: ResultPart) -> int:
+    return sum(map(add, iterate_series(part.series)))
 
 
 def _check_size(size_bytes: int) -> None:
@@ -126,6 +151,8 @@ def _check_size(size_bytes: int) -> None:
 
 
 def _encode(found: FoundSamples, query: Selection, replica_label: str) -> list[bytes]:
+    texts = [text for _, packed in found.packed for text in packed.texts()]
+    found = unpacked(found, query, Table())
     if replica_label:
         found = deduplicated(found, query, replica_label, allows_conflicts=True)
     stored = sum(len(runs.values) for runs in found.runs)
@@ -134,7 +161,7 @@ def _encode(found: FoundSamples, query: Selection, replica_label: str) -> list[b
         _check_size((stored + completed) * SAMPLE_BYTES)
 
     samples = selected_samples({query: found}, {query: Scope()}, charge, set(), allows_conflicts=True)
-    return encode_result(samples[query].joined())
+    return encode_result(samples[query].joined(), texts)
 
 
 def _encode_and_compress(results: list[list[bytes]]) -> bytes:

@@ -70,7 +70,13 @@ export function withTag(text, key, value) {
 /** Returns the series of a response's `data` as `{name, samples}`. A sample is `[seconds, string]`. */
 export function seriesOf({resultType, result}) {
   if (resultType === "scalar" || resultType === "string") return [{name: resultType, samples: [result]}];
-  return result.map(({metric, values, value}) => ({name: seriesName(metric), samples: values ?? [value]}));
+  return result.flatMap(({metric, values, value, histograms, histogram}) => {
+    // A native histogram is shown as its count and its sum.
+    const name = seriesName(metric), native = histograms ?? (histogram ? [histogram] : []);
+    const part = key => ({name: `histogram_${key}(${name})`, samples: native.map(([time, one]) => [time, one[key]])});
+    const floats = {name, samples: values ?? (value ? [value] : [])};
+    return [floats, part("count"), part("sum")].filter(one => one.samples.length);
+  });
 }
 
 /** Returns the chart line of a series. Missing steps become nulls, which leave gaps. `step` is in seconds, if any. */

@@ -11,6 +11,7 @@ import {MOST_ROWS} from "../table.js";
 const COLUMNS = ["series", "time", "value"];
 export const FUNCTIONS = ("rate irate increase sum avg min max count topk bottomk quantile stddev count_values abs absent " +
   "avg_over_time count_over_time last_over_time max_over_time min_over_time quantile_over_time sum_over_time ceil " +
+  "histogram_avg histogram_count histogram_fraction histogram_sum " +
   "changes clamp delta deriv floor histogram_quantile label_join label_replace predict_linear resets round scalar " +
   "time timestamp vector").split(" ");
 
