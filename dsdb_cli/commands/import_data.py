@@ -20,6 +20,8 @@ Usage of dsdb import:
 
 Copies databases and points into the cluster. The type of each SOURCE is detected from its content:
   http://old:8086             a running InfluxDB 1.x or DSDB
+  http://old:9090             a running Prometheus or VictoriaMetrics, or a server with their query API, such as Thanos
+  metrics.txt                 OpenMetrics or Prometheus' text format, optionally compressed with gzip
   file                        line protocol or the output of influx_inspect export, optionally compressed with gzip
   table.csv                   a table with a header, such as a spreadsheet export or InfluxDB query results as CSV
   table.parquet               a Parquet file, or a directory of Parquet files
@@ -30,10 +32,17 @@ Source flags:
   -database 'name'            import only this database; the target database if the source does not specify one
   -policy 'name'              import only this retention policy; the target if the source does not specify one
   -since 'time', -to 'time'   import only this time range: 2026-01-31, 2026-01-31T12:00:00Z, or 30d for 30 days ago
-  -precision 'h|m|s|ms|u|ns'  unit of numeric timestamps (default ns)
+  -precision 'h|m|s|ms|u|ns'  unit of numeric timestamps (default ns; s for OpenMetrics, ms for Prometheus text)
   -source-username 'name', -source-password 'password'
                               credentials for the source server; -source-password '' prompts for the password;
                               also read from DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD
+
+Flags for Prometheus metrics, which also need -database:
+  -match 'selector'           import only these series, such as {job="node"}
+  -labels 'a=x,b=y'           add these labels to the series that do not have them, like external labels
+  -drop-labels 'a,b'          remove these labels first; each must have only one value
+  -source-header 'header'     HTTP header for the source server, such as Authorization: Bearer TOKEN;
+                              also read from DSDB_SOURCE_HEADER
 
 Flags for tables; each one overrides what is detected:
   -tags 'a,b'                 columns that are tags; the other columns are fields

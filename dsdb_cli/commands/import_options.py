@@ -6,12 +6,13 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from dsdb_cli.commands.metric_options import METRIC_FLAGS, metric_options
 from dsdb_cli.commands.table_options import TABLE_FLAGS, table_options
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import parse_interspersed
 from dsdb_cli.importing.copier import CopyOptions
 from dsdb_cli.importing.node_directories import absolute_path, is_node_directory, reject_unreadable
-from dsdb_cli.importing.options import SourceOptions, parse_time_flag
+from dsdb_cli.importing.options import SourceOptions, is_age, parse_time_flag
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
@@ -23,7 +24,7 @@ _NODE_FLAGS: Mapping[str, Kind] = {
     "newdb": Kind.TEXT,
     "force": Kind.SWITCH,
 }
-_NOT_FOR_NODES = ("precision", "measurement", "tags", *TABLE_FLAGS, "source-username", "source-password")
+_NOT_FOR_NODES = ("precision", "measurement", "tags", *TABLE_FLAGS, *METRIC_FLAGS, "source-username", "source-password")
 IMPORT_FLAGS: Mapping[str, Kind] = {
     **{name: kind for name, kind in SERVER_FLAGS.items() if name != "format"},
     "database": Kind.TEXT,
@@ -34,6 +35,7 @@ IMPORT_FLAGS: Mapping[str, Kind] = {
     "measurement": Kind.TEXT,
     "tags": Kind.TEXT,
     **TABLE_FLAGS,
+    **METRIC_FLAGS,
     **_NODE_FLAGS,
     "dry-run": Kind.SWITCH,
     "pps": Kind.INTEGER,
@@ -94,7 +96,7 @@ def parse_import(args: Sequence[str], environ: Mapping[str, str]) -> ImportOptio
     return ImportOptions(
         server_options(parsed, environ),
         locations,
-        _source_options(parsed, environ),
+        _source_options(parsed, args, environ),
         CopyOptions(consistency, max(0, parsed.integer("pps"))),
         "source-password" in parsed.values and not parsed.values["source-password"],
         parsed.switch("dry-run"),
@@ -121,7 +123,7 @@ def _check_flags(parsed: Parsed, locations: Sequence[str], *, reads_nodes: bool)
         raise UsageError("-newdb requires -database")
 
 
-def _source_options(parsed: Parsed, environ: Mapping[str, str]) -> SourceOptions:
+def _source_options(parsed: Parsed, args: Sequence[str], environ: Mapping[str, str]) -> SourceOptions:
     precision = parsed.text("precision")
     if precision and precision not in PRECISION_NS:
         raise UsageError(f'invalid value "{precision}" for flag -precision: must be h, m, s, ms, u or ns')
@@ -136,6 +138,8 @@ def _source_options(parsed: Parsed, environ: Mapping[str, str]) -> SourceOptions
         measurement=parsed.text("measurement"),
         tags=tuple(tag.strip() for tag in parsed.text("tags").split(",") if tag.strip()),
         table=table_options(parsed),
+        metrics=metric_options(parsed, args, environ),
+        relative_range=f"{since} {to}" if is_age(since) or is_age(to) else "",
         credentials=Credentials(
             parsed.text("source-username") or environ.get("DSDB_SOURCE_USERNAME", ""),
             parsed.text("source-password") or environ.get("DSDB_SOURCE_PASSWORD", ""),

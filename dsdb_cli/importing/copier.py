@@ -10,11 +10,14 @@ from dataclasses import dataclass, replace
 
 from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
 from dsdb_cli.importing.definitions import check_default_policy, define, run
+from dsdb_cli.importing.metrics.batches import MetricPoints
+from dsdb_cli.importing.metrics.writer import write_metrics
 from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.reconciling.ledger import Ledger
+from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
-from dsdb_cli.importing.source import Definition, InputProblem, Note, Points, Skipped, Source
+from dsdb_cli.importing.source import Checkpoint, Definition, InputProblem, Note, Points, Skipped, Source, Windowed
 from dsdb_cli.importing.writes import BatchWriter, WriteResult, error_text, with_remedy
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
@@ -80,6 +83,8 @@ class Copier:
         tries = 0
         while True:
             self.progress, self.unconfirmed = replace(self._checkpoint), 0
+            if self._ledger and isinstance(source, Windowed):
+                self._ledger.clear()
             start_position = self.progress.position
             try:
                 self._copy_from(source, start_position)
@@ -131,9 +136,16 @@ class Copier:
                 self.unconfirmed += write.points.count
         self._pending.clear()
 
-    def _handle_item(self, item: Definition | Note | InputProblem | Skipped) -> None:
+    def _handle_item(self, item: Definition | Note | InputProblem | Skipped | Checkpoint) -> None:
         if isinstance(item, Note):
             self._report.say(item.text)
+        elif isinstance(item, Checkpoint):
+            assert self._ledger is not None
+            if stale := verify_window(self._client, self._ledger, self._checkpoint, self.progress):
+                self._report.say(f"warning: {stale}.")
+            self.progress.position = item.position
+            self._checkpoint = replace(self.progress)
+            self._saved.save(self._checkpoint, at_once=True)
         elif isinstance(item, Skipped):
             self.progress.skip(item.reason, item.rows)
         elif isinstance(item, InputProblem):
@@ -159,6 +171,8 @@ class Copier:
     def _write(self, points: Points) -> WriteResult:
         with self._clients.client() as client:
             try:
+                if isinstance(points, MetricPoints):
+                    return write_metrics(client, points, self._options.consistency, self._report_retry)
                 return BatchWriter(client, self._options.consistency, self._report_retry).write(points)
             except RequestRejected as rejection:
                 raise with_remedy(rejection, points) from rejection
@@ -181,7 +195,7 @@ class Copier:
                 self.progress.position = points.position
                 self._checkpoint = replace(self.progress, accepted=self.progress.accepted - points.read_again)
                 self._saved.save(self._checkpoint)
-            if self._share_at_start < 0:
+            if self._share_at_start < 0 and points.count:
                 self._share_at_start = points.read
             self._report.progress(self.progress.accepted, points.read, self._share_at_start)
 

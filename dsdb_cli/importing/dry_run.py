@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import islice
 
 from dsdb_cli.importing.definitions import without_password
 from dsdb_cli.importing.import_run import shown_location
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.lines import each_line, parse_body
+from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.outcome import Outcome, summary
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress
-from dsdb_cli.importing.source import Countable, Definition, InputProblem, Note, Points
+from dsdb_cli.importing.source import Checkpoint, Countable, Definition, InputProblem, Note, Points
 from dsdbd.errors import DSDBError
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.point_sets import times_of
@@ -28,6 +30,7 @@ def dry_run(location: str, options: SourceOptions) -> bool:
     source = open_source(location, options)
     is_file = not isinstance(source, Countable)
     report, progress, preview = Report(), Progress(), _Preview()
+    points = 0
     with Ledger() as ledger:
         for item in source.read():
             if isinstance(item, Points):
@@ -38,6 +41,10 @@ def dry_run(location: str, options: SourceOptions) -> bool:
                 progress.rejected += item.count - valid
                 if valid < item.count:
                     _report_malformed(report, item, item.count - valid)
+                report.progress(progress.accepted, item.read, 0.0)
+            elif isinstance(item, Checkpoint):
+                points += ledger.count_distinct()
+                ledger.clear()
             elif isinstance(item, InputProblem):
                 progress.reject(item.rows)
                 report.print_error(item.place, item.cause, item.text, max(1, item.rows))
@@ -47,7 +54,7 @@ def dry_run(location: str, options: SourceOptions) -> bool:
                 report.say(item.text)
             else:
                 progress.skip(item.reason, item.rows)
-        points = ledger.count_distinct()
+        points += ledger.count_distinct()
     report.finish()
     for line in preview.lines():
         report.say(line)
@@ -81,6 +88,9 @@ class _Preview:
         times = times_of(points.columns())
         self._first_ns = int(times.min(initial=self._first_ns))
         self._last_ns = int(times.max(initial=self._last_ns))
+        if isinstance(points, MetricPoints):
+            examples = islice(points.examples(), _SAMPLE_POINTS - len(self._samples))
+            self._samples += [f"  {example[:_MAX_SAMPLE_CHARS]}" for example in examples]
         for line in each_line(points.body):
             if len(self._samples) == _SAMPLE_POINTS:
                 break

@@ -11,12 +11,13 @@ from pathlib import Path
 from dsdb_cli.errors import BadResponse, RequestRejected, ShellError, UsageError
 from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source
-from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.options import MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.outcome import Outcome, summary
 from dsdb_cli.importing.report import Report
+from dsdb_cli.importing.running_server.catalog import duration_ns
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
-from dsdb_cli.importing.source import Countable, Points, Source
+from dsdb_cli.importing.source import Countable, Points, Source, Windowed
 from dsdb_cli.importing.totals import compare, holds_earlier_part
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Client
@@ -46,7 +47,8 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     saved = SavedPosition(_positions_directory(), _key(client, name, options))
     start = saved.load()
     table = replace(options.table, is_string_field=functools.partial(_is_string_field, client, options))
-    source = open_source(location, replace(options, now_ns=start.started_ns, table=table))
+    metrics = replace(options.metrics, retention_ns=functools.partial(_retention_ns, client, options))
+    source = open_source(location, replace(options, now_ns=start.started_ns, table=table, metrics=metrics))
     with Ledger() as ledger:
         return _Run(client, name, source, saved, ledger).run(start, copy)
 
@@ -61,6 +63,16 @@ def _is_string_field(client: Client, options: SourceOptions, measurement: str, k
     return {row[1] for row in rows if row[0] == key} == {"string"}
 
 
+def _retention_ns(client: Client, options: SourceOptions) -> int:
+    # If the statement is not allowed, there are no rows, and the cluster rejects expired points instead.
+    response = client.query(f"SHOW RETENTION POLICIES ON {quote_identifier(options.database)}")
+    for series in (series for result in response.results for series in result.series):
+        for row in (dict(zip(series.columns, values, strict=True)) for values in series.values):
+            if row["name"] == options.retention_policy or (row["default"] and not options.retention_policy):
+                return duration_ns(str(row["duration"]))
+    return 0
+
+
 def _positions_directory() -> Path:
     try:
         return Path(_POSITIONS_DIRECTORY).expanduser()
@@ -71,8 +83,8 @@ def _positions_directory() -> Path:
 class _Run:
     """One attempt to import a source and verify the result.
 
-    An InfluxDB server or directory is verified against its own value counts and sums, and a file against the points
-    that were sent.
+    An InfluxDB server or directory is verified against its own value counts and sums, and other sources against the
+    points that were sent.
     """
 
     def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
@@ -130,6 +142,11 @@ class _Run:
     def _holds_earlier_part(self, start: Progress) -> bool:
         if isinstance(self._source, Countable):
             return holds_earlier_part(self._client, self._source, start.position)
+        if isinstance(self._source, Windowed):
+            for points in self._source.spot_check(start.position):
+                self._ledger.add(points)
+            count = self._ledger.count_stored(self._client, start.rejected_points, ())
+            return count.found >= max(1, count.sent - start.rejected_points) and not (count.warning or start.missing)
         for item in self._source.read():
             if isinstance(item, Points):
                 self._ledger.add(item)
@@ -153,11 +170,17 @@ class _Run:
             )
             self._print(summary(progress, None, "written") + verdict)
             return not different
-        count = self._ledger.count_stored(self._client, progress.rejected_points)
-        outcome = Outcome.of(progress, count)
+        if progress.unverified:
+            raise BadResponse(progress.unverified)
+        if isinstance(self._source, Windowed):
+            stored = progress.accepted - progress.duplicates - progress.missing
+            outcome, warning = Outcome(stored, progress.duplicates, progress.missing), ""
+        else:
+            count = self._ledger.count_stored(self._client, progress.rejected_points)
+            outcome, warning = Outcome.of(progress, count), count.warning
         self._print(summary(progress, outcome))
-        if count.warning:
-            self._print(f"warning: {count.warning}.")
+        if warning:
+            self._print(f"warning: {warning}.")
         if outcome.missing:
             self._print(
                 f"the cluster accepted {counted(outcome.missing, 'point')} that queries do not return. They were "
@@ -203,9 +226,10 @@ def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ..
         version.hexdigest(),
         options.database,
         options.retention_policy,
-        f"{options.since_ns} {options.to_ns}",
+        options.relative_range or f"{options.since_ns} {options.to_ns}",
         options.precision,
         options.measurement,
         ",".join(options.tags),
         str(options.table),
+        *([str(options.metrics)] if options.metrics != MetricOptions() else []),
     )

@@ -35,12 +35,14 @@ Recognise = Callable[[Input], bool]
 Open = Callable[[Input, SourceOptions], Source]
 
 _CSV = "dsdb_cli.importing.tables.csv.source"
+_METRICS = "dsdb_cli.importing.metrics.text.source"
 KINDS = (
     "dsdb_cli.importing.running_server",
     # Each module defines `recognise` and `open_source`. The first module that recognises an input reads it.
     "dsdb_cli.importing.exports.source",
     "dsdb_cli.importing.tables.parquet.source",
     "dsdb_cli.importing.tables.csv.annotated",
+    _METRICS,
     "dsdb_cli.importing.line_file",
     _CSV,
     "dsdb_cli.importing.influxdb_files.directory_source",
@@ -50,13 +52,17 @@ KINDS = (
 def open_source(location: str, options: SourceOptions) -> Source:
     """Open the source for one SOURCE argument. Raise SourceError if its format is not recognised."""
     found = _examine(location)
+    is_table = bool(options.table.delimiter) or options.table.header is not None
     for name in KINDS:
         module = import_module(name)
         recognise: Recognise = module.recognise
-        if recognise(found):
+        if recognise(found) and not (name == _METRICS and is_table):
+            if found.path is not None and name != _METRICS:
+                options.metrics.reject_for(location)
             opener: Open = module.open_source
             return opener(found, options)
-    if found.head and (options.table.delimiter or options.table.header is not None):
+    if found.head and is_table:
+        options.metrics.reject_for(location)
         opener = import_module(_CSV).open_source
         return opener(found, options)
     if found.path is not None and (data := data_directory_next_to(found.path)) is not None:
@@ -64,7 +70,9 @@ def open_source(location: str, options: SourceOptions) -> Source:
             f"{location} has no points to import. To import the node's data directory instead, run: "
             f"{import_command(data)}"
         )
-    if found.path is not None and found.path.is_dir():
+    if found.path is not None and any(any(found.path.glob(name)) for name in ("chunks_head", "*/chunks", "indexdb")):
+        cause = "it is the storage of Prometheus or VictoriaMetrics; start that server, and import its URL"
+    elif found.path is not None and found.path.is_dir():
         cause = "it contains no Parquet files, no export, and no InfluxDB shards or backups"
     elif b"\0" in found.head or not found.head.strip():
         cause = "it is empty, or is a binary file other than Parquet"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from dsdb_cli.errors import UsageError
@@ -14,6 +15,30 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 _AGO = re.compile(r"(\d+)(h|d|w)")
 _HOURS = {"h": 1, "d": 24, "w": 168}
 _HOUR_NS = 3_600_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class MetricOptions:
+    """The options for Prometheus metrics.
+
+    Attributes:
+        match: The selector of the series to import.
+        labels: The labels to add to series that do not have them.
+        dropped_labels: The labels to remove first.
+        headers: Additional HTTP headers for a source server.
+        retention_ns: Returns the duration of the target retention policy, or 0 if it is infinite or unknown.
+    """
+
+    match: str = ""
+    labels: tuple[tuple[str, str], ...] = ()
+    dropped_labels: tuple[str, ...] = ()
+    headers: tuple[tuple[str, str], ...] = field(default=(), repr=False, compare=False)
+    retention_ns: Callable[[], int] = field(default=lambda: 0, repr=False, compare=False)
+
+    def reject_for(self, name: str) -> None:
+        """Raise UsageError if an option is set, because the source ``name`` would ignore it."""
+        if self != MetricOptions():
+            raise UsageError(f"-match, -labels and -drop-labels apply only to Prometheus metrics, not to {name}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +55,8 @@ class SourceOptions:
         measurement: The measurement name for a table.
         tags: The table columns to import as tags.
         table: The other options for tables.
+        metrics: The options for Prometheus metrics.
+        relative_range: ``-since`` and ``-to`` as they were typed, if one of them is an age such as ``30d``.
         credentials: The credentials for a source server.
         unsafe_ssl: Whether to skip verification of the source server's certificate.
         now_ns: The timestamp for points that have none.
@@ -44,6 +71,8 @@ class SourceOptions:
     measurement: str = ""
     tags: tuple[str, ...] = ()
     table: TableOptions = field(default_factory=TableOptions)
+    metrics: MetricOptions = field(default_factory=MetricOptions)
+    relative_range: str = ""
     credentials: Credentials = field(default=Credentials(), repr=False)
     unsafe_ssl: bool = False
     now_ns: int = field(default_factory=time.time_ns, compare=False)
@@ -52,6 +81,11 @@ class SourceOptions:
     def all_times(self) -> bool:
         """True if the options do not restrict the time range."""
         return self.since_ns <= MIN_TIME_NS and self.to_ns >= MAX_TIME_NS
+
+
+def is_age(text: str) -> bool:
+    """Return True if the value of a time flag is relative to the present."""
+    return _AGO.fullmatch(text) is not None
 
 
 def parse_time_flag(flag: str, text: str, now_ns: int) -> int:

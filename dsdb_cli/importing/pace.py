@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from dsdb_cli.importing.lines import each_line
+from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.source import Points
 
 
@@ -33,6 +34,9 @@ class RateLimiter:
 
 def _parts(points: Points, size: int) -> Iterator[Points]:
     """Split a batch into parts of ``size`` points. Only the last part carries the resume position."""
+    if isinstance(points, MetricPoints):
+        yield from points.parts(size)
+        return
     start = count = newlines = 0
     first_line = points.line
     points = replace(points, parsed=None)

@@ -29,6 +29,9 @@ class Progress:
         rejected_points: The number of rejected rows that were well-formed points.
         errors: The number of errors that are not about rows, such as failed statements.
         skipped: The number of skipped rows for each reason.
+        duplicates: For a source with windows, the number of accepted rows that repeat another row.
+        missing: For a source with windows, the number of accepted rows that the cluster did not return.
+        unverified: The reason why a window could not be verified, if any.
     """
 
     position: str = ""
@@ -38,6 +41,9 @@ class Progress:
     rejected_points: int = 0
     errors: int = 0
     skipped: Mapping[str, int] = field(default_factory=dict)
+    duplicates: int = 0
+    missing: int = 0
+    unverified: str = ""
 
     def reject(self, rows: int) -> None:
         """Add ``rows`` to the rejected row count. If ``rows`` is 0, increment the general error count instead."""

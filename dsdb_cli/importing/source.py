@@ -101,10 +101,17 @@ class Skipped:
     rows: int
 
 
+@dataclass(frozen=True, slots=True)
+class Checkpoint:
+    """Ends a window of a ``Windowed`` source. Its points are verified, and then ``position`` is saved."""
+
+    position: str
+
+
 WITHOUT_VALUES = "without values"
 OUTSIDE_TIME_RANGE = "outside the time range"
 NOT_SELECTED = "in other databases or retention policies"
-Item = Definition | Points | Note | InputProblem | Skipped
+Item = Definition | Points | Note | InputProblem | Skipped | Checkpoint
 
 
 class Source(Protocol):
@@ -151,6 +158,15 @@ class Countable(Protocol):
 
     def totals_before(self, position: str) -> Iterator[Total]:
         """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
+        ...
+
+
+@runtime_checkable
+class Windowed(Protocol):
+    """A source that is too large to read twice. It yields windows without common points, each with a ``Checkpoint``."""
+
+    def spot_check(self, position: str) -> Iterator[Points]:
+        """Yield some of the points that an interrupted import had copied when it saved ``position``."""
         ...
 
 

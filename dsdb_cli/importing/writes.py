@@ -15,7 +15,7 @@ from dsdb_cli.server.retry import retry
 
 MAX_LOCATED_LINES = 20
 """The maximum number of rejected lines per batch to identify individually. The server's count covers the rest."""
-_TOO_LARGE = 413
+TOO_LARGE = 413
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class BatchWriter:
                 RefusedLine(number, points.place(number, index), line.text, line_reason(error_text(rejection)))
             )
             return
-        if len(written.lines) >= MAX_LOCATED_LINES and rejection.status != _TOO_LARGE:
+        if len(written.lines) >= MAX_LOCATED_LINES and rejection.status != TOO_LARGE:
             refused = min(len(lines), rejected_count(error_text(rejection)))
             written.refused += refused
             written.stored += len(lines) - refused
@@ -134,4 +134,4 @@ def with_remedy(rejection: RequestRejected, points: Points) -> RequestRejected:
 
 def _is_about_lines(rejection: RequestRejected) -> bool:
     text = error_text(rejection)
-    return rejection.status == _TOO_LARGE or (rejection.status == 400 and has_cause(text, Cause.REJECTED_LINES))
+    return rejection.status == TOO_LARGE or (rejection.status == 400 and has_cause(text, Cause.REJECTED_LINES))

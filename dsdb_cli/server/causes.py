@@ -33,6 +33,13 @@ class Cause(enum.Enum):
     TYPE_CONFLICT = "^field type conflict"
     EXPIRED = "^points beyond retention policy"
     OTHER_RESOLUTION = "^their time range already has data at another resolution"
+    # The following are reported by Prometheus, VictoriaMetrics and similar servers.
+    SOURCE_LIMIT = r"(?i)exceed|too many|\blimit\b|-search\.max|time-?out|timed out"
+    SOURCE_SERIES_LIMIT = "matching (?:unique )?time ?series|series limit|number of series|maxUniqueTimeseries"
+    SOURCE_TIMEOUT = "(?i)status 504|time-?out|timed out|deadline exceeded"
+    SOURCE_BUSY = "maxConcurrentRequests"
+    OUTSIDE_SOURCE_RETENTION = "denyQueriesOutsideRetention"
+    LIST_TRUNCATED = "^results truncated due to limit"
 
 
 def has_cause(message: str, *causes: Cause) -> bool:

@@ -203,6 +203,26 @@ class Client:
                 http_response.status, text, retry_after_s=_seconds(http_response.headers.get("Retry-After"))
             )
 
+    def remote_write(
+        self, body: bytes, database: str, retention_policy: str, consistency: str
+    ) -> tuple[int, RequestRejected] | None:
+        """Send a compressed Prometheus remote write request. Raises RequestRejected if it fails as a whole.
+
+        If some samples are rejected, return the number of stored samples and the error.
+        """
+        target = "/api/v1/prom/write?" + _form({"db": database, "rp": retention_policy, "consistency": consistency})
+        headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
+        response = self.open("POST", target, body, headers, WRITE_TIMEOUT_S)
+        text = self._text(response)
+        if response.status // 100 == 2:
+            return None
+        error = RequestRejected(response.status, text, retry_after_s=_seconds(response.headers.get("Retry-After")))
+        names = (f"X-Prometheus-Remote-Write-{kind}-Written" for kind in ("Samples", "Histograms"))
+        counts = [response.headers.get(name, "") for name in names]
+        if response.status != 400 or not all(map(str.isdecimal, counts)):
+            raise error
+        return sum(map(int, counts)), error
+
     def get_document(self, path: str, timeout_s: float) -> tuple[int, Any]:
         """Send a GET request and return the status and the JSON body, or None as the body if it is not JSON."""
         return self._document(self.open("GET", path, timeout_s=timeout_s))

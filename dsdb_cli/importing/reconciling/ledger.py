@@ -46,6 +46,11 @@ class Ledger:
     def __exit__(self, *_: object) -> None:
         self._keys.close()
 
+    def clear(self) -> None:
+        """Forget all points."""
+        self._keys.close()
+        self._keys, self._extents = KeyFile(), {}
+
     def add(self, points: Points) -> int:
         """Record a batch of points as sent, and return the number of its lines that are valid line protocol."""
         target = points.database, points.retention_policy

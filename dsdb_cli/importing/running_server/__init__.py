@@ -1,4 +1,4 @@
-"""Imports from a running InfluxDB 1.x or DSDB server over HTTP.
+"""Imports from a running InfluxDB 1.x or DSDB server over HTTP. Other servers are passed on to ``metrics``.
 
 ::
 
@@ -14,6 +14,7 @@
 
 from __future__ import annotations
 
+from dsdb_cli.errors import BadResponse, ConnectionFailed
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Source
@@ -26,6 +27,29 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> Source:
     """Return the source for the server at a URL. Raise ShellError if the server is unreachable."""
-    from dsdb_cli.importing.running_server.source import connect_source  # imports Arrow, which is slow to load
+    # These modules import Arrow, which is slow to load.
+    from dsdb_cli.importing.metrics.servers.connection import Connection
+    from dsdb_cli.importing.metrics.servers.detection import answers_promql, open_server
+    from dsdb_cli.importing.running_server.source import connect_source
 
-    return connect_source(found.location, options)
+    try:
+        metrics = Connection(found.location, options)
+    except ValueError:  # The port is invalid, or an InfluxDB password has characters that a URL would escape.
+        metrics = None
+    if metrics is not None and metrics.has_path:
+        return open_server(metrics, options)
+    try:
+        influxdb = connect_source(found.location, options)
+    except (BadResponse, ConnectionFailed) as error:
+        if metrics is None:
+            raise
+        try:
+            return open_server(metrics, options)
+        except ConnectionFailed:
+            if metrics.has_port:
+                raise
+            raise error from None
+    if metrics is not None and metrics.has_port and answers_promql(metrics):
+        return open_server(metrics, options)
+    options.metrics.reject_for("InfluxDB or DSDB")
+    return influxdb

@@ -1,0 +1,1 @@
+"""Imports files in the OpenMetrics format or in Prometheus' text format."""
