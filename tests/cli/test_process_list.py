@@ -54,3 +54,7 @@ def test_process_list_hides_password() -> None:
         process.communicate()
     assert "hunter2" not in listed.stdout
     assert listed.stdout.split()[-4:] == ["-password", "x", "-database", "d"]
+
+
+def test_header_for_a_source_server_is_hidden() -> None:
+    assert b"secret" not in without_passwords(b"dsdb\0import\0-source-header\0Authorization: Bearer secret\0")

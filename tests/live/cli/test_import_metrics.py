@@ -124,16 +124,17 @@ def proxy(url, intercept):
         def answer(self):
             self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             self.rewrite = lambda body: body
-            status, kind, body = intercept(self), "text/plain", b"no"
+            status, headers, body = intercept(self), [], b""
             if not status:
                 with contextlib.closing(http.client.HTTPConnection(url.removeprefix("http://"))) as connection:
-                    headers = {"Content-Type": self.headers.get("Content-Type", "")}
-                    connection.request(self.command, self.path, self.body, headers)
+                    connection.request(self.command, self.path, self.body, dict(self.headers))
                     response = connection.getresponse()
-                    status, kind, body = response.status, response.getheader("Content-Type"), response.read()
+                    status, headers, body = response.status, response.getheaders(), response.read()
             with contextlib.suppress(ConnectionError):
                 self.send_response(status)
-                self.send_header("Content-Type", kind)
+                for name, value in headers:
+                    if name not in ("Content-Length", "Transfer-Encoding", "Connection"):
+                        self.send_header(name, value)
                 self.end_headers()
                 self.wfile.write(self.rewrite(body))
 
@@ -280,6 +281,18 @@ def test_everything_that_is_not_stored_is_reported(target, tmp_path):
         for text in ("older than the target", "future timestamps", "type conflict", "2 points stored, 2 rejected"):
             assert text in output
         assert "2 rows read: 2 points stored" in target.run(url, "-since", "2d", "-match", 'm{time=""}')
+
+
+def test_lost_writes_are_missing_although_the_other_replica_has_them(target, tmp_path):
+    target.node.rows(f"CREATE DATABASE {target.name}")
+    target.node.rows(f"ALTER DATABASE {target.name} REPLICA LABEL replica")
+    with (
+        servers.prometheus(tmp_path) as url,
+        proxy(f"http://{target.node.address}", lambda request: 204 if "/write" in request.path else None) as lossy,
+    ):
+        remote_write(f"{url}/api/v1/write", series({"__name__": "m"}, (START, 1.0)))
+        assert "1 point stored" in target.run(url, "-drop-labels", "replica", "-labels", "replica=b")
+        assert "0 points stored, 0 rejected, 0 duplicates, 1 missing" in target.run(url, "-host", lossy, status=1)
 
 
 def test_open_metrics_file_is_read_like_promtool_reads_it(target, tmp_path):

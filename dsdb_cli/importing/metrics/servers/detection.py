@@ -41,6 +41,8 @@ def open_server(connection: Connection, options: SourceOptions) -> MetricServer:
             cause = error.message
         else:
             return MetricServer(api, options)
+    if "HTTPS" in cause and connection.url.startswith("http:"):
+        raise SourceError(f"{cause} Use a URL that starts with https://.")
     raise SourceError(
         f"{connection.url} is neither DSDB nor InfluxDB 1.x, and does not have Prometheus' API. Use the URL of the "
         f"server's Grafana data source, including any path prefix. {cause}"

@@ -84,6 +84,8 @@ class MetricFile:
                     raise SourceError(f"{self._path}:{number}: the line exceeds 1 MB. Check the file's line endings.")
         if (rest := rest.strip()) and rest != grammar.END:
             cause = f"the last line does not end with a line break, so {_TRUNCATED}"
+            if b"\r" in rest:
+                cause = "the lines end with carriage returns; convert them to line feeds"
             yield InputProblem(f"{self._path}:{number}", cause, int(rest[:1] != b"#"), rest.decode(errors="replace"))
         elif self._is_open_metrics and not self._is_complete:
             yield InputProblem(str(self._path), f'the last line is not "# EOF", so {_TRUNCATED}')
