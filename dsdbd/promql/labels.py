@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -32,6 +33,11 @@ class Matcher(NamedTuple):
     name: str
     operator: str
     value: str
+
+    @staticmethod
+    def one_of(name: str, values: Iterable[str]) -> Matcher:
+        """Return the condition that a label has one of the given values."""
+        return Matcher(name, "=~", "|".join(map(re.escape, values)))
 
     @property
     def is_negated(self) -> bool:

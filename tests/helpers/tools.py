@@ -42,7 +42,7 @@ DEBIAN_PACKAGES = {
     "shellcheck": ["shellcheck"],
     "systemd": ["systemctl", "systemd-analyze", "systemd-sysusers", "systemd-tmpfiles"],
     "util-linux": ["fsfreeze", "nsenter", "pivot_root", "setpriv", "unshare"],
-    "victoria-metrics": ["victoria-metrics", "vmctl"],
+    "victoria-metrics": ["victoria-metrics", "vmalert", "vmctl"],
     "zsh": ["zsh"],
 }
 """The tools in each package: names of programs, or patterns of absolute paths. ``.ci/run`` installs these packages."""

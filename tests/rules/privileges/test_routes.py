@@ -32,11 +32,13 @@ PROMQL = {
     "query": "query=up",
     "query_range": "query=up&start=0&end=1&step=1",
     "series": "match[]=up",
+    "status/tsdb": "",
     **dict.fromkeys(("labels", "label/{name}/values", "status/buildinfo", "metadata", "rules", "query_exemplars"), ""),
     **dict.fromkeys(("status/config", "status/flags", "targets", "targets/metadata", "alertmanagers", "alerts"), ""),
 }
 BELOW_BASE_URL = {
     "GET BASE": Rule(READERS),
+    "GET,POST BASE/federate": Rule(READERS, 200, "match[]=up"),
     "GET BASE/-/healthy": Rule(ANYONE),
     "GET BASE/-/ready": Rule(ANYONE),
     "POST BASE/api/v1/write": Rule(WRITERS, 204, "db=d", SAMPLE),

@@ -13,8 +13,10 @@ from dsdbd.errors import DSDBError, NotFound, Overloaded, RequestError, ShardUna
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER
 from dsdbd.http.api.prometheus import query_parameters
+from dsdbd.http.api.prometheus.federation import latest_samples
 from dsdbd.http.api.prometheus.metric_metadata import encode_metadata
 from dsdbd.http.api.prometheus.read_access import readable_policy
+from dsdbd.http.api.prometheus.tsdb_status import SeriesCounts, default_ranges
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.client import AiohttpClient
@@ -23,7 +25,7 @@ from dsdbd.http.server.responses import JSON, REALM, formatted_error
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.meta.state import lookups
-from dsdbd.promql import response
+from dsdbd.promql import exposition, response
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.histograms.references import is_histogram
@@ -47,7 +49,6 @@ if TYPE_CHECKING:
     from dsdbd.http.server.client import Client
 
 _Response = TypeVar("_Response")
-_PREFIXES = tuple(f"{base}/api/v1/" for base in BASE_URLS)
 _LANGUAGE_VERSION = "3.0.0"
 """The Prometheus version that ``status/buildinfo`` reports, from which clients derive the supported features."""
 _LISTS: dict[str, Literal["series", "names", "values"]] = {
@@ -81,6 +82,7 @@ class ApiRequest(NamedTuple):
     user: str | None
     selectors: Sequence[str] = ()
     label: str = ""
+    accept: str = ""
 
 
 class _Data(NamedTuple):
@@ -89,6 +91,7 @@ class _Data(NamedTuple):
     parts: Iterator[bytes]
     size: int
     notes: set[str]
+    content_type: str = JSON
 
 
 class QueryApi:
@@ -104,13 +107,21 @@ class QueryApi:
         self._auth = auth
         self._login = FormLogin(auth, self._node.memory)
         self._catch_up = catch_up
+        self._endpoints = {
+            **dict.fromkeys(("query", "query_range"), self._query),
+            **dict.fromkeys(_LISTS, self._list),
+            **dict.fromkeys(_FIXED_DATA, self._fixed),
+            "metadata": self._metadata,
+            "status/tsdb": self._status,
+            "federate": self._federate,
+        }
 
     def routes(self) -> list[web.RouteDef]:
         """Return the routes, with GET and POST for each endpoint of the API."""
         routes = [
-            web.route(method, prefix + endpoint, partial(self._serve, endpoint))
-            for prefix in _PREFIXES
-            for endpoint in ("query", "query_range", "metadata", *_LISTS, *_FIXED_DATA)
+            web.route(method, _route(base, endpoint), partial(self._serve, endpoint))
+            for base in BASE_URLS
+            for endpoint in self._endpoints
             for method in ("GET", "POST")
         ]
         return routes + [web.get(base, partial(self._serve, "status/buildinfo")) for base in BASE_URLS]
@@ -134,10 +145,9 @@ class QueryApi:
         selectors = http.query.getall("match[]", [])
         if has_form:
             selectors += [one for one in (await posted.post()).getall("match[]", []) if isinstance(one, str)]
-        route = _PREFIXES[bool(name)] + endpoint
-        return ApiRequest(
-            route, endpoint, params, (database, policy.name), user, selectors, http.match_info.get("name", "")
-        )
+        route = _route(BASE_URLS[bool(name)], endpoint)
+        label, accept = http.match_info.get("name", ""), http.headers.get("Accept", "")
+        return ApiRequest(route, endpoint, params, (database, policy.name), user, selectors, label, accept)
 
     def accept(self, path: str, params: Mapping[str, str], sender: HasCredentials) -> ApiRequest | None:
         """Authorize a query or a request for a list for the fast path. The path must have no escapes.
@@ -156,7 +166,7 @@ class QueryApi:
         label, selectors = "", [params["match[]"]] if "match[]" in params else []
         if endpoint.startswith("label/"):
             endpoint, label = "label/{name}/values", endpoint.split("/")[1]
-        route = _PREFIXES[len(name)] + endpoint
+        route = _route(BASE_URLS[len(name)], endpoint)
         return ApiRequest(route, endpoint, params, (database, policy.name), user, selectors, label)
 
     async def answer(self, client: Client[_Response], request: ApiRequest) -> _Response:
@@ -173,8 +183,8 @@ class QueryApi:
                 watch.time_out_after(timeout_ms / 1000)
             try:
                 with client.cancel_when_gone(cancelled):
-                    data = await (self._query if is_query else self._list)(request, cancelled)
-                    return await self._send(data, BlockResponse(client, JSON), cancelled)
+                    data = await self._endpoints[request.endpoint](request, cancelled)
+                    return await self._send(data, BlockResponse(client, data.content_type), cancelled)
             except QueryCancelled:
                 raise cancelled.error() from None  # The threads do not know the reason.
 
@@ -183,7 +193,7 @@ class QueryApi:
             data.notes.add(warning)
         if cancelled.options.missing:
             body.headers[PARTIAL_HEADER] = "true"
-        parts = response.document(data.parts, data.notes)
+        parts = response.document(data.parts, data.notes) if data.content_type == JSON else data.parts
         if data.size <= SMALL_RESPONSE_CELLS:
             await body.add(b"".join(parts))
         else:
@@ -207,14 +217,34 @@ class QueryApi:
             size += table.cells if table and is_histogram(value.values).any() else 0
         return _Data(response.query_data(value, query.start_ms, table), size, notes)
 
+    async def _fixed(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        del cancelled
+        return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
+
+    async def _metadata(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        await self._descriptions.settle()
+        stored = lookups.database(self._node.metadata.state, request.source[0]).descriptions
+        encoded = await cancelled.guard(self._reader.work(encode_metadata, stored, request.params))
+        return _Data(iter([encoded]), 1, set())
+
+    async def _status(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        params, policy = request.params, lookups.policy(self._node.metadata.state, *request.source)
+        wanted = await cancelled.guard(self._reader.work(query_parameters.status_request, params, request.selectors))
+        ranges = default_ranges(policy, self._node.clock.now_ns() // NS_PER_MS)
+        if params.get("start") or params.get("end"):
+            ranges = iter([(wanted.selections[0].min_ms, wanted.selections[0].max_ms)])
+        counts = SeriesCounts(self._reader, request.source, cancelled)
+        await counts.read(wanted.selections, ranges)
+        return _Data(iter([await cancelled.guard(self._reader.work(counts.encode, wanted.limit))]), 1, set())
+
+    async def _federate(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        arguments = request.params, request.selectors, self._node.clock.now_ns() // NS_PER_MS
+        queries = await cancelled.guard(self._reader.work(query_parameters.federation_queries, *arguments))
+        latest = await latest_samples(self._reader, queries, request.source, cancelled)
+        lines = exposition.text_lines(latest, quotes_names=exposition.ALLOWS_UTF_8 in request.accept)
+        return _Data(lines, len(latest) * SERIES_COST, set(), exposition.CONTENT_TYPE)
+
     async def _list(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
-        if request.endpoint in _FIXED_DATA:
-            return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
-        if request.endpoint == "metadata":
-            await self._descriptions.settle()
-            stored = lookups.database(self._node.metadata.state, request.source[0]).descriptions
-            encoded = await cancelled.guard(self._reader.work(encode_metadata, stored, request.params))
-            return _Data(iter([encoded]), 1, set())
         arguments = _LISTS[request.endpoint], request.params, request.selectors, request.label
         parse = partial(query_parameters.list_request, *arguments)
         is_short = sum(map(len, request.selectors)) + len(request.label) <= _MAX_INLINE_CHARS
@@ -223,6 +253,10 @@ class QueryApi:
         notes = {_TRUNCATED} if 0 < wanted.limit < len(entries) else set()
         size = len(entries) * (SERIES_COST if wanted.kind == "series" else 1)
         return _Data(response.listing(entries[: wanted.limit or None]), size, notes)
+
+
+def _route(base: str, endpoint: str) -> str:
+    return f"{base}/{endpoint}" if endpoint == "federate" else f"{base}/api/v1/{endpoint}"
 
 
 def _description(request: ApiRequest) -> str:

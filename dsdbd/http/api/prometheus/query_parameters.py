@@ -23,13 +23,36 @@ _Value = TypeVar("_Value")
 _MIN_MS, _MAX_MS = MIN_TIME_NS // NS_PER_MS, MAX_TIME_NS // NS_PER_MS
 _EXTREME_TIMES_MS = {"-292273086-05-16T16:47:06Z": _MIN_MS, "292277025-08-18T07:12:54.999999999Z": _MAX_MS}
 """The times that Prometheus' Go client sends for an unbounded range."""
+_RESTORE_START = "default_rollup(ALERTS_FOR_STATE{"
+"""The start of the MetricsQL query with which recent versions of vmalert restore alerts. It respects stale markers."""
+_STATUS_ENTRIES, _MAX_STATUS_ENTRIES = 10, 10_000
 _ESCAPED_CHARACTER = re.compile(r"_([0-9a-fA-F]{0,6})_")
 
 
 def instant_query(params: Mapping[str, str], now_ms: int) -> Query:
     """Return the query of a request to ``query``. Raises RequestError."""
     time_ms = _parameter(params, "time", _time_ms, now_ms)
-    return Query(_expression(params.get("query", ""), "query"), time_ms, time_ms, 0, _lookback_ms(params))
+    text = params.get("query", "")
+    if text.startswith(_RESTORE_START):
+        state = _expression(text.removeprefix("default_rollup"), "query")
+        if isinstance(state, tree.RangeSelector):
+            return Query(tree.Selector(state.matchers, state.shift), time_ms, time_ms, 0, state.range_ms)
+    return Query(_expression(text, "query"), time_ms, time_ms, 0, _lookback_ms(params))
+
+
+def federation_queries(params: Mapping[str, str], selectors: Sequence[str], now_ms: int) -> list[Query]:
+    """Return an instant query for each selector of a request to ``federate``. Raises RequestError."""
+    selections = list_request("series", {}, selectors, "").selections if selectors else ()
+    lookback_ms = _lookback_ms(params)
+    return [Query(tree.Selector(one.matchers, tree.Shift()), now_ms, now_ms, 0, lookback_ms) for one in selections]
+
+
+def status_request(params: Mapping[str, str], selectors: Sequence[str]) -> ListRequest:
+    """Return the series that ``status/tsdb`` counts, and the length of its lists. Raises RequestError."""
+    limit = _parameter(params, "limit", _count, _STATUS_ENTRIES)
+    if not 0 < limit <= _MAX_STATUS_ENTRIES:
+        raise RequestError(f'invalid parameter "limit": it must be between 1 and {_MAX_STATUS_ENTRIES}')
+    return list_request("names", params, selectors, "")._replace(limit=limit)
 
 
 def range_query(params: Mapping[str, str]) -> Query:
