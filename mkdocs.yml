@@ -41,6 +41,7 @@ nav:
       - Query data:
           - guides/sql.md
           - guides/promql.md
+          - guides/rules.md
           - guides/python.md
           - guides/spark.md
           - guides/slow-queries.md

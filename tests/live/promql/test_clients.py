@@ -80,12 +80,13 @@ def vmalert(node, directory, interval, *flags):
 def test_vmalert_records_alerts_and_restores(node, api, alertmanager, tmp_path):
     (url, alerts), state = alertmanager, 'ALERTS_FOR_STATE{alertname="LongBusy"}'
     write_load(api, now_ms() - 60_000)
-    with vmalert(node, tmp_path, "1s", f"-notifier.url={url}"):
+    flags = f"-notifier.url={url}", "-datasource.lookback=1s"
+    with vmalert(node, tmp_path, "1s", *flags):
         wait_until(lambda: values(api, "job:load:sum") == [5], "the rule is recorded", 60, 0.2)
         wait_until(lambda: alerts and len(values(api, f"{state}[1h]")) > 2, "the alerts are active", 60, 0.2)
     assert {(one["labels"]["alertname"], one["annotations"]["summary"]) for one in alerts} == {("Busy", "3 has 3")}
     active_since, stopped_s = values(api, state), time.time()
-    with vmalert(node, tmp_path, "1s", f"-notifier.url={url}", "-remoteRead.ignoreRestoreErrors=false"):
+    with vmalert(node, tmp_path, "1s", *flags, "-remoteRead.ignoreRestoreErrors=false"):
         wait_until(lambda: values(api, f"timestamp({state}) > {stopped_s + 2}"), "vmalert evaluates again", 60, 0.2)
     assert values(api, state) == active_since
 
@@ -95,7 +96,7 @@ def test_vmalert_replays_history(node, api, tmp_path):
     start_ms = 1_704_067_200_000
     write_load(api, start_ms)
     times = "-replay.timeFrom=2024-01-01T00:00:00Z", "-replay.timeTo=2024-01-01T00:10:00Z"
-    with vmalert(node, tmp_path, "1m", *times, "-replay.disableProgressBar") as process:
+    with vmalert(node, tmp_path, "1m", *times, "-datasource.queryStep=1m", "-replay.disableProgressBar") as process:
         assert process.wait(60) == 0
     ((_, samples),) = api.instant("job:load:sum[1h]", start_ms + 900_000).series
     assert samples == [(start_ms + minute * 60_000, 5) for minute in range(11)]

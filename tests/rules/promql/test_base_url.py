@@ -32,6 +32,11 @@ def federate(api, *selectors, accept="*/*", **params):
     return answer.body.decode().splitlines()
 
 
+def write_count(node):
+    (stats,) = node.query("SHOW STATS FOR 'httpd'")["results"][0]["series"]
+    return stats["values"][0][stats["columns"].index("writeReq")]
+
+
 def test_slashes_are_optional(api):
     for base in (api.url, f"{api.url}/", f"{api.url}/autogen/", api.url.replace("/prometheus", "//prometheus")):
         for path in ("", "/", "/-/ready", "/-/healthy/", "/federate/", "/api/v1/status/tsdb", "/api/v1/labels/"):
@@ -43,14 +48,14 @@ def test_slashes_are_optional(api):
 @pytest.mark.parametrize("headers", [HEADERS, {}], ids=["fast", "aiohttp"])
 def test_path_chooses_the_policy_of_a_write(node, api, headers):
     node.rows(f'CREATE RETENTION POLICY "a é" ON {api.database} DURATION INF REPLICATION 1')
-    connection, writes = http.client.HTTPConnection(node.address), node.get("/debug/vars").json["httpd"]["values"]
+    connection, writes = http.client.HTTPConnection(node.address), write_count(node)
     for value, path in enumerate(["//api/v1/write/", "/a%20%C3%A9/api/v1/write?db=other&rp=autogen"]):
         body = pa.compress(request_1(series({"__name__": "m"}, (1, value))), "snappy", asbytes=True)
         connection.request("POST", f"/prometheus/{api.database}{path}", body, headers)
         with connection.getresponse() as answer:
             assert answer.status == 204
     connection.close()
-    assert node.get("/debug/vars").json["httpd"]["values"]["writeReq"] == writes["writeReq"] + 2
+    assert write_count(node) == writes + 2
     for value, policy in enumerate(["autogen", "a é"]):
         assert node.rows("SELECT value FROM m", db=api.database, rp=policy, epoch="ms") == [[1, value]]
 

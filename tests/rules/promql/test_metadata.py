@@ -8,6 +8,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.histograms.messages import MetricMetadata, WriteRequest
 from tests.inputs.prometheus.requests import series
 from tests.live.daemons import request, wait_until
+from tests.rules.inputs.test_prometheus import FIRST
 
 COUNTER, HISTOGRAM = 1, 3
 
@@ -19,7 +20,7 @@ def send(node, texts, kind=COUNTER, database="d", sample="m"):
     ]
     body = WriteRequest(timeseries=[series({"__name__": sample}, (1, 1))] if sample else [], metadata=described)
     packed = pa.compress(body.SerializeToString(), "snappy", asbytes=True)
-    assert request("POST", node.url(f"/prometheus/{database}/api/v1/write"), packed).status == 204
+    assert request("POST", node.url(f"/prometheus/{database}/api/v1/write"), packed, FIRST).status == 204
 
 
 def helps(node, database="d", **params):
@@ -85,7 +86,7 @@ def test_size_is_bounded(cluster, monkeypatch):
     for database, count in (("d", 400), ("e", 100), ("d", 400)):
         send(node, thousand_bytes_each, database=database)
         assert len(helps(node, database)) == count
-    assert "reached their size limit" in node.log()
+    assert "reached their size limit" in node.log
 
 
 def test_descriptions_are_dropped_with_their_data(cluster):
