@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import functools
 import re
 from collections.abc import Iterator
+from functools import cache, partial
 
 from dsdbd.model.metric_storage import NAME_LABEL
 from dsdbd.promql.labels import Labels, label_value, without_name
@@ -21,21 +21,21 @@ _NOT_FINITE = {"nan": "NaN", "inf": "+Inf", "-inf": "-Inf"}
 def text_lines(latest: Latest, *, quotes_names: bool) -> Iterator[bytes]:
     """Yield the lines for samples. Unless names are quoted, their special characters become underscores."""
 
-    @functools.cache
-    def spelled(name: str, special: re.Pattern[str]) -> str:
+    def spelled(special: re.Pattern[str], name: str) -> str:
         plain = special.sub("_", name)
         return _quoted(name) if quotes_names and plain != name else plain
 
+    metric_name, label_name = cache(partial(spelled, _NOT_IN_METRIC)), cache(partial(spelled, _NOT_IN_LABEL))
     families: dict[str, list[Labels]] = {}
     for labels in latest:
-        families.setdefault(spelled(label_value(labels, NAME_LABEL), _NOT_IN_METRIC), []).append(labels)
+        families.setdefault(metric_name(label_value(labels, NAME_LABEL)), []).append(labels)
     for metric in sorted(families):
         yield f"# TYPE {metric} untyped\n".encode()
         opening = f"{{{metric}," if metric[0] == '"' else f"{metric}{{"
         for labels in families[metric]:
             pairs: dict[str, str] = {}
             for name, text in without_name(labels):
-                key = spelled(name, _NOT_IN_LABEL)  # A repeated label would invalidate the whole scrape.
+                key = label_name(name)  # A repeated label would invalidate the whole scrape.
                 pairs[key] = f"{pairs[key]};{text}" if key in pairs else text
             pairs.setdefault("instance", "")  # Otherwise, the scraper would add this node's address.
             time_ms, value = latest[labels]

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
 from itertools import pairwise
 from typing import TypeAlias
 
+from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
+from dsdbd.model.memo import Memo, MemoLimit
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.syntax import tree
@@ -27,8 +28,7 @@ def function_demands(function: str, range_ms: int) -> Demands:
     return builder.demands()
 
 
-@lru_cache(256)
-def selector_demands(expression: tree.Node) -> SelectorDemands:
+def _selector_demands(expression: tree.Node) -> SelectorDemands:
     """Return the demands of the selectors that have any, by their matchers and their ``Selection.function``."""
     builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
     paths: list[tuple[tree.Node, ...]] = [(expression,)]
@@ -42,6 +42,12 @@ def selector_demands(expression: tree.Node) -> SelectorDemands:
                 value = _apply(builder, parent, operand, value) if value.fields else value
     found = {key: builder.demands() for key, builder in builders.items()}
     return {key: one for key, one in found.items() if one.requirements or one.shapes.get(SAMPLE, Shape()) != Shape()}
+
+
+selector_demands = Memo(
+    _selector_demands, lambda expression, _: 4 * len(repr(expression)), MemoLimit(MAX_STATEMENT_CACHE_BYTES // 4)
+).__getitem__
+"""The cache is bounded by size, because a selector can list megabytes of values."""
 
 
 def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: Value) -> Value:

@@ -62,7 +62,8 @@ class Evaluator:
         """Return the value of a node. Raises EvaluationError and the errors of ``Budget``."""
         with np.errstate(all="ignore"):
             if isinstance(node, tree.RangeSelector):
-                return self._samples[self._query.selection(node, steps)].joined().without_stale_markers()
+                samples = self._samples[self._query.selection(node, steps)].joined()
+                return samples if node.keeps_stale_markers else samples.without_stale_markers()
             if isinstance(node, tree.Subquery):
                 return self._subquery(node, steps)
             value: Value = self._value(node, steps)

@@ -33,6 +33,8 @@ class RangeSelector(msgspec.Struct, frozen=True):
     shift: Shift
     range_ms: int
     function: str = ""
+    keeps_stale_markers: bool = False
+    """Set by federation, which needs both the timestamp of the last sample and whether the series has ended."""
 
 
 class Subquery(msgspec.Struct, frozen=True):

@@ -46,3 +46,7 @@ def test_batches_with_an_owner_that_cannot_draw_examples(cluster):
     old.rows("CREATE DATABASE d WITH REPLICATION 1")
     database_api(old.url(""), "d").write(DATA)
     assert total(new, "d").series == total(old, "d").series == EXPECTED
+    # The old owner cannot compile a list of this length.
+    listed = "|".join(f"{n}{'x' * 50 * (n >= 30)}" for n in range(20_000))
+    found = database_api(new.url(""), "d").instant(f'sum(sum_over_time(m{{n=~"({listed}).*"}}[4w]))', 3 * WEEK_MS)
+    assert found.kind == "error"

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import compress
 from typing import TYPE_CHECKING
 
 from dsdbd.model.metric_storage import NAME_LABEL
-from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.histograms.references import is_histogram
 from dsdbd.promql.labels import BOUND_LABEL, Matcher, label_value
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST
-from dsdbd.promql.reading.samples import Samples
+from dsdbd.promql.reading.samples import Samples, is_stale
 from dsdbd.promql.syntax import tree
 from dsdbd.system.memory import query_memory
 
@@ -32,15 +32,10 @@ async def latest_samples(
     latest: Latest = {}
 
     async def add(query: Query, matchers: tuple[Matcher, ...]) -> set[str]:
-        # Only an instant vector respects stale markers, and only a range vector has the samples' own timestamps.
-        nodes: tuple[tree.Node, ...] = (
-            tree.Selector(matchers, tree.Shift()),
-            tree.RangeSelector(matchers, tree.Shift(), query.lookback_ms, "last_over_time"),
-        )
-        live, recent = [(await reader.promql.run(query._replace(expression=one), source, cancelled)) for one in nodes]
-        assert isinstance(live.value, Vector)
+        node = tree.RangeSelector(matchers, tree.Shift(), query.lookback_ms, "last_over_time", keeps_stale_markers=True)
+        recent = await reader.promql.run(query._replace(expression=node), source, cancelled)
         assert isinstance(recent.value, Samples)
-        return await cancelled.guard(reader.work(_add_floats, latest, live.value, recent.value))
+        return await cancelled.guard(reader.work(_add_floats, latest, recent.value))
 
     for query in queries:
         assert isinstance(query.expression, tree.Selector)
@@ -52,16 +47,11 @@ async def latest_samples(
     return latest
 
 
-def _add_floats(latest: Latest, live: Vector, recent: Samples) -> set[str]:
+def _add_floats(latest: Latest, recent: Samples) -> set[str]:
     """Add the last sample of each live series, and return the names of the native histograms, which are left out."""
-    query_memory.reserve((len(latest) + len(live.labels)) * SERIES_COST * SAMPLE_BYTES)
-    recent, wanted, histograms = recent.pruned(), set(live.labels), set()
-    last = recent.offsets[1:] - 1
-    values = recent.values[last]
-    rows = zip(recent.labels, recent.time_ms[last].tolist(), values.tolist(), is_histogram(values), strict=True)
-    for labels, time_ms, value, is_native in rows:
-        if labels in wanted and is_native:
-            histograms.add(label_value(labels, NAME_LABEL))
-        elif labels in wanted:
-            latest[labels] = time_ms, value
-    return histograms
+    query_memory.reserve((len(latest) + len(recent.labels)) * SERIES_COST * SAMPLE_BYTES // 2)
+    labels, offsets, time_ms, values = recent.pruned()
+    time_ms, values = time_ms[offsets[1:] - 1], values[offsets[1:] - 1]
+    is_native, samples = is_histogram(values), zip(time_ms.tolist(), values.tolist(), strict=True)
+    latest.update(compress(zip(labels, samples, strict=True), ~is_native & ~is_stale(values)))
+    return {label_value(one, NAME_LABEL) for one in compress(labels, is_native)}
