@@ -17,7 +17,7 @@ from dsdbd.coordinator.reads.pruning.predicates import of_condition
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import field_of, has_changed_types
 from dsdbd.model.memo import LimitedDict, MemoLimit
-from dsdbd.model.patterns import pattern_of
+from dsdbd.model.patterns import Pattern, pattern_of
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.schema import matching_names
@@ -64,7 +64,7 @@ class PrunedLookup:
         self._groups = groups
         names = request.names
         if request.patterns:
-            wanted = [*names, *map(pattern_of, request.patterns)]
+            wanted: list[str | Pattern] = [*names, *map(pattern_of, request.patterns)]
             names = matching_names(chain.from_iterable(policy.schema.buckets), wanted)
         self._registered: dict[str, FieldTypes] = {name: known for name in names if (known := policy.schema.get(name))}
         self._series = _without_fields(use.series, self._registered.values())
