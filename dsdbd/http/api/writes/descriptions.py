@@ -15,6 +15,7 @@ from dsdbd.meta.commands import DescribeMetrics
 from dsdbd.meta.state.descriptions import Descriptions, size_of
 from dsdbd.meta.state.lookups import room_for_descriptions
 from dsdbd.model.metric_description import MetricDescription
+from dsdbd.model.metric_storage import NATIVE_LEVEL
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
 
 log = structlog.get_logger("http")
-_FEATURE_LEVEL = 10
 _RETRY_S = 5.0
 _MAX_WAIT_S = 2.0
 _RECONSIDER_S = 3600.0
@@ -115,7 +115,7 @@ class DescriptionRecorder:
             batch.append(one)
             size_bytes += size
         if name in self._metadata.state.databases:
-            if self._metadata.state.feature_level < _FEATURE_LEVEL:
+            if self._metadata.state.feature_level < NATIVE_LEVEL:
                 return False
             try:
                 await self._metadata.propose(DescribeMetrics(name, tuple(batch)))
