@@ -8,11 +8,12 @@ import numpy as np
 
 from dsdbd.errors import RequestError
 from dsdbd.model.columns import Bools
-from dsdbd.model.metric_storage import NATIVE
+from dsdbd.model.metric_storage import NATIVE, VALUE
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.histograms.bucket_series import batches
+from dsdbd.query.histograms.delta_bounds import with_named_bounds
 from dsdbd.query.histograms.predicates import matching, of_histograms
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, predicate_from_wire
 from dsdbd.query.shard_reader import ShardReader
@@ -22,17 +23,18 @@ from dsdbd.query.tables.groups import group_series
 def check_whole_histograms(plan: SelectPlan, readers: Sequence[ShardReader], cancelled: Callable[[], bool]) -> None:
     """Raise RequestError unless a plan selects either all or none of the buckets of each native histogram."""
     (measurement,) = plan.sources[0].measurements
+    predicate = predicate_from_wire(measurement.predicate)
     request = ScanRequest(
         measurement=measurement.name,
-        predicate=of_histograms(predicate_from_wire(measurement.predicate)),
+        predicate=of_histograms(predicate),
         min_ns=plan.min_ns,
         max_ns=plan.max_ns,
-        fields=[NATIVE, *measurement.filter_fields],
+        fields=sorted({NATIVE, VALUE, *measurement.filter_fields}),
     )
     for chunk in (chunk for reader in readers for chunk in reader.scan(request)):
         is_deleted = _is_selected(measurement, chunk)
         for batch in batches(chunk, cancelled):
-            buckets, rows = batch.buckets(EVERY_SERIES)
+            buckets, rows = with_named_bounds(batch, predicate, is_summed=False).buckets(EVERY_SERIES)
             if len(rows) and len(split := rows[_is_selected(measurement, buckets) != is_deleted[rows]]):
                 raise RequestError(
                     "nothing was deleted: the condition selects only some buckets of the native histogram in "

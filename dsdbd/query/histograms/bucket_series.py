@@ -127,15 +127,22 @@ def batches(chunk: ScanChunk, cancelled: Callable[[], bool]) -> Iterator[Batch]:
         yield Batch(chunk, rows, series, series_of.astype(np.int32), decoded)
 
 
-def scan_buckets(reader: ShardReader, request: ScanRequest, cancelled: Callable[[], bool]) -> Iterator[ScanChunk]:
+def scan_buckets(
+    reader: ShardReader,
+    request: ScanRequest,
+    cancelled: Callable[[], bool],
+    complete: Callable[[Batch], Batch] = lambda batch: batch,
+) -> Iterator[ScanChunk]:
     """Yield the requested points of the finite bounds. Each chunk has its own series set."""
     if not allows_finite_bounds(request.predicate):
         return
     # The newest point of a bound can be in any row, because histograms lose buckets.
-    stored = replace(request, predicate=of_histograms(request.predicate), fields=[NATIVE], edge=None, every_row=False)
+    stored = replace(
+        request, predicate=of_histograms(request.predicate), fields=[NATIVE, VALUE], edge=None, every_row=False
+    )
     for chunk in reader.scan(stored):
         for batch in batches(chunk, cancelled):
-            if len(points := batch.buckets(request.predicate)[0]):
+            if len(points := complete(batch).buckets(request.predicate)[0]):
                 yield points
 
 

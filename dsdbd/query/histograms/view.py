@@ -7,6 +7,7 @@ A plan that names ``NATIVE`` reads the rows as they are stored, which copies, ex
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -16,8 +17,9 @@ from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.series import parse_key
 from dsdbd.query.histograms.bound_fields import scan_completed
-from dsdbd.query.histograms.bucket_series import list_buckets, scan_buckets, with_series_counts
+from dsdbd.query.histograms.bucket_series import Batch, list_buckets, scan_buckets, with_series_counts
 from dsdbd.query.histograms.classic_points import ClassicPoints
+from dsdbd.query.histograms.delta_bounds import with_named_bounds
 from dsdbd.query.histograms.predicates import tests_bound
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
@@ -40,7 +42,7 @@ def with_histograms(
     if NATIVE in named_fields(plan):
         return readers
     classic = ClassicPoints(readers, plan.classic_points)
-    summed = {call.ref.name for call in plan.calls if call.function == "sum"} - _filtered_fields(plan)
+    summed = {call.ref.name for call in plan.calls if call.function == "sum"} - (_filtered_fields(plan) - {VALUE})
     return [
         _View(reader, found, plan, summed, classic, cancelled) if (found := reader.histograms(names)) else reader
         for reader in readers
@@ -91,13 +93,18 @@ class _View(msgspec.Struct, frozen=True):
         else:
             yield from self.reader.scan(request)
         if has_buckets and (VALUE in request.fields or not request.only_with_values):
-            for chunk in scan_buckets(self.reader, request, self.cancelled):
+            for chunk in scan_buckets(self.reader, request, self.cancelled, partial(self._complete, request)):
                 yield from self.classic.subtract_from(chunk)
 
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], Mapping[str, ShardReader]]:
         others = [name for name in request.measurements if name not in self.histograms]
         chunks, left = self.reader.scan_many(replace(request, measurements=others)) if others else ([], {})
         return chunks, {**left, **dict.fromkeys(self.histograms.intersection(request.measurements), self)}
+
+    def _complete(self, request: ScanRequest, batch: Batch) -> Batch:
+        if BOUND_TAG in self.plan.dimensions and not self.plan.calls:
+            return batch  # The pages of such a query name bounds that the user did not name.
+        return with_named_bounds(batch, request.predicate, is_summed=VALUE in self.summed)
 
     def _has_buckets(self, measurement: str) -> bool:
         if measurement not in self.histograms:

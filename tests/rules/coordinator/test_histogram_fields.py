@@ -5,13 +5,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.live.daemons import wait_until
 from tests.rules.coordinator.test_native_histograms import MINUTE_NS, create, sql
 from tests.rules.promql.test_metrics import buckets, write_otlp
 
 
 @pytest.fixture(scope="module")
 def node(shared_cluster):
-    return shared_cluster.grow(2)[0]
+    first, _ = shared_cluster.grow(2)
+    wait_until(lambda: first.call(lambda services: services.node.metadata.state.feature_level) >= 10, "level 10")
+    return first
 
 
 def exponential(minute, observed, scale):
@@ -22,8 +25,8 @@ def exponential(minute, observed, scale):
     return point
 
 
-def write(node, points, kind="exponentialHistogram", temporality=1):
-    database, data = create(node, []), {"aggregationTemporality": temporality, "dataPoints": points}
+def write(node, points, kind="exponentialHistogram", temporality=1, options=""):
+    database, data = create(node, [], options), {"aggregationTemporality": temporality, "dataPoints": points}
     write_otlp(node, SimpleNamespace(database=database), {"name": "h", kind: data})
     return database
 
@@ -68,3 +71,15 @@ def test_explicit_bounds_that_change(node, temporality, expected):
         for time, bound, below in ((1, 5, 1), (2, 2, 3), (3, 2, 1))
     ]
     assert values(node, write(node, points, "histogram", temporality), 'SELECT "5", count FROM h') == expected
+
+
+def test_translated_delta_histograms(node):
+    points = [exponential(minute, some, 0) for minute, some in enumerate(([0.1], [3, 5], [], [90]), 1)]
+    database, total = write(node, points, options="OTLP TRANSLATION PROMETHEUS"), "SELECT sum(value) FROM h_bucket"
+    assert values(node, database, "SELECT value FROM h_bucket WHERE le = '4'") == [1, 1, 0, 0]
+    for bound, expected in (("4", 2), ("16", 3), ("+Inf", 4)):
+        assert values(node, database, f"{total} WHERE le = '{bound}' GROUP BY le") == [expected]
+        assert sql(node, database, f"{total} WHERE le = '{bound}'") == [str(expected)]
+    assert "its own bounds" in str(node.query(f"{total} GROUP BY le", db=database))
+    assert "3 lies inside a bucket" in str(node.query(f"{total} WHERE le = '3'", db=database))
+    assert "nothing was deleted" in str(node.query("DELETE WHERE le = '16'", db=database))
