@@ -14,7 +14,7 @@ from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, enc
 from dsdbd.coordinator.reads.queried_shards import SchemaAndSelect, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
 from dsdbd.meta.state import lookups
-from dsdbd.model.metric_storage import BOUND_TAG, NATIVE, VALUE
+from dsdbd.model.metric_storage import BOUND_TAG, NATIVE, NATIVE_LEVEL, VALUE
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagPredicate, required_values
 from dsdbd.query.histograms.predicates import allows_finite_bounds
 from dsdbd.query.histograms.view import named_fields
@@ -31,7 +31,11 @@ _Item = TypeVar("_Item")
 def native_measurements(state: MetaState, request: ReadRequest, plan: SelectPlan) -> list[MeasurementPlan]:
     """Return the measurements for which a read may derive buckets from native histograms."""
     policy = lookups.find_policy(state, request.database, request.policy)
-    if policy is None or state.feature_level < 10 or request.kind not in ("query", "select", "rows", "aggregates"):
+    if (
+        policy is None
+        or state.feature_level < NATIVE_LEVEL
+        or request.kind not in ("query", "select", "rows", "aggregates")
+    ):
         return []
     found = [
         one

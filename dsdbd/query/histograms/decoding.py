@@ -52,7 +52,7 @@ class BadRow(Exception):
 def decode(texts: Sequence[str]) -> Iterator[Buckets]:
     """Yield the buckets of each string once, in any order. Raises BadRow."""
     is_left = np.ones(len(texts), np.bool_)
-    for key, packed in by_layout(texts).items() if by_layout is not None else ():
+    for key, packed in by_layout(texts).items() if by_layout is not None else ():  # type: ignore[redundant-expr]
         layout = _Layout(*key)
         numbers = np.frombuffer(packed).reshape(-1, 3 + layout.negative + layout.positive)
         if len(numbers) >= _MIN_ROWS_PER_LAYOUT and (found := _together(layout, numbers)) is not None:

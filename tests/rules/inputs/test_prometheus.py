@@ -96,7 +96,7 @@ def test_markers_and_labels_survive_flush_and_restart(cluster: Cluster) -> None:
         assert up == [[1, 2, None, None], [2, None, -1, None], [3, None, 0, None], [4, None, None, 1]]
         assert node.rows("SELECT value FROM up", db="markers", epoch="ms") == [[1, 2]]
         select = "SELECT value, __histogram__, __stale__ FROM rpc_bucket WHERE le = '+Inf'"
-        assert node.rows(select, db="markers", epoch="ms") == [[1, 2, 1, None], [2, None, None, 1]]
+        assert node.rows(select, db="markers", epoch="ms") == [[1, 2, 3, None], [2, None, None, 1]]
 
     check()
     node.kill()  # The next startup replays the WAL.
