@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import re
 import time
 from collections import Counter
 from functools import partial
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state import Database, MetaState, RetentionPolicy, Shard
-    from dsdbd.model.columns import Bools, Points
+    from dsdbd.model.columns import Bools, Int64s, Points
     from dsdbd.storage import Store
 
 log = structlog.get_logger("write")
@@ -63,6 +64,7 @@ PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
 """The reasons for rejecting a new series, as used in metric labels."""
 _SHOWN_KEY_BYTES = 200
+_HISTOGRAM_PART = re.compile(rb"_(?:count|sum|bucket)(?=,|\Z)|,le=\+Inf")
 _SCHEMA_FRACTION = 0.5
 """The memory limit for measurement and field names in the metadata, as a fraction of the series index budget."""
 _KNOWN_FRACTION = 0.1
@@ -372,14 +374,17 @@ class SeriesAdmission:
         if not limit:
             return SeriesVerdict(known.tobytes())
         keys = [one for some in request.series.values() for one in some]
+        order = _admission_order(request.series)
+        keys, back = [keys[place] for place in order.tolist()], np.argsort(order)
         scope, established = scopes_of(place, self._node.clock.now_ns())
-        skipped, beyond_host = _union([request.rejected], len(keys)), np.zeros(len(keys), np.bool_)
+        skipped, beyond_host = _union([request.rejected], len(keys))[order], np.zeros(len(keys), np.bool_)
         group, owner = group_scope(database, place.group), f"data node {self._node.data_id}"
         if elsewhere is not None:
             _, beyond_host = store.index.limit.admit(group, keys, limit, skipped, [scope, *established], elsewhere)
         known, rejected = store.index.limit.admit(scope, keys, limit, skipped | beyond_host, established)
         if beyond_host.any():
             rejected, scope, owner = rejected | beyond_host, group, f"the host of {owner}"
+        known, rejected = known[back], rejected[back]
         if not rejected.any():
             return SeriesVerdict(known.tobytes())
         where = "its current shard groups" if scope.group_id is None else f"shard group {scope.group_id}"
@@ -404,6 +409,22 @@ class SeriesAdmission:
             f"{store.index.memory.limit_bytes >> 20} MiB and is releasing memory; retry later, and if this persists, "
             "give the node more memory ([data] max-memory)"
         )
+
+
+def _admission_order(series: dict[str, list[bytes]]) -> Int64s:
+    """Return the order in which the keys of all measurements get room under the series limit.
+
+    The three series of a native histogram are adjacent, because room for only some of them would remain unused.
+    """
+    families = [name.removesuffix("_bucket") for name in series if name.endswith("_bucket")]
+    parts = {family + suffix for family in families for suffix in ("_count", "_sum", "_bucket")}
+    ranks, start = np.arange(sum(map(len, series.values()))), 0
+    firsts: dict[bytes, int] = {}
+    for name, keys in series.items():
+        for place, key in enumerate(keys if name in parts else (), start):
+            ranks[place] = firsts.setdefault(_HISTOGRAM_PART.sub(b"", key), place)
+        start += len(keys)
+    return np.argsort(ranks, kind="stable")
 
 
 def _union(masks: Sequence[bytes], count: int) -> Bools:

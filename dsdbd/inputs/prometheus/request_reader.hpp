@@ -160,6 +160,7 @@ public:
         if (body.size() > MOST_BODY_BYTES) return false;
         limits_ = limits;
         table_ = table;
+        body_end_ = body.data() + body.size();
         const size_t expected = std::min(body.size() / (version == 1 ? 100 : 30), size_t(4096));
         series.reserve(expected);
         samples.reserve(expected);
@@ -170,6 +171,7 @@ private:
     // The offsets of strings and the indexes of values must fit into 32 bits.
     static constexpr size_t MOST_BODY_BYTES = 512 << 20;
     static constexpr size_t CHUNK_BYTES = 64 << 10, MOST_SERIES_BYTES = 16 << 10, FRAMING_BYTES = 32;
+    static constexpr size_t SHORT_BYTES = 48;
 
     struct Symbol {
         string_view text;
@@ -179,6 +181,7 @@ private:
     };
     Limits limits_;
     const LabelTable* table_;
+    const char* body_end_;
     int32_t previous_ = -1;
     size_t misses_ = 0, kept_samples_ = 0, kept_histograms_ = 0, expanded_bytes_ = 0;
     std::vector<Symbol> symbols_;
@@ -288,7 +291,7 @@ private:
 
     // Encodes the labels of a version 2.0 series as in version 1.0, so that both versions share the label cache.
     bool expand(string_view references, string_view& labels, Symbol*& metric) {
-        char *const begin = room(MOST_SERIES_BYTES + FRAMING_BYTES), *end = begin;
+        char *const begin = room(MOST_SERIES_BYTES + FRAMING_BYTES + SHORT_BYTES), *end = begin;
         const size_t count = symbols_.size();
         Symbol* const symbols = symbols_.data();
         Message numbers(references);
@@ -301,12 +304,29 @@ private:
             if (size_t(end - begin) + size > MOST_SERIES_BYTES) return false;
             if (!metric && name == "__name__") metric = &symbols[second];
             *end++ = 1 << 3 | BYTES;
-            end = put_varint(end, 2 + varint_size(name.size()) + varint_size(value.size()) + size);
-            end = put_bytes(put_bytes(end, 1, name), 2, value);
+            if (is_short(name) && is_short(value)) {
+                *end++ = char(4 + size);
+                end = put_short(put_short(end, 1, name), 2, value);
+            } else {
+                end = put_varint(end, 2 + varint_size(name.size()) + varint_size(value.size()) + size);
+                end = put_bytes(put_bytes(end, 1, name), 2, value);
+            }
         }
         labels = string_view(begin, end - begin);
         expanded_bytes_ += labels.size();
         return true;
+    }
+
+    bool is_short(string_view symbol) const {
+        return symbol.size() <= SHORT_BYTES && size_t(body_end_ - symbol.data()) >= SHORT_BYTES;
+    }
+
+    // Like ``put_bytes``, but copies a fixed size, which needs neither a call nor a branch.
+    static char* put_short(char* out, int number, string_view symbol) {
+        out[0] = char(number << 3 | BYTES);
+        out[1] = char(symbol.size());
+        std::memcpy(out + 2, symbol.data(), SHORT_BYTES);
+        return out + 2 + symbol.size();
     }
 
     void describe(Symbol& name, string_view metadata, bool is_of_floats) {
