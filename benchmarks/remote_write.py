@@ -22,9 +22,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks._program import print_progress, stop_servers_on_signal
+from benchmarks._scrapes import float_scrapes, histogram_labels, histogram_scrapes, http_request, request_bodies
 from benchmarks.prometheus import all_labels, send
 from benchmarks.promql import Prometheus
-from benchmarks.scrapes import float_scrapes, histogram_labels, histogram_scrapes, http_request, request_bodies
 from benchmarks.tsbs.systems import HOST, Dsdb
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ times as long as storing the samples.
 MAX_HISTOGRAM_BUCKETS = 1_000
 """Maximum buckets on each side of a histogram whose buckets are stored as separate series or fields."""
 MAX_NATIVE_BUCKETS = 65_536
-"""Maximum buckets on each side of a native histogram. At the highest resolution, they span 77 powers of ten."""
+"""Maximum buckets on each side of a native histogram. The stored histogram must also fit into a string field."""
 MAX_NEW_KEY_BYTES = 64 << 20
 """Total size of the series keys built for one Prometheus or OpenTelemetry request.
 

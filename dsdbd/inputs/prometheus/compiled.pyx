@@ -17,7 +17,7 @@ import pyarrow as pa
 from dsdbd.inputs.prometheus.descriptions import description_of
 from dsdbd.inputs.prometheus.known_series import ENTRY_BYTES, BadSeries, histogram_targets, target_of, too_many_labels
 from dsdbd.inputs.prometheus.samples import FLOAT_START, HISTOGRAM_START, NEXT_FIELD, NEXT_POINT, Values, marker_of
-from dsdbd.limits import MAX_KEY_BYTES, MAX_NATIVE_BUCKETS, MAX_NEW_KEY_BYTES
+from dsdbd.limits import MAX_KEY_BYTES, MAX_NATIVE_BUCKETS, MAX_NEW_KEY_BYTES, MAX_STRING_BYTES
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import HISTOGRAM, NATIVE, SPARSE_BOUNDS, STALE, VALUE
@@ -57,7 +57,7 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
         string texts
     cdef struct Limits:
         int64_t time_ms
-        size_t buckets, expanded_bytes
+        size_t buckets, expanded_bytes, string_bytes
     cdef cppclass Request:
         vector[Series] series
         vector[Sample] samples
@@ -254,7 +254,8 @@ cdef class RequestReader:
 
         Returns None if the Python parser must handle the whole body. Raises BodyTooLarge.
         """
-        cdef Limits limits = Limits(_MOST_MS, MAX_NATIVE_BUCKETS if packs_histograms else 0, MAX_NEW_KEY_BYTES)
+        cdef size_t buckets = MAX_NATIVE_BUCKETS if packs_histograms else 0
+        cdef Limits limits = Limits(_MOST_MS, buckets, MAX_NEW_KEY_BYTES, MAX_STRING_BYTES)
         cdef list others = []
         cdef string_view text = string_view(PyBytes_AS_STRING(body), PyBytes_GET_SIZE(body))
         cdef Request* request = new Request()

@@ -141,6 +141,8 @@ struct Limits {
     size_t buckets;
     // The size of the symbols that all series of a request refer to.
     size_t expanded_bytes;
+    // The size of a stored histogram.
+    size_t string_bytes;
 };
 
 class Request {
@@ -349,7 +351,8 @@ private:
 
     [[gnu::noinline]] bool read_histogram(string_view text) {
         Histogram& found = histograms.emplace_back();
-        return limits_.buckets && packed.read(text, limits_.buckets, found) && is_valid_time(found.time_ms);
+        return limits_.buckets && packed.read(text, limits_.buckets, found) && is_valid_time(found.time_ms) &&
+               found.text_end - found.text_begin <= limits_.string_bytes;
     }
 
     // Returns the size of the labels at the start of a series that are shorter than 128 bytes, as nearly all are.

@@ -11,7 +11,7 @@ import math
 from itertools import accumulate, pairwise
 from typing import Any
 
-from dsdbd.limits import MAX_NATIVE_BUCKETS
+from dsdbd.limits import MAX_NATIVE_BUCKETS, MAX_STRING_BYTES
 from dsdbd.model.histograms import messages
 
 CUSTOM_BOUNDS = -53
@@ -32,7 +32,10 @@ class BadHistogram(Exception):
 
 def pack(histogram: Any) -> str:
     """Return the stored form of a histogram that is not a stale marker. Raises BadHistogram."""
-    return binascii.b2a_base64(validated(histogram).SerializeToString(), newline=False).decode()
+    text = binascii.b2a_base64(validated(histogram).SerializeToString(), newline=False).decode()
+    if len(text) > MAX_STRING_BYTES:  # An export with a longer string could not be imported.
+        raise BadHistogram(f"it needs {len(text)} bytes, but the limit is {MAX_STRING_BYTES}; lower its resolution")
+    return text
 
 
 def unpack(text: str) -> Any:

@@ -11,7 +11,7 @@ using namespace remote_write;
 static size_t read_body(const std::string& text, int version, LabelTable& table) {
     const std::vector<char> body(text.begin(), text.end());  // no spare capacity that would hide an overrun
     Request request;
-    if (!request.read({body.data(), body.size()}, version, {1000, 64, 30000}, &table)) return 0;
+    if (!request.read({body.data(), body.size()}, version, {1000, 64, 30000, 300}, &table)) return 0;
     table.find_all(request.series.data(), request.series.size());
     size_t samples = 0, histograms = 0;
     for (const Series& series : request.series) {

@@ -18,6 +18,7 @@ from dsdbd.model.samples import Samples, Target
 from tests.inputs.prometheus.requests import STALE_NAN, TIME_MS, captured, read, request_1, request_2, rows, series
 
 UP = {"__name__": "up", "job": "node"}
+HUGE = {"positive_spans": [{"length": 50_000}], "positive_deltas": [0] * 50_000}
 KEY = "up,__name__=up,job=node"
 NONFINITE = f"{KEY} __nonfinite__value"
 QUIET_STALE_NAN = struct.unpack(">d", bytes.fromhex("7ff8000000000002"))[0]
@@ -86,6 +87,7 @@ def test_samples(version: int, labels: dict, samples: list, stored: list) -> Non
         (series(UP, (2**62, 1.0)), "time outside range"),
         (series(UP, histograms=[{"timestamp": 2**62}]), "time outside range"),
         (series(UP, histograms=[{"schema": 99, "count_int": 1}]), "its schema is 99"),
+        pytest.param(series(UP, histograms=[HUGE]), "the limit is 65536", id="huge"),
     ],
 )
 def test_one_bad_series_does_not_lose_the_others(version: int, bad: bytes, reason: str) -> None:

@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.inputs.prometheus.requests import request_2
 from tests.live.backup.programs import run
 from tests.live.daemons import free_port, wait_until
 from tests.live.released import released_environ
+from tests.rules.inputs.test_remote_write_outcomes import histogram, post
 from tests.rules.inputs.test_samples import HOUR_S, NAMES, QUICK, send, settings, stored, wait_stored
 from tests.rules.services.sinks import HttpSink
 
@@ -78,3 +80,25 @@ def test_subscriptions_select_into_and_backups_include_samples(cluster: Cluster,
     assert run("backup", "-host", node.address, "-database", "d", tmp_path / "backup").code == 0
     assert run("restore", "-host", node.address, "-database", "d", "-newdb", "back", tmp_path / "backup").code == 0
     assert stored(node, "back") == stored(node)
+
+
+def test_histograms_are_packed_only_after_the_upgrade(cluster: Cluster) -> None:
+    new, old = cluster.grow(2, environ=released_environ("0.3.0"))
+    new.query("CREATE DATABASE d WITH REPLICATION 2")
+
+    def upgrade(node: Daemon) -> None:
+        node.stop()
+        node.environ = {}
+        node.start()
+        cluster.wait_servers(2)
+
+    def write(time_ms: int) -> bool:
+        return post(new, request_2(histogram("rpc", time_ms)))[0] == (204, 0, 1)
+
+    upgrade(new)
+    wait_until(lambda: write(1), "both owners store the histogram", 60)
+    select = "SELECT value FROM rpc_bucket WHERE le = '1'"
+    assert old.rows(select, db="d", epoch="ms") == [[1, 2]]
+    upgrade(old)
+    wait_until(lambda: write(2) and new.rows("SELECT __native__ FROM rpc_bucket", db="d"), "histograms are packed", 60)
+    assert old.rows(select, db="d", epoch="ms") == [[1, 2], [2, 2]]
