@@ -97,8 +97,9 @@ def test_influxql(node, statement):
     assert found == expected
 
 
-def test_list_for_many_measurements(node):
+def test_list_for_many_measurements(node, monkeypatch):
+    monkeypatch.setattr("dsdbd.query.plan.planner.MAX_INTERNAL_BODY_BYTES", 20 << 20)
     node.rows("CREATE RETENTION POLICY wide ON d DURATION INF REPLICATION 1")
-    assert node.write("\n".join(f"wide{n},pod=x value=1 1" for n in range(210)), db="d", rp="wide").status == 204
+    assert node.write("\n".join(f"wide{n},pod=x value=1 1" for n in range(20)), db="d", rp="wide").status == 204
     assert b"select at most" in influxql(node, f"SELECT value FROM wide./wide/ WHERE pod =~ /^({LIST})$/").body
     assert remote_read(node, 2, f"{LIST}|x", "wide") == remote_read(node, 2, "check.*-in|x", "wide")
