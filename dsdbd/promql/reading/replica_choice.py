@@ -103,7 +103,7 @@ def _in_gaps(first: Int64s, other: Int64s, use: Use) -> tuple[Int64s, Int64s]:
     # The boundary is off center, so that jitter does not matter for replicas that are half an interval apart.
     ahead, behind = interval * 29 // 64, interval - interval * 29 // 64
     if use is Use.RATE:
-        ahead = behind = interval // 16
+        ahead = behind = interval // 32
     is_covered = has_before & (since < behind) | has_after & (until <= ahead)
     is_covered |= has_before & has_after & (since + until <= interval * 3 // 2)
     # At the start and the end of a series, one replica is always a little earlier, although nothing is missing.

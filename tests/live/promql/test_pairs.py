@@ -53,12 +53,12 @@ def wait_for_scrapes(api, *matchers, count=SCRAPES_PER_PHASE):
 
 
 def is_punctual(stored, end_ms):
-    """Return False if the host was so busy that a server has skipped or delayed a scrape near a window."""
-    start_ms, end_ms = end_ms - WINDOW_MS - 2 * INTERVAL_MS, end_ms + 2 * INTERVAL_MS
+    """Return False if the host was so busy that a server has skipped or delayed a scrape at either end of a window."""
     return all(
         after - before < INTERVAL_MS * 1.02 and value - after < WINDOW_MS / 200
         for (before, _), (after, value) in pairwise(stored)
-        if after > start_ms and before < end_ms
+        for edge_ms in (end_ms - WINDOW_MS, end_ms)
+        if before - 2 * INTERVAL_MS < edge_ms < after + 2 * INTERVAL_MS
     )
 
 
@@ -109,19 +109,22 @@ def compare(api, reference, start_ms, end_ms):
     steps = start_ms + WINDOW_MS, end_ms, 100
     rates, wanted = (dict(one.range(RATE, *steps).series[0][1]) for one in (api, reference))
     deviations = {ms: abs(rates.get(ms, 0) / rate - 1) for ms, rate in wanted.items()}
-    stored, uninterrupted = samples(api, dedup="false"), samples(reference)
+    uninterrupted = samples(reference)
     # Each failed scrape of the first replica is another switch, so only its planned outage is tolerated.
-    missed = [before for (before, _), (after, _) in pairwise(first) if 1.02 < (after - before) / INTERVAL_MS < 10]
+    missed = [before for (before, _), (after, _) in pairwise(first) if 1.3 < (after - before) / INTERVAL_MS < 10]
+    outage = max(pairwise(ms for ms, _ in first), key=lambda gap: gap[1] - gap[0])
+    stored = sorted(samples(api, 'replica="a"') + [one for one in second if outage[0] < one[0] < outage[1]])
     compared = [
         deviation
         for ms, deviation in deviations.items()
         if is_punctual(stored, ms)
         and is_punctual(uninterrupted, ms)
-        and all(abs(ms - one) > 2 * WINDOW_MS for one in missed)
+        and all(not 0 < ms - one < 1.5 * WINDOW_MS for one in missed)
     ]
     print(
         f"pairs: {len(merged)} samples instead of {len(expected)}; the largest deviation of {len(deviations)} rates is "
-        f"{max(deviations.values()):.3%}; {len(compared)} windows had punctual scrapes"
+        f"{max(deviations.values()):.3%}; of the {len(compared)} with punctual scrapes, "
+        f"it is {max(compared, default=0):.3%}"
     )
     assert max(compared, default=0) < 0.02
     # This comparison does not need punctual scrapes.
