@@ -258,7 +258,7 @@ def test_resume_after_an_error_within_a_response(target, tmp_path, is_dropped):
         remote_write(f"{url}/api/v1/write", *encoded(data))
         servers.flush(url, 600)
         assert "cannot read a block" in target.run(front, "-since", "2500w", status=1)
-        assert len(requests) < 150, "the empty decades need few requests"
+        assert sum("/export" in path for path in requests) < 100, "the empty decades need few requests"
         failing.clear()
         if is_dropped:
             target.node.query(f"DROP DATABASE {target.name}")

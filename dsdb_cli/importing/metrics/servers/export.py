@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import struct
-from contextlib import closing
+import time
+from contextlib import suppress
 
+from dsdb_cli.errors import RequestRejected
 from dsdb_cli.importing.metrics.selectors import Matcher, Selector, selector_text
 from dsdb_cli.importing.metrics.series import Series
 from dsdb_cli.importing.metrics.servers.api import Api, Results, Window, labels_of
@@ -13,6 +15,9 @@ from dsdb_cli.importing.metrics.servers.connection import ERROR_BYTES, MAX_DOCUM
 from dsdbd.model.metric_storage import STALE_NAN_BITS
 
 _START, _VALUES, _TIMES, _END = b'{"metric":', b',"values":[', b'],"timestamps":[', b"]}\n"
+_LIKELY_FROM_MS = 1_420_070_400_000  # 2015
+_MAX_INDEXED_MS = 39 * 86_400_000
+"""For a longer time range, the server lists the labels of all times."""
 _STALE: float = struct.unpack("<d", STALE_NAN_BITS.to_bytes(8, "little"))[0]
 
 
@@ -23,19 +28,22 @@ class Export(Api):
     everything = Matcher("__name__", "!=", "__none__")  # unlike a pattern, this includes series without a name
     earliest_ms = 0
 
+    def may_have_samples(self, selector: Selector, window: Window) -> bool:
+        """Return False if a window is certainly empty.
+
+        The server completes an export even if its client has gone, so the index is asked wherever samples are likely.
+        """
+        if window.end_ms > _LIKELY_FROM_MS and window.start_ms < time.time() * 1000 + _MAX_INDEXED_MS:
+            with suppress(RequestRejected):  # a proxy may allow only the export
+                return window.end_ms - window.start_ms > _MAX_INDEXED_MS or bool(
+                    self.listed("labels", selector, window)
+                )
+        return super().may_have_samples(selector, window)
+
     def read(self, selector: Selector, window: Window) -> Results:
         """Yield at least the samples in a window."""
-        return self._export(selector, window, {})
-
-    def may_have_samples(self, selector: Selector, window: Window) -> bool:
-        """Return False if a window is certainly empty."""
-        # This mode responds at once. It is not used for copying, because it skips the server's deduplication.
-        with closing(self._export(selector, window, {"reduce_mem_usage": "1"})) as results:
-            return next(results, None) is not None
-
-    def _export(self, selector: Selector, window: Window, options: dict[str, str]) -> Results:
         parameters = {"match[]": selector_text(self.complete(selector)), "max_rows_per_line": "10000"}
-        with self.connection.stream("export", parameters | self.range_of(window) | options) as (kind, body):
+        with self.connection.stream("export", parameters | self.range_of(window)) as (kind, body):
             if "json" not in kind:
                 raise ValueError(f"its content type is {kind}")
             while line := body.readline(MAX_DOCUMENT_BYTES + 1):
