@@ -42,10 +42,10 @@ if TYPE_CHECKING:
 
     Values = npt.NDArray[np.float64]
 
-_START_S = 1_767_657_600
+START_S = 1_767_657_600
 """A midnight in the past, because VictoriaMetrics rejects samples from the future."""
 _INTERVAL_S = 15
-_WARM_UP_S = 600
+WARM_UP_S = 600
 """The time between the first scrape and the start of the longest query, so that every window is full."""
 _SCRAPES_PER_REQUEST = 20
 _MODES = ("idle", "iowait", "irq", "nice", "softirq", "steal", "system", "user")
@@ -53,6 +53,7 @@ _BOUNDS = ("0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1", "2.5", "
 _GAUGES = ("load1", "load5", "procs_running")
 _SAMPLE = np.dtype([("head", "u1", 3), ("value", "<f8"), ("time_tag", "u1"), ("time", "u1", 6)])
 """The protobuf encoding of a sample whose timestamp takes six bytes."""
+HEADING = f"{'query':24} {'series':>6} {'server':18} {'wall ms':>9} {'CPU ms':>9} {'DSDB ÷ wall':>11} DSDB ÷ CPU"
 _TURNS = 5
 _TOLERANCES = {"prometheus": 1e-9, "victoria-metrics": 0.05}
 """The allowed relative differences from DSDB. VictoriaMetrics' rate also uses the sample before the window."""
@@ -66,6 +67,7 @@ class Case:
     expression: str
     hours: float | None
     step_s: int = 0
+    tolerance: float = 0
 
 
 _SUM = "sum by (instance, mode) (rate(node_cpu_seconds_total[5m]))"
@@ -167,7 +169,7 @@ def write_bodies(hosts: int, scrapes: int) -> Iterator[bytes]:
     """Yield remote write bodies in time order. Each host is scraped at a different offset within the interval."""
     encoded = []
     for host in range(hosts):
-        times_ms = (_START_S + np.arange(scrapes) * _INTERVAL_S) * 1000 + 1 + host * 577 % 14_000
+        times_ms = (START_S + np.arange(scrapes) * _INTERVAL_S) * 1000 + 1 + host * 577 % 14_000
         for labels, values in host_series(host, scrapes):
             encoded.append((series(dict(sorted(labels.items()))), encode_samples(times_ms, values)))
     for first in range(0, scrapes, _SCRAPES_PER_REQUEST):
@@ -188,7 +190,7 @@ def load(system: System, bodies: Sequence[bytes]) -> None:
 
 def request_path(system: System, case: Case, hours: float) -> str:
     """Return the path of a case's GET request, for a data set that covers ``hours``."""
-    end_s = _START_S + _WARM_UP_S + round(hours * 3600)
+    end_s = START_S + WARM_UP_S + round(hours * 3600)
     prefix = f"/prometheus/{system.database}" if isinstance(system, Dsdb) else ""
     parameters: dict[str, object] = {"query": case.expression}
     if isinstance(system, VictoriaMetrics):
@@ -246,7 +248,7 @@ def run_case(case: Case, systems: Sequence[System], hours: float, seconds: float
     """Measure a query and print a row for each server. Return True if all results agree with the first server's."""
     paths = {system: request_path(system, case, hours) for system in systems}
     ours = fetch(systems[0], paths[systems[0]])
-    differences = {one: difference(ours, fetch(one, paths[one]), _TOLERANCES[one.name]) for one in systems[1:]}
+    differences = {one: difference(ours, fetch(one, paths[one]), case.tolerance or _TOLERANCES[one.name]) for one in systems[1:]}
     times = measure(paths, seconds)
     our_wall_ms, our_cpu_ms = times[systems[0]]
     for system, (wall_ms, cpu_ms) in times.items():
@@ -263,7 +265,7 @@ def main() -> int:
     chosen = options()
     stop_servers_on_signal()
     machine()
-    bodies = list(write_bodies(chosen.hosts, (_WARM_UP_S + round(chosen.hours * 3600)) // _INTERVAL_S))
+    bodies = list(write_bodies(chosen.hosts, (WARM_UP_S + round(chosen.hours * 3600)) // _INTERVAL_S))
     with tempfile.TemporaryDirectory(dir=chosen.work) as root, contextlib.ExitStack() as stack:
         systems = []
         for kind in (Dsdb,) if chosen.dsdb_only else (Dsdb, Prometheus, VictoriaMetrics):
@@ -272,7 +274,7 @@ def main() -> int:
                 continue
             systems.append(stack.enter_context(kind(Path(root) / kind.name, host=chosen.host)))
             load(systems[-1], bodies)
-        print(f"{'query':24} {'series':>6} {'server':18} {'wall ms':>9} {'CPU ms':>9} {'DSDB ÷ wall':>11} DSDB ÷ CPU")
+        print(HEADING)
         agree = [run_case(case, systems, chosen.hours, chosen.seconds) for case in CASES if chosen.only in case.name]
     return 0 if all(agree) else 1
 

@@ -101,3 +101,21 @@ def of_classic(counts, total):
         return None
     custom = tuple(bound for bound in bounds if bound < math.inf)
     return Histogram(counts[bounds[-1]], total, CUSTOM, {at: n for at, n in enumerate(sizes) if n}, custom=custom)
+
+
+def random_series(choose, length):
+    """Yield the samples of a counter histogram, which sometimes restarts with another layout."""
+    total = None
+    for _ in range(length):
+        if total is None or choose.random() < 0.15:
+            kind, center = choose.choice((int, float)), choose.randint(-12, 12)
+            total = Histogram(kind(0), schema=choose.randint(-2, 4), threshold=choose.choice((0, 1e-30, 1e-30, 0.3)))
+            if choose.random() < 0.15:
+                total = Histogram(kind(0), schema=CUSTOM, custom=tuple(sorted(choose.sample(range(-2, 6), 4))))
+        is_custom, sides = total.schema == CUSTOM, []
+        for size in (choose.randint(0, 4), 0 if is_custom else choose.choice((0, 0, 2))):
+            indexes = choose.sample(range(5) if is_custom else range(center - 6, center + 6), size)
+            sides.append({index: choose.randint(0, 300) for index in indexes})
+        zeros = 0 if is_custom else choose.choice((0, 0, 3))
+        count = zeros + sum(sum(side.values()) for side in sides)
+        yield (total := total.plus(Histogram(count, count * 1.5, total.schema, *sides, zeros)))

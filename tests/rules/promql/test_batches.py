@@ -1,6 +1,9 @@
 """A query that is evaluated in batches of series has the same result as if it were evaluated at once."""
 
+import math
 import random
+
+from dataclasses import replace
 
 import pytest
 
@@ -9,7 +12,8 @@ from dsdbd.promql.reading import examples
 from dsdbd.system.memory import query_memory
 from tests.helpers.examples import by_profile
 from tests.reference.promql import dataset
-from tests.reference.promql.api import labels_of
+from tests.reference.promql.api import labels_of, series_difference
+from tests.reference.promql.histograms import random_series
 from tests.reference.promql.differential import Comparison, result_difference
 from tests.reference.promql.servers import database_api
 from tests.rules.downsampling import history
@@ -85,6 +89,29 @@ def test_sparse_histograms_get_the_bounds_of_all_batches(cluster, start, write, 
         'rpc_bucket{le!~"-.*"} or rpc',
     ):
         assert_same(apis, query, 5)
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
+def test_native_histograms(cluster, start, seed):
+    apis, choose = start(900), random.Random(seed)
+    for pod in range(8):
+        values = range(12) if pod == 7 else [replace(one, threshold=0) for one in random_series(choose, 12)]
+        apis[0].write([(labels_of({"__name__": "h", "pod": str(pod), "job": str(pod % 3)}), list(enumerate(values)))])
+    for query in (
+        "sum by (job) (rate(h[3ms]))",
+        "avg by (job) (h)",
+        "histogram_quantile(0.9, increase(h[4ms]))",
+        "max(h) + count(h) + sum(histogram_count(h))",
+        'h / scalar(histogram_count(sum(h{pod="1"})) + 1)',
+        'count by (__name__) ({job="1",le=~"|.Inf"})',
+    ):
+        for times in ((11, 11, 1), (2, 11, 3)):
+            expected, actual = (api.range(query, *times) for api in apis)
+            assert (expected.status, actual.status) == (200, 200), (query, actual.text)
+            assert series_difference(expected.series, actual.series, math.isclose) is None, query
+        assert expected.series, query
+    plain_reads, batched_reads = (cluster.network.count("read", source=node) for node in cluster.daemons)
+    assert batched_reads > 3 * plain_reads
 
 
 @pytest.mark.slow

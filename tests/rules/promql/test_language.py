@@ -12,7 +12,7 @@ from dsdbd.promql.evaluation import windows
 from dsdbd.promql.reading import samples, series_labels
 from dsdbd.system.memory import query_memory
 from tests.reference.promql import scripts
-from tests.reference.promql.categories import STABLE
+from tests.reference.promql.categories import NATIVE, STABLE
 from tests.reference.promql.servers import new_database
 
 SCRIPTS = sorted(Path(scripts.__file__).with_name("cases").glob("*.test"))
@@ -35,7 +35,7 @@ def start_cluster(cluster, monkeypatch, variant):
 
 def failures(node, path):
     outcomes = list(scripts.run_script(path, partial(new_database, node.url(""))))
-    assert {one.category for one in outcomes} == {STABLE}
+    assert {one.category for one in outcomes} == {NATIVE if path.stem == "native" else STABLE}
     return [str(one) for one in outcomes if one.failure or one.annotation]
 
 

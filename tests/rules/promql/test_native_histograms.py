@@ -1,0 +1,100 @@
+"""Native histograms in combination with lists, classic buckets, remote read and high-availability pairs."""
+
+import random
+
+import pyarrow as pa
+import pytest
+
+from dsdb_cli.output.promql_results import response_of
+from dsdbd.http.server.request_body import decompress_snappy
+from dsdbd.model.histograms import messages
+from tests.live.daemons import request
+from tests.reference.promql.api import STALE, labels_of
+from tests.reference.promql.histograms import Histogram
+from tests.rules.promql.test_metrics import values_by, write_exponential, write_native
+
+RPC = labels_of({"__name__": "rpc", "pod": "a"})
+WEEK_MS = 7 * 86_400_000
+MONDAY_MS = 4 * 86_400_000
+
+
+def of_count(count):
+    return Histogram(count, count * 1.5, positive={1: count})
+
+
+@pytest.mark.parametrize("write", [write_native, write_exponential])
+def test_quantiles_have_the_resolution_of_the_sender(node, api, write):
+    choose = random.Random(0)
+    observed = sorted(choose.lognormvariate(-2, 0.5) for _ in range(2000))
+    for pod in (0, 1):
+        write(node, api, str(pod), 1, observed[pod::2], 6 + pod)
+    for total in ("sum(rpc)", "sum by (le) (rpc_bucket)"):
+        for rank in (200, 1000, 1980):
+            result = api.instant(f"histogram_quantile({(rank + 0.5) / 2000}, {total})", 1)
+            assert values_by("pod", result) == {None: pytest.approx(observed[rank], rel=0.011)}
+
+
+@pytest.mark.parametrize("write", [write_native, write_exponential])
+def test_stale_marker_in_the_next_shard_group(node, api, write):
+    write(node, api, "a", MONDAY_MS + WEEK_MS - 1, [1.5], 0)
+    write(node, api, "a", MONDAY_MS + WEEK_MS, [], 0)
+    result = api.range("histogram_count(rpc)", MONDAY_MS + WEEK_MS - 1, MONDAY_MS + WEEK_MS + 1, 1)
+    assert result.series[0][1] == [(MONDAY_MS + WEEK_MS - 1, 1)]
+
+
+@pytest.mark.parametrize("write", [write_native, write_exponential])
+def test_lists_have_the_histogram_and_its_classic_series(node, api, write):
+    write(node, api, "a", 1, [1.5], 0)
+
+    def listed(route, *selectors):
+        return api.post(route, **{"match[]": selectors}).json["data"]
+
+    assert listed("label/__name__/values")[:3] == ["rpc", "rpc_bucket", "rpc_count"]
+    assert listed("series", "rpc") == [dict(RPC)]
+    assert listed("labels", "rpc") == ["__name__", "pod"]
+    assert listed("label/le/values", "rpc") == []
+    assert listed("label/le/values") == listed("label/le/values", "rpc_bucket") == ["+Inf", "1", "2"]
+    assert listed("series", 'rpc_bucket{le="2"}') == [{"__name__": "rpc_bucket", "le": "2", "pod": "a"}]
+
+
+def test_selector_returns_each_histogram_once(api):
+    api.write([(RPC, [(1, of_count(2))])])
+    assert values_by("__name__", api.instant('{pod="a"}', 1)).keys() == {"rpc_bucket", "rpc_count", "rpc_sum"}
+    assert values_by("__name__", api.instant('{__name__=~"r.c"}', 1)) == {"rpc": of_count(2).numbers()}
+
+
+def test_classic_buckets_take_precedence_while_they_are_sent(api):
+    api.write([(RPC, [(time, of_count(4)) for time in (1, 2, 3)])])
+    api.write([(labels_of({"__name__": "rpc_bucket", "pod": "a", "le": "1.5"}), [(1, 3), (3, STALE)])])
+    assert [values_by("le", api.instant("rpc_bucket", time)) for time in (1, 2, 3)] == [
+        {"1.5": 3, "+Inf": 4},
+        {"1.5": 3, "+Inf": 4},
+        {"1": 0, "2": 4, "+Inf": 4},
+    ]
+
+
+def test_remote_read(api):
+    api.write([(RPC, [(1, of_count(2)), (2, of_count(2.5)), (3, STALE)])])
+    query = {"end_timestamp_ms": 9, "matchers": [{"name": b"__name__", "value": b"rpc"}]}
+    body = pa.compress(messages.ReadRequest(queries=[query]).SerializeToString(), "snappy", asbytes=True)
+    response = decompress_snappy(request("POST", f"{api.url}/api/v1/read", body).body, 1 << 20)
+    (series,) = map(messages.TimeSeries.FromString, messages.ReadResponse.FromString(response).results[0].timeseries)
+    assert tuple((one.name.decode(), one.value.decode()) for one in series.labels) == RPC
+    assert list(series.histograms) == [of_count(2).message(1), of_count(2.5).message(2)]
+    assert [one.timestamp for one in series.samples] == [3]
+
+
+def test_switch_to_a_lagging_replica_is_not_a_reset(node, api):
+    node.rows(f"ALTER DATABASE {api.database} REPLICA LABEL replica")
+    first = [(second * 1000, of_count(10_000 + second)) for second in range(0, 300, 15)]
+    lagging = [(second * 1000, of_count(9_960 + second)) for second in range(5, 600, 15)]
+    api.write([((*RPC, ("replica", "a")), first), ((*RPC, ("replica", "b")), lagging)])
+    assert values_by("replica", api.instant("resets(rpc[10m])", 599_000)) == {None: 0}
+    for query in ("histogram_count(increase(rpc[10m]))", 'increase(rpc_bucket{le="2"}[10m])'):
+        assert values_by("replica", api.instant(query, 599_000)) == {None: pytest.approx(560, abs=2)}
+
+
+def test_shell_shows_histograms(api):
+    api.write([(RPC, [(1, of_count(2)), (2, 7)])])
+    response = response_of(api.post("query", query="rpc[1m]", time=1).json, "ms")
+    assert [row[1:] for row in response.results[0].series[0].values] == [["1", "{count:2, sum:3, (1,2]:2}"], ["2", "7"]]
