@@ -47,6 +47,7 @@ def test_downsampled_counter(cluster):
     times = range(history.END - 5 * history.DAY, history.END - 3 * history.DAY, 60)
     lines = [f"orders,temporality=delta counter={time % 7} {time}" for time in times]
     assert node.write("\n".join(lines), db="d", precision="s").status == 204
+    history.write_regular(node)
     history.downsample(node)
     result = database_api(node.url(""), "d").instant("increase(orders[6d])", history.END * 1000)
     assert "downsampled" in str(result.warnings), result.text
