@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -14,7 +15,8 @@ from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMEST
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.evaluation.vector import Groups, Vector
-from dsdbd.promql.evaluation.windows import WindowFunction, over_windows
+from dsdbd.promql.evaluation.windows import Apply, WindowFunction, over_windows
+from dsdbd.promql.evaluation.replica_windows import without_switches
 from dsdbd.promql.labels import DELTA
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
@@ -23,8 +25,6 @@ from dsdbd.promql.syntax import tree
 
 Value = Vector | Floats | Samples | str
 """An instant vector, a scalar with one value per step, a range vector at a single step, or a string."""
-Apply = Callable[[Iterable[Samples], WindowFunction], Vector]
-"""Applies a function to the windows of one range selector or subquery in blocks of samples."""
 HISTOGRAM_STATISTICS = frozenset(f"histogram_{name}" for name in ("avg", "count", "stddev", "stdvar", "sum"))
 """The functions that ignore everything but native histograms."""
 _OTHER_RANGE_FUNCTIONS = frozenset(("absent_over_time", "predict_linear", "quantile_over_time"))
@@ -155,7 +155,11 @@ class Evaluator:
             return over_windows(chosen, ends, node.range_ms, applied, self._budget)
 
         if name not in OF_DELTAS or not any(is_delta := [DELTA in labels for labels in source.labels]):
-            return self._over_blocks(name, function, blocks, apply).pruned()
+            vector = self._over_blocks(name, function, blocks, apply)
+            if isinstance(source, SeriesRuns) and source.outages:
+                compute = partial(self._over_blocks, name, function, apply=apply)
+                vector = without_switches(vector, source.outages, apply, compute)
+            return vector.pruned()
         samples = runs.joined().without_stale_markers()
         mask = np.repeat(is_delta, np.diff(samples.offsets))
         totals = self._over_blocks(name, function, [samples.where(~mask).pruned()], apply)

@@ -62,6 +62,10 @@ class WindowFunction(NamedTuple):
     natively: Callable[..., tuple[Floats, Bools]] | None = None
 
 
+Apply = Callable[[Iterable[Samples], WindowFunction], Vector]
+"""Applies a function to the windows of one range selector or subquery in blocks of samples."""
+
+
 def over_windows(
     blocks: Iterable[Samples], ends: Steps, range_ms: int, function: WindowFunction, budget: Budget
 ) -> Vector:

@@ -23,7 +23,7 @@ CONTEXT_MS = 2 * NEAR_MS + 60_000
 """The distance beyond which the samples of a pair do not affect each other."""
 _MAX_HOLD_MS = 240_000
 """The longest time for which samples that may be gauges are skipped. It is less than the default lookback."""
-_MAX_LEAD_MS = 120_000
+MAX_LEAD_MS = 120_000
 """The longest time by which one replica can see a reset before the other."""
 _FAR = np.array([1 << 60, 1 << 61])
 
@@ -118,7 +118,7 @@ def _lags(first: _Line, other: _Line, before: Int64s, at: Int64s, use: Use) -> B
     before, at = before[lags], at[lags]
     switch, last, value, falls = first.times[before], first.values[before], other.values[at], other.falls()
     start, end = other.times.searchsorted(switch - NEAR_MS), other.times.searchsorted(switch + NEAR_MS, "right") - 1
-    recent = np.maximum(other.times.searchsorted(switch - _MAX_LEAD_MS) - 1, start)
+    recent = np.maximum(other.times.searchsorted(switch - MAX_LEAD_MS) - 1, start)
     shown = _count(first.falls(), np.minimum(first.times.searchsorted(other.times[start]), before), before)
     seen = _count(falls, start, at)
 

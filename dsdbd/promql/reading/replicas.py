@@ -1,11 +1,12 @@
 """Merges the series that differ only in the replica label of a high-availability pair.
 
-Samples are selected and never changed. The buckets of a histogram are selected together, as one scrape.
+Values are changed only for the functions of counters (``replica_levels``). The buckets of a histogram are selected
+together, as one scrape.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import numpy as np
@@ -13,9 +14,10 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.promql.histograms.table import Table
-from dsdbd.promql.labels import BOUND_LABEL, Labels, without_label
+from dsdbd.promql.labels import BOUND_LABEL, DELTA, Labels, without_label
 from dsdbd.promql.reading.replica_choice import CONTEXT_MS, NEAR_MS, Use, chosen_markers, chosen_values
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Runs
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Outages, Runs
+from dsdbd.promql.reading.replica_levels import Levels
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.storage.nonblocking import check_may_scan
@@ -75,14 +77,35 @@ def deduplicated(
     is_kept = np.repeat(is_first, sizes) & is_selected
     counts = np.add.reduceat(is_kept, stored.offsets[:-1])
     runs = _runs(labels, merged[counts > 0], counts[counts > 0], stored.time_ms[is_kept], stored.values[is_kept])
+    use, levels, is_substitute = _use(selection.function), None, np.zeros_like(is_kept)
+    if use >= Use.COUNTER and any(DELTA in one for one in labels):
+        use = Use.AGGREGATE if all(DELTA in one for one in labels) else Use.UNKNOWN
     for block in _blocks(members.take(~is_healthy), sizes):
-        at, series = _merge(stored, block, is_selected, _use(selection.function), found.table)
-        is_kept[at], starts = True, _starts(series)
-        runs += _runs(labels, series[starts], np.diff(starts, append=len(at)), stored.time_ms[at], stored.values[at])
+        at, series = _merge(stored, block, is_selected, use, found.table.magnitudes if found.table else np.asarray)
+        is_kept[at], starts, values = True, _starts(series), stored.values[at]
+        if use >= Use.COUNTER and block.ranks.any() and not found.histograms:
+            values = (levels := levels or Levels(stored)).continued(at, series)
+            is_substitute[_merge(stored, block, is_selected, Use.RATE, np.zeros_like)[0]] = True
+        runs += _runs(labels, series[starts], np.diff(starts, append=len(at)), stored.time_ms[at], values)
     markers = list(_kept_markers(found.histograms, stored.where(is_kept), label)) if found.histograms else []
     result = replace(found, runs=runs, histograms=markers)
+    result.outages = _outages(stored, members, labels, is_substitute) if levels else None
     result.discarded += max(cost - result.cost(), 0)
     return result
+
+
+def _outages(stored: Samples, members: _Members, labels: list[Labels], is_chosen: Bools) -> Outages:
+    """Collect the series in which a later replica has samples that would be chosen if their values did not matter."""
+
+    def runs(samples: Samples, time_ns: Int64s, own: _Members) -> Runs:
+        names = [labels[index] for index in own.merged.tolist()]
+        return Runs(names, samples.offsets[own.rows], samples.offsets[own.rows + 1], time_ns, samples.values)
+
+    chosen = stored.where(is_chosen & ~is_stale(stored.values))
+    later = members.take((members.ranks > 0) & (np.diff(chosen.offsets)[members.rows] > 0))
+    affected, time_ns = members.take(np.isin(members.merged, later.merged)), stored.time_ms * NS_PER_MS
+    replicas = [runs(stored, time_ns, affected.take(affected.ranks == rank)) for rank in np.unique(affected.ranks)]
+    return Outages([runs(chosen, chosen.time_ms * NS_PER_MS, later)], replicas)
 
 
 def _use(function: str) -> Use:
@@ -147,7 +170,7 @@ def _blocks(members: _Members, sizes: Int64s) -> Iterator[_Members]:
 
 
 def _merge(
-    stored: Samples, block: _Members, is_selected: Bools, use: Use, table: Table | None
+    stored: Samples, block: _Members, is_selected: Bools, use: Use, magnitudes: Callable[[Floats], Floats]
 ) -> tuple[Int64s, Int64s]:
     """Return the indexes of the samples to use and of their merged labels, ordered by series and time."""
     groups, merged = (np.unique(numbers, return_inverse=True)[1] for numbers in (block.groups, block.merged))
@@ -156,7 +179,7 @@ def _merge(
     time_ms, values = stored.time_ms[at], stored.values[at]
     time_ms -= time_ms.min()
     span_ms = time_ms.max() + 2 * CONTEXT_MS
-    times, numbers = time_ms + np.repeat(groups * span_ms, sizes), table.magnitudes(values) if table else values
+    times, numbers = time_ms + np.repeat(groups * span_ms, sizes), magnitudes(values)
     scrapes = _Scrapes(np.repeat(block.ranks, sizes), times, numbers, is_stale(values))
     is_chosen = _chosen_buckets(scrapes, use) if merged.max() > groups[-1] else _chosen(scrapes, use)
     chosen = np.flatnonzero(is_chosen & is_selected[at])

@@ -54,6 +54,16 @@ class Runs(NamedTuple):
         return self._replace(labels=list(compress(self.labels, kept)), starts=self.starts[kept], ends=self.ends[kept])
 
 
+class Outages(NamedTuple):
+    """The series of a pair in which the first replica has gaps, without the replica label.
+
+    ``substitutes`` has the samples in these gaps, and ``replicas`` all samples of each replica in order of preference.
+    """
+
+    substitutes: list[Runs]
+    replicas: list[Runs]
+
+
 class FoundSamples(msgspec.Struct):
     """The response of a shard owner to a selection.
 
@@ -71,6 +81,7 @@ class FoundSamples(msgspec.Struct):
     native_histograms: list[str] = msgspec.field(default_factory=list)
     downsampled_ns: int = 0
     discarded: int = 0
+    outages: Outages | None = None
     packed: list[tuple[Runs, Packed]] = msgspec.field(default_factory=list)
     table: Table | None = None
     table_cost: int = 0

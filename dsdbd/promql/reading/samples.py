@@ -13,7 +13,7 @@ from dsdbd.model.metric_storage import STALE_NAN_BITS
 from dsdbd.promql import kernel
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.labels import Labels, labels_text
-from dsdbd.promql.reading.runs import Floats, Runs
+from dsdbd.promql.reading.runs import Floats, Outages, Runs
 from dsdbd.promql.reading.selection import NS_PER_MS
 
 _BLOCK_SAMPLES = 50_000
@@ -70,6 +70,8 @@ class SeriesRuns:
     fields yield different values for the same labels and timestamp, unless ``allows_conflicts`` is true. If ``are_ms``
     is true, the timestamps of the runs are in milliseconds.
     """
+
+    outages: Outages | None = None
 
     def __init__(self, parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> None:
         self._parts, self._allows_conflicts, self._are_ms = parts, allows_conflicts, are_ms

@@ -25,7 +25,7 @@ from dsdbd.promql.histograms.cumulative import cumulative
 from dsdbd.promql.histograms.references import is_histogram, rows_of
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
-from dsdbd.promql.reading.runs import COARSE_FIELDS, Floats, FoundSamples, Runs
+from dsdbd.promql.reading.runs import COARSE_FIELDS, Floats, FoundSamples, Outages, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
 
@@ -234,6 +234,7 @@ def selected_samples(
     series: dict[Selection, list[_Series]] = {}
     histograms: list[_Histogram] = []
     for selection, read in found.items():
+        samples[selection].outages = read.outages
         if read.histograms or selection.on(BOUND_LABEL):
             markers = SeriesRuns(read.histograms, allows_conflicts=True).joined()
             series[selection], marked = _separated(
@@ -266,6 +267,9 @@ def selected_samples(
             if _selects(selection, label_value(labels, BOUND_LABEL))
         ]
         samples[selection] = SeriesRuns(runs, allows_conflicts=True, are_ms=True)
+        if outages := found[selection].outages:
+            on_bounds = selection.on(BOUND_LABEL)
+            samples[selection].outages = Outages(*([runs.matching(on_bounds) for runs in part] for part in outages))
     return samples
 
 

@@ -151,6 +151,8 @@ def test_result_depends_neither_on_the_range_nor_on_other_series(seed):
             alone = {key: samples for key, samples in stored.items() if key[0] == name}
             for key, samples in merge(alone, function, start, start + 299.999).items():
                 pieces.setdefault(key, []).extend(samples)
+    if function == "rate":  # The level of a counter is that of its first sample in the range.
+        pieces, whole = ({key: [at for at, _ in own] for key, own in found.items()} for found in (pieces, whole))
     assert pieces == whole
 
 

@@ -1,5 +1,7 @@
 """The functions of counters add the samples of OpenTelemetry series with delta temporality."""
 
+import random
+
 import pytest
 
 from tests.reference.promql.servers import database_api
@@ -44,11 +46,11 @@ def test_histogram(node, api):
 def test_downsampled_counter(cluster):
     node = cluster.add(settings=history.SETTINGS).start()
     history.create(node)
-    times = range(history.END - 5 * history.DAY, history.END - 3 * history.DAY, 60)
-    lines = [f"orders,temporality=delta counter={time % 7} {time}" for time in times]
+    times = range(history.END - 5 * history.DAY, history.END - 3 * history.DAY, 10)
+    counts = random.Random(0).choices(range(1000, 9000), k=len(times))
+    lines = [f"orders,temporality=delta counter={count} {time}" for count, time in zip(counts, times, strict=True)]
     assert node.write("\n".join(lines), db="d", precision="s").status == 204
-    history.write_regular(node)
     history.downsample(node)
     result = database_api(node.url(""), "d").instant("increase(orders[6d])", history.END * 1000)
     assert "downsampled" in str(result.warnings), result.text
-    assert values_by("temporality", result) == {"delta": pytest.approx(sum(time % 7 for time in times))}
+    assert values_by("temporality", result) == {"delta": pytest.approx(sum(counts))}

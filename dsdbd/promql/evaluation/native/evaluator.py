@@ -10,14 +10,14 @@ import numpy as np
 
 from dsdbd.promql.evaluation import operators
 from dsdbd.promql.evaluation.budget import Budget
-from dsdbd.promql.evaluation.evaluator import HISTOGRAM_STATISTICS, Apply, Evaluator
+from dsdbd.promql.evaluation.evaluator import HISTOGRAM_STATISTICS, Evaluator
 from dsdbd.promql.evaluation.native import aggregations, functions
 from dsdbd.promql.evaluation.native.context import Context, defined, floats_of
 from dsdbd.promql.evaluation.native.operators import compute
 from dsdbd.promql.evaluation.native.range_functions import over_samples
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.vector import Groups, Vector
-from dsdbd.promql.evaluation.windows import WindowFunction
+from dsdbd.promql.evaluation.windows import Apply, WindowFunction
 from dsdbd.promql.histograms.references import Floats
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.reading.samples import Samples, SeriesRuns

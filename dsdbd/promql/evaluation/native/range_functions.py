@@ -8,7 +8,7 @@ from functools import partial
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.promql.evaluation.evaluator import Apply
+from dsdbd.promql.evaluation.windows import Apply
 from dsdbd.promql.evaluation.native.context import UNDEFINED, Context, defined
 from dsdbd.promql.evaluation.range_functions import LAST, differ, extrapolation
 from dsdbd.promql.evaluation.reducers import Ranges
