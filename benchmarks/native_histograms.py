@@ -16,9 +16,9 @@ from itertools import chain
 from pathlib import Path
 
 from benchmarks._program import machine, stop_servers_on_signal
+from benchmarks._scrapes import INTERVAL_MS, histogram_scrapes, request_bodies
 from benchmarks.promql import HEADING, START_S, WARM_UP_S, Case, load, run_case
 from benchmarks.remote_write import HistogramPrometheus
-from benchmarks._scrapes import INTERVAL_MS, histogram_scrapes, request_bodies
 from benchmarks.tsbs.systems import HOST, Dsdb
 
 _QUANTILE = "histogram_quantile(0.99, sum by (handler) (rate(rpc[5m])))"
@@ -44,11 +44,17 @@ def main() -> int:
     chosen = parser.parse_args()
     stop_servers_on_signal()
     machine()
-    labels = [{"__name__": "rpc", "handler": f"/{at % 10}", "instance": f"web{at // 10}"} for at in range(chosen.series)]
+    labels = [
+        {"__name__": "rpc", "handler": f"/{at % 10}", "instance": f"web{at // 10}"} for at in range(chosen.series)
+    ]
     count = (WARM_UP_S + round(chosen.hours * 3600)) * 1000 // INTERVAL_MS
-    bodies = list(chain.from_iterable(request_bodies(labels, histogram_scrapes(len(labels), count, START_S * 1000 + 1))))
+    bodies = list(
+        chain.from_iterable(request_bodies(labels, histogram_scrapes(len(labels), count, START_S * 1000 + 1)))
+    )
     with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as stack:
-        systems = [stack.enter_context(kind(Path(root) / kind.name, host=chosen.host)) for kind in (Dsdb, HistogramPrometheus)]
+        systems = [
+            stack.enter_context(kind(Path(root) / kind.name, host=chosen.host)) for kind in (Dsdb, HistogramPrometheus)
+        ]
         for system in systems:
             load(system, bodies)
         print(HEADING)

@@ -248,7 +248,9 @@ def run_case(case: Case, systems: Sequence[System], hours: float, seconds: float
     """Measure a query and print a row for each server. Return True if all results agree with the first server's."""
     paths = {system: request_path(system, case, hours) for system in systems}
     ours = fetch(systems[0], paths[systems[0]])
-    differences = {one: difference(ours, fetch(one, paths[one]), case.tolerance or _TOLERANCES[one.name]) for one in systems[1:]}
+    differences = {
+        one: difference(ours, fetch(one, paths[one]), case.tolerance or _TOLERANCES[one.name]) for one in systems[1:]
+    }
     times = measure(paths, seconds)
     our_wall_ms, our_cpu_ms = times[systems[0]]
     for system, (wall_ms, cpu_ms) in times.items():

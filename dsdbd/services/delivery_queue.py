@@ -9,6 +9,8 @@ import msgspec
 
 from dsdbd import limits
 from dsdbd.model.line_protocol.writer import format_lines, joined
+from dsdbd.model.metric_storage import NATIVE
+from dsdbd.query.histograms.written_points import bucket_points
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -18,6 +20,8 @@ if TYPE_CHECKING:
 
 _SERIES_BYTES = 64
 """The estimated size of a series key in bytes."""
+_BUCKET_FACTOR = 32
+"""The estimated size of the bucket series of a native histogram, relative to its stored string."""
 
 
 class AcceptedWrite:
@@ -35,7 +39,8 @@ class AcceptedWrite:
         """
         return [
             format_lines(part, start, min(start + limits.ENCODE_ROWS, len(part)))
-            for part in self.points
+            for stored in self.points
+            for part in (*bucket_points(stored), stored)
             for start in range(0, len(part), limits.ENCODE_ROWS)
         ]
 
@@ -117,4 +122,6 @@ def datagrams(writes: Sequence[AcceptedWrite], most_bytes: int) -> list[bytes]:
 
 def _size_bytes(points: Points) -> int:
     values = sum(int(column.values.nbytes) for column in points.fields.values())
+    if NATIVE in points.fields:
+        values += _BUCKET_FACTOR * int(points.fields[NATIVE].values.nbytes)
     return values + 12 * len(points) + _SERIES_BYTES * min(len(points.series), len(points))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -12,11 +12,11 @@ from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation import aggregations, histograms, label_functions, operators, range_functions
 from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, OF_DELTAS, RANGE_FUNCTIONS
+from dsdbd.promql.evaluation.replica_windows import without_switches
 from dsdbd.promql.evaluation.steps import Query, Steps
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import Apply, WindowFunction, over_windows
-from dsdbd.promql.evaluation.replica_windows import without_switches
 from dsdbd.promql.labels import DELTA
 from dsdbd.promql.reading.runs import Floats
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale

@@ -6,6 +6,7 @@ its negative counterpart has ``-(FIRST + i)``.
 
 from __future__ import annotations
 
+import math
 import sys
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ FIRST = 1 << 20
 CUSTOM = -53
 """The schema of histograms with explicit bounds."""
 _FINEST = 8
+_ROUNDING_ERROR = 1e-9
 _MANTISSAS = np.array([2.0 ** (part / (1 << _FINEST)) for part in range(1 << _FINEST)])
 
 
@@ -40,6 +42,13 @@ class Layout(NamedTuple):
             return edges.take(index, mode="clip"), edges.take(index + 1, mode="clip")
         near, far = (np.maximum(self._upper(index + step), self.zero_threshold) for step in (-1, 0))
         return np.where(keys > 0, near, 0.0 - far), np.where(keys < 0, 0.0 - near, far)
+
+    def has_exponential(self, bound: float) -> bool:
+        """Return True if the layout is exponential, and a bucket can start or end at a bound."""
+        if self.schema == CUSTOM or math.isinf(bound):
+            return False
+        is_edge = abs(bound) <= max(self.zero_threshold, math.ulp(0.0))
+        return is_edge or abs(math.remainder(math.log2(abs(bound)) * 2.0**self.schema, 1)) < _ROUNDING_ERROR
 
     def _upper(self, index: Int64s) -> Floats:
         power, part = np.divmod(index << _FINEST - self.schema, 1 << _FINEST)

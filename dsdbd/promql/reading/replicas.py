@@ -13,11 +13,10 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, DELTA, Labels, without_label
 from dsdbd.promql.reading.replica_choice import CONTEXT_MS, NEAR_MS, Use, chosen_markers, chosen_values
-from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Outages, Runs
 from dsdbd.promql.reading.replica_levels import Levels
+from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Outages, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.storage.nonblocking import check_may_scan

@@ -71,7 +71,10 @@ class _Expansion:
         if (table := self._table) is None or not (mask := is_histogram(top.counts)).any():
             return stored, marked_ms, markers
         if finite and COARSE_FIELDS not in markers:
-            is_classic = mask & _has_classic_buckets(finite, top.time_ms[mask], top.time_ms)
+            # A subscription, or an import over older data, also stores the native bounds as series.
+            layouts = [table.layouts[at] for at in np.unique(table.heads["layout"][rows_of(top.counts[mask])])]
+            foreign = [bucket for bucket in finite if not any(one.has_exponential(bucket.bound) for one in layouts)]
+            is_classic = mask & _has_classic_buckets(foreign, top.time_ms[mask], top.time_ms)
             markers = np.where(np.isin(marked_ms, top.time_ms[is_classic]), FIXED_BOUNDS, markers)
             mask &= ~is_classic
         texts, time_ms = {bucket.bound: bucket.text for bucket in finite}, top.time_ms[mask]

@@ -2,7 +2,6 @@
 
 import math
 import random
-
 from dataclasses import replace
 
 import pytest
@@ -13,8 +12,8 @@ from dsdbd.system.memory import query_memory
 from tests.helpers.examples import by_profile
 from tests.reference.promql import dataset
 from tests.reference.promql.api import labels_of, series_difference
-from tests.reference.promql.histograms import random_series
 from tests.reference.promql.differential import Comparison, result_difference
+from tests.reference.promql.histograms import random_series
 from tests.reference.promql.servers import database_api
 from tests.rules.downsampling import history
 from tests.rules.promql.test_metrics import write_exponential, write_native

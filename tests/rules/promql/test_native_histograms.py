@@ -8,10 +8,12 @@ import pytest
 from dsdb_cli.output.promql_results import response_of
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
-from tests.live.daemons import request
+from tests.live.daemons import request, wait_until
 from tests.reference.promql.api import STALE, labels_of
 from tests.reference.promql.histograms import Histogram
+from tests.reference.promql.servers import new_database
 from tests.rules.promql.test_metrics import values_by, write_exponential, write_native
+from tests.rules.services.sinks import HttpSink
 
 RPC = labels_of({"__name__": "rpc", "pod": "a"})
 WEEK_MS = 7 * 86_400_000
@@ -98,3 +100,15 @@ def test_shell_shows_histograms(api):
     api.write([(RPC, [(1, of_count(2)), (2, 7)])])
     response = response_of(api.post("query", query="rpc[1m]", time=1).json, "ms")
     assert [row[1:] for row in response.results[0].series[0].values] == [["1", "{count:2, sum:3, (1,2]:2}"], ["2", "7"]]
+
+
+def test_subscribers_receive_the_bucket_series(node, api):
+    with HttpSink() as sink, new_database(node.url("")) as copy:
+        node.rows(f"CREATE SUBSCRIPTION s ON {api.database}.autogen DESTINATIONS ALL '{sink.url}'")
+        write_native(node, api, "a", 1, [1.5], 0)
+        write_native(node, api, "b", 1, [3, 3], 0)
+        wait_until(lambda: len(sink.lines) == 10, "the count, the sum and three buckets of each histogram")
+        assert "rpc_bucket,__name__=rpc_bucket,le=4,pod=b value=2 1000000" in sink.lines
+        assert node.write("\n".join(sink.lines), db=copy.database).status == 204
+        for query in ("sum(rpc)", "sum by (le) (rpc_bucket)"):
+            assert copy.instant(query, 1) == api.instant(query, 1)

@@ -29,7 +29,10 @@ def assert_constant(api, query, expected, start_s=600):
     result = api.range(query, start_s * 1000, 4_400_000, 7000)
     assert len(result.series) >= 6, result.text
     for labels, samples in result.series:
-        assert [value for _, value in samples] == pytest.approx([expected] * len(range(start_s, 4401, 7)), rel=0.001), (query, labels)
+        assert [value for _, value in samples] == pytest.approx([expected] * len(range(start_s, 4401, 7)), rel=0.001), (
+            query,
+            labels,
+        )
 
 
 @pytest.mark.parametrize("window", ["30s", "1m", "75s", "5m"])

@@ -8,12 +8,11 @@ from functools import partial
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.promql.evaluation.windows import Apply
 from dsdbd.promql.evaluation.native.context import UNDEFINED, Context, defined
 from dsdbd.promql.evaluation.range_functions import LAST, differ, extrapolation
 from dsdbd.promql.evaluation.reducers import Ranges
 from dsdbd.promql.evaluation.vector import Vector
-from dsdbd.promql.evaluation.windows import WindowFunction, Windows
+from dsdbd.promql.evaluation.windows import Apply, WindowFunction, Windows
 from dsdbd.promql.histograms import arithmetic
 from dsdbd.promql.histograms.references import Floats, is_histogram, references, rows_of
 from dsdbd.promql.histograms.table import spread, starts_of
