@@ -26,7 +26,8 @@ def without_switches(
     # All samples of a series may have been skipped.
     for labels in substituted.labels:
         rows.setdefault(labels, len(rows))
-    values, present = (np.pad(cells, ((0, len(rows) - len(cells)), (0, 0))) for cells in merged[1:])
+    added = (0, len(rows) - len(merged.labels)), (0, 0)
+    values, present = np.pad(merged.values, added), np.pad(merged.present, added)
     is_open = np.zeros_like(present)
     is_open[[rows[labels] for labels in substituted.labels]] = substituted.present
     for runs in outages.replicas:

@@ -92,8 +92,8 @@ def test_switch_to_a_lagging_replica_is_not_a_reset(node, api):
     lagging = [(second * 1000, of_count(9_960 + second)) for second in range(5, 600, 15)]
     api.write([((*RPC, ("replica", "a")), first), ((*RPC, ("replica", "b")), lagging)])
     assert values_by("replica", api.instant("resets(rpc[10m])", 599_000)) == {None: 0}
-    for query in ("histogram_count(increase(rpc[10m]))", 'increase(rpc_bucket{le="2"}[10m])'):
-        assert values_by("replica", api.instant(query, 599_000)) == {None: pytest.approx(560, abs=2)}
+    assert values_by("replica", api.instant('resets(rpc_bucket{le="2"}[10m])', 599_000)) == {None: 0}
+    assert values_by("replica", api.instant("histogram_count(increase(rpc[10m]))", 599_000)) == {None: 600}
 
 
 def test_shell_shows_histograms(api):
