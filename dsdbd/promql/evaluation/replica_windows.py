@@ -12,7 +12,7 @@ import numpy as np
 from dsdbd.promql.evaluation.range_functions import LAST
 from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import Apply, WindowFunction, Windows
-from dsdbd.promql.labels import BOUND_LABEL, without_label
+from dsdbd.promql.labels import BOUND_LABEL, Labels, without_label
 from dsdbd.promql.reading.runs import Floats, Outages
 from dsdbd.promql.reading.samples import Samples, SeriesRuns
 
@@ -21,20 +21,17 @@ def without_switches(
     merged: Vector, outages: Outages, apply: Apply, compute: Callable[[Iterable[Samples]], Vector]
 ) -> Vector:
     """Replace results with those of the first replica that has every scrape of the window, if there is one."""
-    rows = {labels: row for row, labels in enumerate(merged.labels)}
-    substituted = apply(SeriesRuns(outages.substitutes, allows_conflicts=True).blocks(), LAST)
-    # All samples of a series may have been skipped.
-    for labels in substituted.labels:
-        rows.setdefault(labels, len(rows))
-    added = (0, len(rows) - len(merged.labels)), (0, 0)
+    # All merged samples of a series may have been skipped.
+    series = list(dict.fromkeys([*merged.labels, *(labels for runs in outages.replicas for labels in runs.labels)]))
+    rows, added = {labels: row for row, labels in enumerate(series)}, ((0, len(series) - len(merged.labels)), (0, 0))
     values, present = np.pad(merged.values, added), np.pad(merged.present, added)
-    is_open = np.zeros_like(present)
-    is_open[[rows[labels] for labels in substituted.labels]] = substituted.present
+    substituted = apply(SeriesRuns(outages.substitutes, allows_conflicts=True).blocks(), LAST)
+    groups = _by_histogram(series + substituted.labels)
+    is_open = groups.counts(np.vstack([np.zeros_like(present), substituted.present]))[groups.of_series] > 0
     for runs in outages.replicas:
         samples = SeriesRuns([runs]).joined().without_stale_markers()
         at, counts = [rows[labels] for labels in samples.labels], apply([samples], _COUNT_IF_COMPLETE).values
-        # The buckets of a histogram must come from the same scrapes.
-        groups = Groups.of(without_label(labels, BOUND_LABEL) for labels in samples.labels)
+        groups = _by_histogram(samples.labels)
         order, starts = groups.order()
         least, most = (extreme.reduceat(counts[order], starts) for extreme in (np.minimum, np.maximum))
         is_used = is_open[at] & ((least > 0) & (least == most))[groups.of_series]
@@ -43,7 +40,12 @@ def without_switches(
             values[at] = np.where(is_used, own.values, values[at])
             present[at] = np.where(is_used, own.present, present[at])
             is_open[at] &= ~is_used
-    return Vector(list(rows), values, present)
+    return Vector(series, values, present)
+
+
+def _by_histogram(series: list[Labels]) -> Groups:
+    """Group the buckets of each histogram, which must come from the same scrapes."""
+    return Groups.of(without_label(labels, BOUND_LABEL) for labels in series)
 
 
 def _count_if_complete(windows: Windows) -> Floats:

@@ -82,13 +82,14 @@ def deduplicated(
     for block in _blocks(members.take(~is_healthy), sizes):
         at, series = _merge(stored, block, is_selected, use, found.table.magnitudes if found.table else np.asarray)
         is_kept[at], starts, values = True, _starts(series), stored.values[at]
-        if use >= Use.COUNTER and block.ranks.any() and not found.histograms:
-            values = (levels := levels or Levels(stored)).continued(at, series)
+        if use >= Use.COUNTER and block.ranks.any():
+            if not found.histograms:  # Derived buckets must agree with the stored ones.
+                values = (levels := levels or Levels(stored)).continued(at, series)
             is_substitute[_merge(stored, block, is_selected, Use.RATE, np.zeros_like)[0]] = True
         runs += _runs(labels, series[starts], np.diff(starts, append=len(at)), stored.time_ms[at], values)
     markers = list(_kept_markers(found.histograms, stored.where(is_kept), label)) if found.histograms else []
     result = replace(found, runs=runs, histograms=markers)
-    result.outages = _outages(stored, members, labels, is_substitute) if levels else None
+    result.outages = _outages(stored, members, labels, is_substitute) if is_substitute.any() else None
     result.discarded += max(cost - result.cost(), 0)
     return result
 
@@ -102,7 +103,7 @@ def _outages(stored: Samples, members: _Members, labels: list[Labels], is_chosen
 
     chosen = stored.where(is_chosen & ~is_stale(stored.values))
     later = members.take((members.ranks > 0) & (np.diff(chosen.offsets)[members.rows] > 0))
-    affected, time_ns = members.take(np.isin(members.merged, later.merged)), stored.time_ms * NS_PER_MS
+    affected, time_ns = members.take(np.isin(members.groups, later.groups)), stored.time_ms * NS_PER_MS
     replicas = [runs(stored, time_ns, affected.take(affected.ranks == rank)) for rank in np.unique(affected.ranks)]
     return Outages([runs(chosen, chosen.time_ms * NS_PER_MS, later)], replicas)
 

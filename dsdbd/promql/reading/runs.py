@@ -31,8 +31,6 @@ Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
 SERIES_COST = 32
 """The number of samples that take as much memory and time as the labels of a series."""
-COARSE_FIELDS = 0.5
-"""Replaces the marker of an OpenTelemetry histogram whose fields have fewer buckets than its native form."""
 
 
 class Runs(NamedTuple):

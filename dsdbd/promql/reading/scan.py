@@ -26,7 +26,6 @@ from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.examples import EXAMPLES, Examples
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
 from dsdbd.promql.reading.runs import (
-    COARSE_FIELDS,
     SAMPLE_BYTES,
     SERIES_COST,
     Floats,
@@ -167,9 +166,7 @@ class SampleScan:
             if marker is None or marker.type is not FieldType.FLOAT:
                 continue
             if has_totals:
-                is_refined = packed is not None and metric.label is not None
-                markers = np.minimum(marker.values, COARSE_FIELDS) if is_refined else marker.values
-                self.found.histograms += _runs(chunk, labels, markers, marker.valid)
+                self.found.histograms += _runs(chunk, labels, marker.values, marker.valid)
             elif metric.field == NATIVE and valid is not None and (marker.valid is None or marker.valid[~valid].any()):
                 self.found.native_histograms.append(metric.name)
 

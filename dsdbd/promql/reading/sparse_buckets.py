@@ -25,9 +25,9 @@ from dsdbd.promql.histograms.cumulative import cumulative
 from dsdbd.promql.histograms.references import is_histogram, rows_of
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
-from dsdbd.promql.reading.runs import COARSE_FIELDS, Floats, FoundSamples, Outages, Runs
+from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
-from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
+from dsdbd.promql.reading.selection import INFINITE_BOUND, NS_PER_MS, Selection
 
 _Series = tuple[Labels, Int64s, Floats]
 _NUMBER = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]+)?")
@@ -70,8 +70,8 @@ class _Expansion:
         *finite, top = sorted(stored, key=lambda bucket: bucket.text == INFINITE_BOUND)
         if (table := self._table) is None or not (mask := is_histogram(top.counts)).any():
             return stored, marked_ms, markers
-        if finite and COARSE_FIELDS not in markers:
-            # A subscription, or an import over older data, also stores the native bounds as series.
+        if finite:
+            # OTLP, subscriptions and imports over older data also store native bounds.
             layouts = [table.layouts[at] for at in np.unique(table.heads["layout"][rows_of(top.counts[mask])])]
             foreign = [bucket for bucket in finite if not any(one.has_exponential(bucket.bound) for one in layouts)]
             is_classic = mask & _has_classic_buckets(foreign, top.time_ms[mask], top.time_ms)
@@ -251,6 +251,7 @@ def selected_samples(
     else:
         layouts = survey.layouts
     total = 0
+    completed: dict[Selection, dict[Labels, list[str]]] = {selection: {} for selection in series}
     for key, group in _addable_groups(histograms, scopes, survey.selections if survey else ()).items():
         stored = {bucket.text for one in group if len(one.sparse_ms) for bucket in one.buckets}
         selection = group[0].selection
@@ -260,20 +261,42 @@ def selected_samples(
         for histogram, counts in zip(group, _common_counts(group, texts, notes), strict=True):
             if survey and len(histogram.sparse_ms) and len(counts) < len(texts):
                 raise Unavailable("a histogram changed its resolution while it was being read; retry the query")
+            completed[histogram.selection][histogram.labels] = list(counts)
             series[histogram.selection] += _bucket_series(histogram, counts)
             if len(histogram.sparse_ms):
                 _check_layouts(histogram, counts, layouts, notes)
     for selection, own in series.items():
-        runs = [
-            Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
-            for labels, time_ms, values in own
-            if _selects(selection, label_value(labels, BOUND_LABEL))
-        ]
-        samples[selection] = SeriesRuns(runs, allows_conflicts=True, are_ms=True)
+        samples[selection] = _selected(selection, own)
         if outages := found[selection].outages:
-            on_bounds = selection.on(BOUND_LABEL)
-            samples[selection].outages = Outages(*([runs.matching(on_bounds) for runs in part] for part in outages))
+            expansion = _Expansion(found[selection].table, lambda more: charge(total + more))
+            replicas = [_replica_buckets(selection, one, completed[selection], expansion) for one in outages.replicas]
+            samples[selection].outages = outages._replace(replicas=replicas)
     return samples
+
+
+def _selected(selection: Selection, series: Iterable[_Series]) -> SeriesRuns:
+    runs = [
+        Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
+        for labels, time_ms, values in series
+        if _selects(selection, label_value(labels, BOUND_LABEL))
+    ]
+    return SeriesRuns(runs, allows_conflicts=True, are_ms=True)
+
+
+def _replica_buckets(
+    selection: Selection, runs: Runs, bounds: Mapping[Labels, list[str]], expansion: _Expansion
+) -> Runs:
+    """Give the native histograms of one replica the ``bounds`` of the merged histograms. Omit those that lack one."""
+    stored = SeriesRuns([runs]).joined()
+    native = stored.where(is_histogram(stored.values)).pruned()
+    plain, histograms = _separated(selection, stored, native._replace(values=np.ones(len(native.values))), expansion)
+    series = [one for one in plain if not bounds.get(without_label(one[0], BOUND_LABEL))]
+    for one in histograms:
+        (counts,) = _common_counts([one], texts := bounds.get(one.labels, []), set())
+        if len(counts) == len(texts):
+            series += _bucket_series(one, counts)
+    labels, offsets, time_ms, values = _selected(selection, series).joined()
+    return Runs(labels, offsets[:-1], offsets[1:], time_ms * NS_PER_MS, values)
 
 
 def _separated(

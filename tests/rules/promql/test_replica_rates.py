@@ -45,6 +45,9 @@ def test_short_windows(node, api, window):
 def test_native_histograms(node, api):
     write_pair(node, api, lambda count: Histogram(count, positive={1: count}))
     assert_constant(api, "histogram_count(rate(x[1m]))", 1)
+    assert_constant(api, 'rate(x_bucket{le="4"}[1m])', 1)
+    assert_constant(api, "histogram_quantile(0.5, rate(x_bucket[1m]))", 1.5)
+    assert api.instant('rate(x_bucket{le="1.5"}[1m])', 1_230_000).warnings
 
 
 def test_window_that_neither_replica_covers(node, api):

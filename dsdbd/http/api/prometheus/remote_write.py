@@ -19,6 +19,7 @@ from dsdbd.inputs.prometheus.stale_markers import end_histograms
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
 from dsdbd.limits import MAX_KNOWN_LABELS_BYTES
 from dsdbd.meta.state import lookups
+from dsdbd.model.metric_storage import NATIVE_LEVEL
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -38,7 +39,6 @@ _LABELS_FRACTION = 0.1
 _WRITTEN = tuple(f"X-Prometheus-Remote-Write-{kind}-Written" for kind in ("Samples", "Histograms", "Exemplars"))
 WRITTEN_LINES = "{}: %d\r\n{}: %d\r\n{}: 0\r\n".format(*_WRITTEN)
 """The format of the response headers for the result of ``written``."""
-_PACKED_HISTOGRAMS_LEVEL = 10
 
 
 class RemoteWriteHandler:
@@ -122,7 +122,7 @@ class _RemoteWriteFormat(BodyFormat):
         if self._limit_bytes is not None:
             body = decompress_snappy(body, self._limit_bytes())
         state = self._metadata.state
-        write = self._reader.read(body, self._version, packs_histograms=state.feature_level >= _PACKED_HISTOGRAMS_LEVEL)
+        write = self._reader.read(body, self._version, packs_histograms=state.feature_level >= NATIVE_LEVEL)
         if write.has_markers:
             with contextlib.suppress(NotFound):  # Storing the points reports a missing retention policy.
                 return end_histograms(write, lookups.policy(state, target.database, target.policy).schema.get)

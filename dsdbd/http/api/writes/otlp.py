@@ -13,6 +13,7 @@ from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.responses import JSON, error_response, header_text, json_response
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.meta.state import MetaState, lookups
+from dsdbd.model.metric_storage import NATIVE_LEVEL
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
 _PROTOBUF = "application/x-protobuf"
-_NATIVE_LEVEL = 10
 _MAX_REASONS = 3
 _SHOWN_CHARS = 200
 """The maximum length of a series name in an error message. Series names can be up to 64 KB long."""
@@ -72,7 +72,7 @@ class OtlpFormat(BodyFormat):
         try:
             if lookups.database_options(state, target.database).translates_otlp:
                 return translated(reader(body))
-            return points_of(reader(body), stores_native=state.feature_level >= _NATIVE_LEVEL)
+            return points_of(reader(body), stores_native=state.feature_level >= NATIVE_LEVEL)
         except ValueError as error:
             raise RequestError(f"cannot parse the metrics: {error}") from error
 
