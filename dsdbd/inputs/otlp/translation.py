@@ -32,6 +32,7 @@ from dsdbd.model.series import Series
 _TARGET_INFO = MetricDescription("target_info", "gauge", "Target metadata", "")
 _TARGET_INFO_INTERVAL_NS = 150 * 10**9
 """Half of the default lookback, so that every sample of a resource can be joined with ``target_info``."""
+_MAX_SCOPES = 100
 _NS_PER_MS = 10**6
 _INFINITE = {"le": "+Inf"}
 
@@ -103,6 +104,8 @@ class _Translator:
         self.descriptions: set[MetricDescription] = set()
         self.stored: list[DataPoint] = []
         self.rejected = 0
+        self._scope = ("", "")
+        self._scopes: dict[tuple[bytes, int], tuple[str, str]] = {}
 
     def add_resource(self, resource: Any) -> None:
         attributes, first = attribute_texts(resource.resource.attributes), len(self.stored)
@@ -111,6 +114,7 @@ class _Translator:
         pairs = ("job", job), ("instance", attributes.pop("service.instance.id", ""))
         target = {name: value for name, value in pairs if value}
         for group in resource.scope_metrics:
+            self._scope = group.scope.name, group.scope.version
             for metric in metrics_of(group):
                 self._add_metric(metric, target)
         if attributes and (target or attributes.get("job") or attributes.get("instance")):
@@ -146,6 +150,7 @@ class _Translator:
         is_stale = bool(point.flags & NO_RECORDED_VALUE)
         samples = list(_samples(metric, point, is_stale=is_stale))
         named = [self._series(name + one.suffix, labels | one.labels) for one in samples]
+        time_ns = self._free_time(named[0][1], time_ns, is_delta=metric.is_delta) if named else time_ns
         errors = self.rows.refused.count
         for (series, _), one in zip(named, samples, strict=True):
             self.rows.add(
@@ -156,6 +161,16 @@ class _Translator:
                 return
         if named:
             self.stored.append(DataPoint(time_ns, [key for _, key in named]))
+
+    def _free_time(self, key: bytes, time_ns: int, *, is_delta: bool) -> int:
+        """Return a time at which a point does not overwrite the point of another scope. Raises ValueError."""
+        for moved_ns in range(time_ns, time_ns + (_MAX_SCOPES if is_delta else 1)):
+            if (other := self._scopes.setdefault((key, moved_ns), self._scope)) == self._scope:
+                return moved_ns
+        raise ValueError(
+            f'the scopes "{other[0]}" and "{self._scope[0]}" send the same series, and the translation does not store '
+            "scopes; rename one of the metrics, or add an attribute"
+        )
 
     def _series(self, name: str, labels: dict[str, str]) -> tuple[Series, bytes]:
         """Return a series and its key. Raises ValueError."""

@@ -23,6 +23,8 @@ CONTEXT_MS = 2 * NEAR_MS + 60_000
 """The distance beyond which the samples of a pair do not affect each other."""
 _MAX_HOLD_MS = 240_000
 """The longest time for which samples that may be gauges are skipped. It is less than the default lookback."""
+_BRIEF_HOLD_MS, _MIN_RISES = 15_000, 4
+"""A series with fewer rises may be an idle gauge with a spike, so it is held only for as long as a scrape can take."""
 MAX_LEAD_MS = 120_000
 """The longest time by which one replica can see a reset before the other."""
 _FAR = np.array([1 << 60, 1 << 61])
@@ -126,12 +128,14 @@ def _lags(first: _Line, other: _Line, before: Int64s, at: Int64s, use: Use) -> B
     is_behind = (value < last) & ((seen <= shown) | (_count(falls, recent, at) == 0))
     is_behind &= (other.times[start] <= switch) | ((abs(value) >= abs(last) / 2) & (abs(last) >= abs(value) / 2))
     if use is Use.UNKNOWN:  # Values that are constant or often fall are gauges.
-        rises = _count(np.flatnonzero(other.values[1:] > other.values[:-1]), start, end) > 0
-        rises |= (first.values[before - 1] < last) & (switch - first.times[before - 1] <= NEAR_MS)
-        is_behind &= rises & (_count(falls, start, end) <= 1)
+        rises = _count(np.flatnonzero(other.values[1:] > other.values[:-1]), start, end)
+        has_risen = (first.values[before - 1] < last) & (switch - first.times[before - 1] <= NEAR_MS)
+        is_brief = ((rises > 0) | has_risen) & (other.times[at] - switch <= _BRIEF_HOLD_MS)
+        is_behind &= (is_brief | (rises >= _MIN_RISES)) & (_count(falls, start, end) <= 1)
 
     # The first replica has already shown a reset that the other one is about to show.
     repeats = (value > last) & (shown == 1) & (seen == 0) & (_count(falls, at, end) == 1)
+    repeats &= other.values[other.times.searchsorted(switch)] > last  # A later spike is not the old state.
     lags[lags.copy()] = is_behind | repeats
     return lags
 

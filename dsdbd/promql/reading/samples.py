@@ -12,7 +12,7 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import STALE_NAN_BITS
 from dsdbd.promql import kernel
 from dsdbd.promql.errors import EvaluationError
-from dsdbd.promql.labels import Labels, labels_text
+from dsdbd.promql.labels import DELTA, Labels, labels_text
 from dsdbd.promql.reading.runs import Floats, Outages, Runs
 from dsdbd.promql.reading.selection import NS_PER_MS
 
@@ -144,7 +144,15 @@ def _sorted(samples: Samples, time_ns: Int64s, allows_conflicts: bool) -> Sample
                 "the same time; select one field as MEASUREMENT_FIELD, or rename one of the measurements"
             )
     time_ms = time_ns // NS_PER_MS
-    return Samples(samples.labels, offsets, time_ms, values).where(np.append(~_repeats(offsets, time_ms), True))
+    is_last = np.append(~_repeats(offsets, time_ns), True)
+    samples = Samples(samples.labels, offsets, time_ms, values).where(is_last)
+    offsets, time_ms = samples.offsets, samples.time_ms
+    for index in np.unique(offsets.searchsorted(np.flatnonzero(_repeats(offsets, time_ms)), "right") - 1).tolist():
+        if DELTA in samples.labels[index]:  # No increment may be lost, so these move to earlier milliseconds.
+            newest_first = samples.series(index)[0][::-1]
+            steps = np.arange(len(newest_first))
+            newest_first[:] = np.minimum.accumulate(newest_first + steps) - steps
+    return samples.where(np.append(~_repeats(offsets, time_ms), True))
 
 
 def _has_conflict(time_ns: Int64s, values: Floats) -> bool:

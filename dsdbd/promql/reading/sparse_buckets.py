@@ -432,6 +432,8 @@ def _bucket_series(histogram: _Histogram, counts: Mapping[str, Floats]) -> Itera
     all_ended_ms = ended[buckets[-1].text] if buckets[-1].bound == math.inf else sparse_ms[:0]
     for text in dict.fromkeys([*ended, *counts]):
         ended_ms = np.union1d(all_ended_ms, ended[text]) if len(ended.get(text, ())) else all_ended_ms
+        if text in counts and len(histogram.plain_ms):  # A classic point ends the bounds that it does not have.
+            ended_ms = np.union1d(ended_ms, histogram.plain_ms)
         runs.append((text, ended_ms, np.full(len(ended_ms), _STALE_NAN)))
     for text, time_ms, values in runs:
         if len(values):

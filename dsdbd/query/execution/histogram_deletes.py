@@ -13,7 +13,7 @@ from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.histograms.bucket_series import batches
-from dsdbd.query.histograms.delta_bounds import with_named_bounds
+from dsdbd.query.histograms.delta_bounds import with_common_bounds
 from dsdbd.query.histograms.predicates import matching, of_histograms
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, predicate_from_wire
 from dsdbd.query.shard_reader import ShardReader
@@ -34,7 +34,9 @@ def check_whole_histograms(plan: SelectPlan, readers: Sequence[ShardReader], can
     for chunk in (chunk for reader in readers for chunk in reader.scan(request)):
         is_deleted = _is_selected(measurement, chunk)
         for batch in batches(chunk, cancelled):
-            buckets, rows = with_named_bounds(batch, predicate, is_summed=False).buckets(EVERY_SERIES)
+            common = with_common_bounds(batch, predicate, is_summed=False)
+            both = batch if common is batch else batch._replace(decoded=batch.decoded + common.decoded)
+            buckets, rows = both.buckets(EVERY_SERIES)
             if len(rows) and len(split := rows[_is_selected(measurement, buckets) != is_deleted[rows]]):
                 raise RequestError(
                     "nothing was deleted: the condition selects only some buckets of the native histogram in "

@@ -146,11 +146,16 @@ def scan_buckets(
                 yield points
 
 
-def list_buckets(reader: ShardReader, request: ScanRequest, cancelled: Callable[[], bool]) -> set[bytes]:
+def list_buckets(
+    reader: ShardReader,
+    request: ScanRequest,
+    cancelled: Callable[[], bool],
+    complete: Callable[[Batch], Batch] = lambda batch: batch,
+) -> set[bytes]:
     """Return the keys of the series that ``scan_buckets`` returns."""
     keys: set[bytes] = set()
     size_bytes = 0
-    for chunk in scan_buckets(reader, request, cancelled):
+    for chunk in scan_buckets(reader, request, cancelled, complete):
         new = set(run_keys(chunk)) - keys
         size_bytes += sum(map(len, new)) + _LISTED_SERIES_BYTES * len(new)
         query_memory.reserve(size_bytes)

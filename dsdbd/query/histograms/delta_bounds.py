@@ -1,4 +1,4 @@
-"""Gives delta histograms that are stored as native histograms a count at each bound that a query names.
+"""Gives delta histograms that are stored as native histograms the same bounds in every point.
 
 Successive points of such a series have different bounds, so a sum would otherwise omit some of them.
 """
@@ -15,30 +15,31 @@ from dsdbd.model.predicate import TagPredicate, required_values
 from dsdbd.query.histograms.bucket_series import Batch
 from dsdbd.query.histograms.decoding import Buckets
 
+_POWERS_OF_TWO = [bound_text(2.0**power) for power in range(-20, 41)]
 
-def with_named_bounds(batch: Batch, predicate: TagPredicate, *, is_summed: bool) -> Batch:
-    """Add the known counts at the bounds in a predicate. Raises RequestError if a sum would be incomplete."""
+
+def with_common_bounds(batch: Batch, predicate: TagPredicate, *, is_summed: bool) -> Batch:
+    """Use the bounds that a predicate names, or else powers of two. Raises RequestError for an incomplete sum."""
     is_delta = np.array([one.tag("temporality") == "delta" for one in batch.series])[batch.series_of]
     totals = batch.chunk.fields.get(VALUE)
     if not is_delta.any() or totals is None or totals.type is not FieldType.FLOAT:
         return batch
-    if (texts := required_values(predicate, BOUND_TAG)) is None and is_summed:
-        raise _unknown_sum(batch, "each point has its own bounds")
-    named = [text for text in texts or () if is_bound_field(text) and bound_text(float(text)) == text]
-    added = []
+    texts = _POWERS_OF_TWO if (required := required_values(predicate, BOUND_TAG)) is None else required
+    named = sorted({text for text in texts if is_bound_field(text) and bound_text(float(text)) == text})
+    bounds, decoded = list(map(float, named)), []
     for one in batch.decoded:
-        rows, missing = one.rows[is_delta[one.rows]], sorted(set(named).difference(one.bounds))
-        counts = np.column_stack([np.zeros(len(rows)), one.counts[is_delta[one.rows]], totals.values[batch.rows[rows]]])
-        places = np.searchsorted(list(map(float, one.bounds)), list(map(float, missing)))
-        is_known = counts[:, places] == counts[:, places + 1]
+        rows = one.rows[chosen := is_delta[one.rows]]
+        counts = np.column_stack([np.zeros(len(rows)), one.counts[chosen], totals.values[batch.rows[rows]]])
+        own = np.array(list(map(float, one.bounds)))
+        below = counts[:, own.searchsorted(bounds, "right")]
+        is_known = below == counts[:, own.searchsorted(bounds) + 1]
         if is_summed and not is_known.all():
-            raise _unknown_sum(batch, f"the bound {missing[is_known.all(axis=0).argmin()]} lies inside a bucket")
-        added.append(Buckets(rows, missing, np.where(is_known, counts[:, places], np.nan)))
-    return batch._replace(decoded=batch.decoded + added)
-
-
-def _unknown_sum(batch: Batch, reason: str) -> RequestError:
-    return RequestError(
-        f'the buckets of the delta histogram "{batch.series[0].measurement}" cannot be added up, because {reason}; '
-        "name bounds that are powers of two, as in WHERE le = '1' OR le = '4', or use PromQL"
-    )
+            raise RequestError(
+                f'the buckets of the delta histogram "{batch.series[0].measurement}" cannot be added up, because the '
+                f"bound {named[is_known.all(axis=0).argmin()]} lies inside a bucket; name bounds at which its buckets "
+                "end, as in WHERE le = '1' OR le = '4', or use PromQL"
+            )
+        decoded.append(Buckets(rows, named, np.where(is_known, below, np.nan)))
+        if not chosen.all():
+            decoded.append(Buckets(one.rows[~chosen], one.bounds, one.counts[~chosen]))
+    return batch._replace(decoded=decoded)

@@ -19,7 +19,7 @@ from dsdbd.model.series import parse_key
 from dsdbd.query.histograms.bound_fields import scan_completed
 from dsdbd.query.histograms.bucket_series import Batch, list_buckets, scan_buckets, with_series_counts
 from dsdbd.query.histograms.classic_points import ClassicPoints
-from dsdbd.query.histograms.delta_bounds import with_named_bounds
+from dsdbd.query.histograms.delta_bounds import with_common_bounds
 from dsdbd.query.histograms.predicates import tests_bound
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
@@ -80,7 +80,9 @@ class _View(msgspec.Struct, frozen=True):
         request = ScanRequest(
             measurement=measurement, predicate=predicate, min_ns=plan.min_ns, max_ns=plan.max_ns, fields=[]
         )
-        keys = list_buckets(self.reader, request, self.cancelled).union(stored.series_keys())
+        keys = list_buckets(self.reader, request, self.cancelled, partial(self._complete, request)).union(
+            stored.series_keys()
+        )
         return SeriesSet.of(measurement, list(map(parse_key, keys)))
 
     def scan(self, request: ScanRequest) -> Iterator[ScanChunk]:
@@ -102,9 +104,9 @@ class _View(msgspec.Struct, frozen=True):
         return chunks, {**left, **dict.fromkeys(self.histograms.intersection(request.measurements), self)}
 
     def _complete(self, request: ScanRequest, batch: Batch) -> Batch:
-        if BOUND_TAG in self.plan.dimensions and not self.plan.calls:
-            return batch  # The pages of such a query name bounds that the user did not name.
-        return with_named_bounds(batch, request.predicate, is_summed=VALUE in self.summed)
+        if HISTOGRAM in named_fields(self.plan):
+            return batch
+        return with_common_bounds(batch, request.predicate, is_summed=VALUE in self.summed)
 
     def _has_buckets(self, measurement: str) -> bool:
         if measurement not in self.histograms:

@@ -108,6 +108,13 @@ def test_lower_gauge_takes_over_at_once(gauge):
     assert one(scrapes(0, 600, lambda _: 20), scrapes(5, 900, gauge))[40:] == scrapes(605, 900, gauge)
 
 
+@pytest.mark.parametrize("spike", [570, 585])
+@pytest.mark.parametrize("later_spike", [0, 710])
+def test_idle_gauge_does_not_stick(spike, later_spike):
+    first, second = scrapes(0, 600, lambda at: 50 * (at == spike)), scrapes(5, 900, lambda at: 50 * (at == later_spike))
+    assert one(first, second) == first + second[40:]
+
+
 def test_stale_markers():
     first, ended = scrapes(0, 60), [*scrapes(0, 60), (60, STALE)]
     assert one(ended, scrapes(5, 120)) == first + scrapes(65, 120)

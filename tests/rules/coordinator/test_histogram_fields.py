@@ -80,6 +80,11 @@ def test_translated_delta_histograms(node):
     for bound, expected in (("4", 2), ("16", 3), ("+Inf", 4)):
         assert values(node, database, f"{total} WHERE le = '{bound}' GROUP BY le") == [expected]
         assert sql(node, database, f"{total} WHERE le = '{bound}'") == [str(expected)]
-    assert "its own bounds" in str(node.query(f"{total} GROUP BY le", db=database))
+        assert sql(node, database, f"SELECT sum(value) FILTER (WHERE le = '{bound}') FROM h_bucket") == [str(expected)]
+        nested = f"SELECT sum(value) FROM (SELECT value FROM h_bucket GROUP BY *) WHERE le = '{bound}'"
+        assert values(node, database, nested) == [expected]
+    for series in node.query(f"{total} GROUP BY le", db=database)["results"][0]["series"]:
+        assert series["values"][0][1] == sum(one <= float(series["tags"]["le"]) for one in (0.1, 3, 5, 90))
     assert "3 lies inside a bucket" in str(node.query(f"{total} WHERE le = '3'", db=database))
-    assert "nothing was deleted" in str(node.query("DELETE WHERE le = '16'", db=database))
+    for bound in ("16", "+Inf"):
+        assert "nothing was deleted" in str(node.query(f"DELETE WHERE le = '{bound}'", db=database))

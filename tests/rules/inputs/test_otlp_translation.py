@@ -12,7 +12,7 @@ from opentelemetry.sdk.resources import Resource
 
 from dsdbd.model.histograms.packing import unpack
 from tests.inputs.otlp.test_points import attributes, gauge, histogram, request_of
-from tests.live.daemons import wait_until
+from tests.live.daemons import request, wait_until
 from tests.reference.promql.servers import database_api
 from tests.rules.inputs.test_otlp import JSON, post
 
@@ -86,3 +86,30 @@ def test_data_points_are_rejected_whole_and_counted_once(node):
         for name in ("m_bucket", "taken_bucket", "target_info")
     ]
     assert stored == [2, 0, 1]
+
+
+def send(node, database, *groups):
+    node.rows(f"CREATE DATABASE {database} WITH OTLP TRANSLATION PROMETHEUS")
+    body = json.dumps({"resourceMetrics": [{"scopeMetrics": groups}]}).encode()
+    return request(
+        "POST", node.url("/v1/metrics", db=database), body, {"Content-Type": "application/json"}
+    ).body.decode()
+
+
+@pytest.mark.parametrize("temporality", [1, 2])
+def test_scopes_do_not_overwrite_each_other(node, temporality):
+    def group(scope, value):
+        data = {"aggregationTemporality": temporality, "dataPoints": [{"timeUnixNano": 10**9, "asInt": value}]}
+        return {"scope": {"name": scope}, "metrics": [{"name": "jobs", "sum": data}]}
+
+    response = send(node, f"scopes{temporality}", group("x", 100), group("y", 1))
+    total = (
+        database_api(node.url(""), f"scopes{temporality}").instant("sum_over_time(jobs[1m])", 1000).series[0][1][0][1]
+    )
+    assert (total, "send the same series" in response) == ((101, False) if temporality == 1 else (100, True))
+
+
+@pytest.mark.parametrize(("bounds", "count", "cause"), [([5, 2], 6, "ascending"), ([2, 5], 2, "hold 6 observations")])
+def test_inconsistent_explicit_buckets_are_rejected(node, bounds, count, cause):
+    point = {"timeUnixNano": 10**9, "count": count, "explicitBounds": bounds, "bucketCounts": [1, 2, 3]}
+    assert cause in send(node, f"explicit{count}", {"metrics": [{"name": "h", "histogram": {"dataPoints": [point]}}]})

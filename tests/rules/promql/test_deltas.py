@@ -28,6 +28,12 @@ def test_counter(node, api):
     assert "subquery" in api.instant("rate(sum(orders)[5m:1m])", 120_000).text
 
 
+def test_increments_within_one_millisecond(node, api):
+    lines = [f"orders,temporality=delta counter=1 {10**9 + 100_000 * at}" for at in range(20)]
+    assert node.write("\n".join(lines), db=api.database).status == 204
+    assert values_by("temporality", api.instant("increase(orders[1m])", 1001)) == {"delta": 20}
+
+
 def test_histogram(node, api):
     points = [{"count": 30, "positive": {"offset": offset, "bucketCounts": [30]}} for offset in (0, 3, 3, 3)]
     write_otlp(node, api, metric("wait", "exponentialHistogram", 1, points))

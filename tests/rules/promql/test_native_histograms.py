@@ -75,6 +75,12 @@ def test_classic_buckets_take_precedence_while_they_are_sent(api):
     ]
 
 
+def test_classic_buckets_replace_a_native_histogram(api):
+    api.write([(RPC, [(1, of_count(4)), (2, STALE)])])
+    api.write((labels_of({"__name__": "rpc_bucket", "pod": "a", "le": le}), [(2, 5)]) for le in ("2", "5", "+Inf"))
+    assert values_by("le", api.instant("rpc_bucket or rpc", 2)) == {"2": 5, "5": 5, "+Inf": 5}
+
+
 def test_remote_read(api):
     api.write([(RPC, [(1, of_count(2)), (2, of_count(2.5)), (3, STALE)])])
     query = {"end_timestamp_ms": 9, "matchers": [{"name": b"__name__", "value": b"rpc"}]}
