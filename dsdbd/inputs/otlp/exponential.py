@@ -7,16 +7,16 @@ from typing import Any
 
 from dsdbd.limits import MAX_NATIVE_BUCKETS
 from dsdbd.model.histograms import messages
-from dsdbd.model.histograms.packing import GAUGE, MAX_SCHEMA, MIN_SCHEMA, BadHistogram, pack
+from dsdbd.model.histograms.packing import GAUGE, MAX_SCHEMA, MIN_SCHEMA, BadHistogram, HistogramTooLarge, pack
 
 
-def packed_histogram(point: Any, *, is_delta: bool) -> str:
+def packed_histogram(point: Any, *, is_delta: bool, max_schema: int = MAX_SCHEMA) -> str:
     """Return the stored form of a data point, at the highest resolution that can be stored. Raises ValueError."""
     if point.scale < MIN_SCHEMA:
         raise ValueError(
             f"the histogram has the scale {point.scale}, but the minimum is {MIN_SCHEMA}; allow more buckets"
         )
-    sides, schema = {"negative": point.negative, "positive": point.positive}, min(point.scale, MAX_SCHEMA)
+    sides, schema = {"negative": point.negative, "positive": point.positive}, min(point.scale, max_schema)
     while max(len(_indexes(side, point.scale - schema)) for side in sides.values()) > MAX_NATIVE_BUCKETS:
         schema -= 1
     try:
@@ -32,6 +32,8 @@ def packed_histogram(point: Any, *, is_delta: bool) -> str:
             if side.bucket_counts:
                 _add_buckets(histogram, name, side, point.scale - schema)
         return pack(histogram)
+    except HistogramTooLarge:
+        return packed_histogram(point, is_delta=is_delta, max_schema=schema - 1)
     except BadHistogram as error:
         raise ValueError(f"the histogram is invalid: {error}") from None
 

@@ -92,7 +92,9 @@ def explicit_buckets(point: Any) -> Iterator[tuple[float, float]]:
     if not all(lower < upper for lower, upper in itertools.pairwise(bounds)):
         raise ValueError("the bounds of the histogram are not in ascending order")
     if (total := sum(counts)) > point.count:
-        raise ValueError(f"the buckets of the histogram hold {total:.0f} observations, but its count is {point.count:.0f}")
+        raise ValueError(
+            f"the buckets of the histogram hold {total:.0f} observations, but its count is {point.count:.0f}"
+        )
     for bound, count in zip(bounds, itertools.accumulate(counts), strict=False):
         yield bound, float(count)
 

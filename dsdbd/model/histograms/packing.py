@@ -30,11 +30,17 @@ class BadHistogram(Exception):
     """A native histogram is inconsistent or too large. The only argument is the reason."""
 
 
+class HistogramTooLarge(BadHistogram):
+    """A native histogram can be stored only at a lower resolution."""
+
+
 def pack(histogram: Any) -> str:
     """Return the stored form of a histogram that is not a stale marker. Raises BadHistogram."""
     text = binascii.b2a_base64(validated(histogram).SerializeToString(), newline=False).decode()
     if len(text) > MAX_STRING_BYTES:  # An export with a longer string could not be imported.
-        raise BadHistogram(f"it needs {len(text)} bytes, but the limit is {MAX_STRING_BYTES}; lower its resolution")
+        raise HistogramTooLarge(
+            f"it needs {len(text)} bytes, but the limit is {MAX_STRING_BYTES}; lower its resolution"
+        )
     return text
 
 

@@ -94,7 +94,7 @@ def test_target_info_covers_the_samples_of_an_identified_resource():
     [
         (3, [1, 2, 4], 3, {0: 1, 1: 2, 2: 4}),
         (20, [1, 2, 4], 8, {0: 1, 1: 6}),
-        (8, [3, *[0] * 70_000, 4], 7, {0: 3, 35_001: 4}),
+        (8, [3, *[0] * 70_000, 4], 6, {0: 3, 17_501: 4}),
     ],
 )
 def test_resolution_is_reduced_only_if_necessary(scale, counts, schema, expected):
