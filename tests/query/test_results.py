@@ -127,7 +127,7 @@ def test_sources_are_qualified_and_listed() -> None:
     assert places == [("d", "d_rp"), ("x", "x_rp"), ("db", "rp")]
     name = sources_of(filled)[2][2]
     assert not isinstance(name, str)
-    assert name.search("cpu")
+    assert name.matches("cpu")
     with pytest.raises(RequestError, match="database name required"):
         qualify_sources(select, None, lambda _: "autogen")
 
