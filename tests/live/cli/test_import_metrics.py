@@ -313,3 +313,8 @@ def test_open_metrics_file_is_read_like_promtool_reads_it(target, tmp_path):
         converted.run(url)
     assert target.points() == converted.points()
     assert target.metadata("t_seconds") == [{"type": "counter", "help": 'A "b"\nc.', "unit": "seconds"}]
+
+
+def test_dsdb_is_not_copied_through_its_prometheus_api(node, target):
+    node.rows("CREATE DATABASE origin")
+    assert f"Import from {node.url('')} instead" in target.run(node.url("/prometheus/origin"), status=1)

@@ -27,8 +27,22 @@ def answers_promql(connection: Connection) -> bool:
         return False
 
 
+def _is_dsdb(connection: Connection) -> bool:
+    try:
+        with connection.send("query", {"query": "1"}, _PROBE_TIMEOUT_S) as (response, body):
+            return bool(body.read(1 << 10)) and "X-DSDB-Version" in response.headers
+    except ShellError:
+        return False
+
+
 def open_server(connection: Connection, options: SourceOptions) -> MetricServer:
     """Return a source that uses the most faithful protocol that the server supports. Raises ShellError."""
+    root, prefix, _ = connection.url.rpartition("/prometheus/")
+    if prefix and _is_dsdb(connection):
+        raise SourceError(
+            f"{connection.url} is the Prometheus API of a DSDB server, which does not return all points as they are "
+            f"stored. Import from {root} instead."
+        )
     window = Window(options.now_ns // MS - 1000, options.now_ns // MS)
     for api in (RemoteRead(connection), Export(connection), QueryApi(connection)):
         try:
