@@ -9,12 +9,12 @@ import numpy as np
 
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.packing import GAUGE
-from dsdbd.model.metric_storage import NATIVE, STALE, VALUE, original_label
+from dsdbd.model.metric_storage import INFINITE_BOUND, NATIVE, STALE, VALUE, original_label
 from dsdbd.promql.histograms.references import rows_of
 from dsdbd.promql.labels import BOUND_LABEL, Matcher, label_value
 from dsdbd.promql.reading.metric_names import BUCKETS, native_metric, returns_native
 from dsdbd.promql.reading.runs import Runs, sample_values, with_histograms
-from dsdbd.promql.reading.selection import INFINITE_BOUND, inexact
+from dsdbd.promql.reading.selection import inexact
 from dsdbd.promql.reading.series_labels import labels_of
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     HISTOGRAM,
+    INFINITE_BOUND,
     NAME_LABEL,
     NATIVE,
     STALE,
@@ -20,7 +21,7 @@ from dsdbd.model.metric_storage import (
 )
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.promql.labels import BOUND_LABEL, Matcher
-from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection
+from dsdbd.promql.reading.selection import Selection
 from dsdbd.query.shard_reader import ShardReader
 
 _MAIN_FIELDS = (VALUE, "counter", "gauge")

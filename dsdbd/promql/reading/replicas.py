@@ -13,12 +13,14 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.promql.histograms.table import spread
 from dsdbd.promql.labels import BOUND_LABEL, DELTA, Labels, without_label
 from dsdbd.promql.reading.replica_choice import CONTEXT_MS, NEAR_MS, Use, chosen_markers, chosen_values
 from dsdbd.promql.reading.replica_levels import Levels
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, Floats, FoundSamples, Outages, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
+from dsdbd.query.tables.sorting import run_starts
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system.memory import query_memory
 
@@ -81,7 +83,7 @@ def deduplicated(
         use = Use.AGGREGATE if all(DELTA in one for one in labels) else Use.UNKNOWN
     for block in _blocks(members.take(~is_healthy), sizes):
         at, series = _merge(stored, block, is_selected, use, found.table.magnitudes if found.table else np.asarray)
-        is_kept[at], starts, values = True, _starts(series), stored.values[at]
+        is_kept[at], starts, values = True, run_starts(series), stored.values[at]
         if use >= Use.COUNTER and block.ranks.any():
             if not found.histograms:  # Derived buckets must agree with the stored ones.
                 values = (levels := levels or Levels(stored)).continued(at, series)
@@ -134,15 +136,10 @@ def _members(stored: Samples, label: str) -> tuple[_Members, list[Labels]]:
     return _Members(*np.array(cells).reshape(-1, 4).T), list(indexes)
 
 
-def _starts(numbers: Int64s) -> Int64s:
-    """Return the start of each run of equal non-negative numbers."""
-    return np.flatnonzero(np.diff(numbers, prepend=-1))
-
-
 def _are_healthy(stored: Samples, members: _Members) -> Bools:
     """Return the members of the groups for which ``_merge`` would certainly choose exactly the first replica."""
     rows, groups, ranks, _ = members
-    starts, lasts, times, heads = stored.offsets[:-1], stored.offsets[1:] - 1, stored.time_ms, _starts(groups)
+    starts, lasts, times, heads = stored.offsets[:-1], stored.offsets[1:] - 1, stored.time_ms, run_starts(groups)
     steps = np.empty_like(times)
     np.subtract(times[1:], times[:-1], out=steps[:-1])
     steps[lasts] = NEAR_MS
@@ -164,8 +161,8 @@ def _are_healthy(stored: Samples, members: _Members) -> Bools:
 def _blocks(members: _Members, sizes: Int64s) -> Iterator[_Members]:
     """Yield whole groups, in blocks that usually fit in the CPU cache."""
     if len(members.rows):
-        heads = _starts(members.groups)
-        cuts = heads[_starts(np.cumsum(sizes[members.rows])[heads] // _BLOCK_SAMPLES)]
+        heads = run_starts(members.groups)
+        cuts = heads[run_starts(np.cumsum(sizes[members.rows])[heads] // _BLOCK_SAMPLES)]
         yield from map(members.take, np.split(np.arange(len(members.rows)), cuts[1:]))
 
 
@@ -175,7 +172,7 @@ def _merge(
     """Return the indexes of the samples to use and of their merged labels, ordered by series and time."""
     groups, merged = (np.unique(numbers, return_inverse=True)[1] for numbers in (block.groups, block.merged))
     sizes = stored.offsets[block.rows + 1] - stored.offsets[block.rows]
-    at = np.repeat(stored.offsets[block.rows + 1] - np.cumsum(sizes), sizes) + np.arange(sizes.sum())
+    at = spread(stored.offsets[block.rows], sizes)
     time_ms, values = stored.time_ms[at], stored.values[at]
     time_ms -= time_ms.min()
     span_ms = time_ms.max() + 2 * CONTEXT_MS

@@ -11,6 +11,7 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     HISTOGRAM,
+    INFINITE_BOUND,
     NAME_LABEL,
     NATIVE,
     STALE,
@@ -34,7 +35,7 @@ from dsdbd.promql.reading.runs import (
     sample_values,
     with_histograms,
 )
-from dsdbd.promql.reading.selection import INFINITE_BOUND, Selection, tag_predicate
+from dsdbd.promql.reading.selection import Selection, tag_predicate
 from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.promql.reading.summaries import estimate_samples
 from dsdbd.query.cancel import QueryCancelled

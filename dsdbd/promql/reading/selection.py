@@ -10,14 +10,13 @@ from dsdbd.model.literal_lists import (
     cached_by_pattern,
     list_pattern,
 )
-from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, stored_label, stored_name
+from dsdbd.model.metric_storage import ESCAPE, INFINITE_BOUND, NAME_LABEL, stored_label, stored_name
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Matcher, anchored, whole_pattern
 from dsdbd.query.logical_plan import Demands
 
 NS_PER_MS = 1_000_000
-INFINITE_BOUND = "+Inf"
 
 
 class Selection(NamedTuple):

@@ -19,7 +19,7 @@ import numpy as np
 from dsdbd.errors import Unavailable
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.histograms.classic import bound_text
-from dsdbd.model.metric_storage import FIXED_BOUNDS, NAME_LABEL, STALE_NAN_BITS
+from dsdbd.model.metric_storage import FIXED_BOUNDS, INFINITE_BOUND, NAME_LABEL, STALE_NAN_BITS
 from dsdbd.promql.errors import Info
 from dsdbd.promql.histograms.cumulative import cumulative
 from dsdbd.promql.histograms.references import is_histogram, rows_of
@@ -27,7 +27,7 @@ from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
 from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
-from dsdbd.promql.reading.selection import INFINITE_BOUND, NS_PER_MS, Selection
+from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 
 _Series = tuple[Labels, Int64s, Floats]
 _NUMBER = re.compile(r"-?[0-9]+(?:\.[0-9]+)?(?:e[+-]?[0-9]+)?")

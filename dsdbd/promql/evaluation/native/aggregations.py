@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from dsdbd.model.metric_storage import NAME_LABEL
+from dsdbd.model.metric_storage import INFINITE_BOUND, NAME_LABEL
 from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.evaluation.aggregations import Members, reduce
 from dsdbd.promql.evaluation.native.context import UNDEFINED, Context, floats_of, histogram_cells
@@ -12,11 +12,10 @@ from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.histograms import arithmetic
 from dsdbd.promql.histograms.references import rows_of
 from dsdbd.promql.labels import BOUND_LABEL
-from dsdbd.promql.reading.selection import INFINITE_BOUND
 from dsdbd.promql.syntax import tree
 
 ADDITIVE = ("avg", "sum")
-_IGNORE_VALUES = ("count", "group", "limitk", "limit_ratio")
+_IGNORE_VALUES = ("count", "group")
 
 
 def check_classic_series(node: tree.Aggregation, vector: Vector) -> None:

@@ -18,9 +18,7 @@ from dsdbd.promql.histograms.references import Floats, is_histogram, references,
 from dsdbd.promql.histograms.table import spread, starts_of
 from dsdbd.promql.reading.samples import Samples
 
-_IGNORE_VALUES = frozenset(
-    f"{name}_over_time" for name in ("absent", "count", "first", "last", "present", "ts_of_first", "ts_of_last")
-)
+_IGNORE_VALUES = frozenset(f"{name}_over_time" for name in ("absent", "count", "first", "last", "present"))
 
 
 def over_samples(
