@@ -12,6 +12,7 @@ from dsdbd.promql.batching.merging import Merger
 from dsdbd.promql.batching.plan import Part, parts_in_scalars
 from dsdbd.promql.evaluation.bucket_scopes import bucket_scopes
 from dsdbd.promql.evaluation.budget import Budget, Limits
+from dsdbd.promql.evaluation.native.aggregations import check_classic_series
 from dsdbd.promql.evaluation.native.context import Context
 from dsdbd.promql.evaluation.native.evaluator import HistogramEvaluator
 from dsdbd.promql.evaluation.steps import Query, Steps
@@ -28,6 +29,7 @@ from dsdbd.promql.execution import (
     table_of,
 )
 from dsdbd.promql.histograms.table import Table
+from dsdbd.promql.labels import DELTA
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.selection import Selection
 from dsdbd.promql.reading.sparse_buckets import BoundSurvey, selected_samples
@@ -96,6 +98,9 @@ class BatchedEvaluation:
         evaluator = evaluator_for(self._query, samples, budget, known, table)
         vector = evaluator.run(part.operand, part.steps)
         assert isinstance(vector, Vector), "the operand of a part is an instant vector"
+        if table and isinstance(part.node, tree.Aggregation):
+            check_classic_series(part.node, vector)
+        self._rest.known_deltas.update(one for one in found if any(DELTA in labels for labels in samples[one].labels))
         self._rest.notes |= evaluator.notes
         self._usage.add(used, samples.values())
         self._with_series.update(selection for selection in found if has_floats(found[selection], samples[selection]))

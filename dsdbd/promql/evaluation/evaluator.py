@@ -57,6 +57,8 @@ class Evaluator:
         self._samples = samples
         self._budget = budget
         self.notes: set[str] = set()
+        self.known_deltas: set[Selection] = set()
+        """The selections within the ``known`` values that have read series with delta temporality."""
 
     def run(self, node: tree.Node, steps: Steps) -> Value:
         """Return the value of a node. Raises EvaluationError and the errors of ``Budget``."""
@@ -173,7 +175,8 @@ class Evaluator:
         """Raise EvaluationError if a subquery has read increments, which its steps repeat or skip."""
         selections = self._query._replace(expression=node).selections(steps)
         read = [self._samples[one].labels for one in selections if one in self._samples]
-        if any(DELTA in labels for series in (result.labels, *read) for labels in series):
+        has_deltas = any(DELTA in labels for series in (result.labels, *read) for labels in series)
+        if has_deltas or not self.known_deltas.isdisjoint(selections):
             raise EvaluationError(
                 f'{name}() cannot use a subquery of series with temporality="delta", because a subquery repeats or '
                 f"skips their increments; apply the function to the series first, as in sum({name}(x[5m]))"

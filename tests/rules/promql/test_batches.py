@@ -124,6 +124,15 @@ def test_downsampled_series(cluster, start):
         assert_same(apis, query, history.END * 1000, status=422)
 
 
+def test_misleading_queries_also_fail_in_batches(cluster, start):
+    apis = start(300)
+    for pod in "abcdefgh":
+        write_native(cluster.daemons[0], apis[0], pod, 1, [1.5], 0)
+    assert_same(apis, 'sum({pod=~".+"})', 1, status=422)
+    apis[0].write(counter(100, pod=pod, temporality="delta") for pod in "abcdefgh")
+    assert_same(apis, "rate(sum(x)[2m:10s])", 100_000, status=422)
+
+
 def test_only_one_series_must_fit(start, monkeypatch):
     monkeypatch.setattr(examples, "MAX_EXAMPLES", 8)
     apis = start(600, max_samples=1500)
