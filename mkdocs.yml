@@ -73,6 +73,7 @@ nav:
       - reference/daemon.md
       - reference/cli.md
       - reference/import-times.md
+      - reference/import-grids.md
       - reference/http.md
       - reference/influxql.md
       - reference/sql.md

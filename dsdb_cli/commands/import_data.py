@@ -66,6 +66,8 @@ Flags for tables; each one overrides what is detected:
   -file-tag 'name'            store the name of each file in this tag
   -sheet 'a,b'                sheets of a workbook to import (default: all visible sheets with data)
   -sheet-tag 'name'           store the name of each sheet in this tag
+  -unpivot 'field'            if times run across the columns, store each cell at its own time in this field
+  -unpivot-start 'time'       where ambiguous headings start: 00:00, 2025, same-year or previous-year
   -time 'column', -time 'Date,Time'
                               the column or columns that contain the time
   -time-format '%d.%m.%Y %H:%M'

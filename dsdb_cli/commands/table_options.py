@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import re
 import unicodedata
 import zoneinfo
 from collections.abc import Callable, Iterator, Mapping
@@ -32,6 +33,8 @@ _TEXT_FLAGS = (
     "file-tag",
     "sheet",
     "sheet-tag",
+    "unpivot",
+    "unpivot-start",
 )
 TABLE_FLAGS: Mapping[str, Kind] = {
     **dict.fromkeys(_TEXT_FLAGS, Kind.TEXT),
@@ -57,6 +60,8 @@ def table_options(parsed: Parsed) -> TableOptions:
         raise _invalid("repeated-hour", parsed.text("repeated-hour"), "first or second")
     if parsed.switch("keep-all") and parsed.switch("keep-last"):
         raise UsageError("-keep-all and -keep-last cannot be combined")
+    if parsed.text("unpivot") == "time":
+        raise _invalid("unpivot", "time", "the name of a field, such as value")
     header, header_end, names = _header(parsed.text("header"))
     return TableOptions(
         time=parsed.text("time"),
@@ -80,6 +85,8 @@ def table_options(parsed: Parsed) -> TableOptions:
         records=parsed.text("records"),
         sheet=parsed.text("sheet"),
         sheet_tag=parsed.text("sheet-tag"),
+        unpivot=parsed.text("unpivot"),
+        unpivot_start=_unpivot_start(parsed.text("unpivot-start")),
         header=header,
         header_end=header_end,
         names=names,
@@ -98,6 +105,12 @@ def _header(text: str) -> tuple[int | None, int, tuple[str, ...]]:
     if text and not text.isdecimal():
         raise _invalid("header", text, "a line number, a range such as 1-3, 0 for no header, or a list of column names")
     return int(text) if text else None, 0, ()
+
+
+def _unpivot_start(text: str) -> str:
+    if not re.fullmatch(r"|(?:[01]?\d|2[0-3]):[0-5]\d|[12]\d{3}|same-year|previous-year", text):
+        raise _invalid("unpivot-start", text, "a time such as 00:00, a year, same-year or previous-year")
+    return text
 
 
 def _zone(zone: str) -> str:

@@ -26,6 +26,8 @@ class TableOptions:
         records: The path of the records in a JSON file.
         sheet: The sheets of a workbook to import, separated by commas.
         sheet_tag: The tag that stores the name of the sheet.
+        unpivot: The field for the cells of a table whose times run across the columns.
+        unpivot_start: The time of day or the year at which such headings start, if they do not show it.
         header: The line number of the header, or 0 if the file has no header.
         header_end: The last line of a header whose lines are joined.
         names: The column names of a file that has no header.
@@ -51,6 +53,8 @@ class TableOptions:
     records: str = ""
     sheet: str = ""
     sheet_tag: str = ""
+    unpivot: str = ""
+    unpivot_start: str = ""
     header: int | None = None
     header_end: int = 0
     names: tuple[str, ...] = ()

@@ -150,11 +150,6 @@ class HeaderPlan:
             positions = require_columns(reader.name, "-time", names, wanted)
             return finder.given(positions, has_format=bool(table.time_format))
         found = finder.find()
-        if found is None and block.header_line and are_periods(pa.array(self.names)).mean() > 0.5:
-            raise NoTimeSeries(
-                f"{place}: dates or years run across the columns. Give each its own row, or import the table as a "
-                "workbook without -header, which makes each row a field."
-            )
         if found is None and (flags := finder.suggestions()):
             raise NoTimeSeries(
                 f"{place}: no column is named like a timestamp, but some numbers look like times. If they are, use "

@@ -34,8 +34,8 @@ _MAX_CELL_CHARS = 1 << 20
 _WRAPPED_ROW = re.compile(rb'^"((?>[^"\n]++|"")*+)";*(?=\r?$)', re.MULTILINE)
 
 
-class CsvReader:
-    """Reads a CSV file after detecting its encoding and layout. The file can be read several times."""
+class CsvText:
+    """The text of a CSV file, in its detected encoding."""
 
     def __init__(self, path: Path, options: TableOptions) -> None:
         self.path = path
@@ -43,8 +43,49 @@ class CsvReader:
         self._options = options
         self.encoding = options.encoding or _encoding(path)
         self._is_wrapped = False
-        self._is_wrapped = _has_wrapped_rows(self._head())
-        text = self._head().decode(errors="replace")
+        self._is_wrapped = _has_wrapped_rows(self.head())
+
+    def encoding_notes(self) -> list[str]:
+        """Return a phrase that names the encoding, if it is a guess."""
+        is_guessed = self.encoding == WINDOWS and not self._options.encoding
+        return ["not UTF-8 and read as cp1252 (change this with -encoding)"] if is_guessed else []
+
+    def head(self) -> bytes:
+        """Return the first complete lines."""
+        head = b""
+        for chunk, _ in self.chunks():
+            head += chunk
+            if len(head) >= _HEAD_BYTES:
+                break
+        return head
+
+    def chunks(self) -> Iterator[tuple[bytes, float]]:
+        """Yield chunks of complete lines in UTF-8, each with the fraction of the file that has been read."""
+        for chunk, share in self._raw_chunks():
+            yield _WRAPPED_ROW.sub(lambda row: row[1].replace(b'""', b'"'), chunk) if self._is_wrapped else chunk, share
+
+    def _raw_chunks(self) -> Iterator[tuple[bytes, float]]:
+        with open_text(self.path) as text:
+            decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
+            rest = b""
+            while chunk_bytes := text.read():
+                rest += chunk_bytes if self.encoding == "utf-8" else decoder.decode(chunk_bytes).encode()
+                end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
+                if end:
+                    yield rest[:end], text.share_read
+                    rest = rest[end:]
+            # DOS programs end a file with Ctrl-Z, and an interrupted logger leaves zero bytes.
+            if rest := rest.rstrip(b"\x1a\0"):
+                yield rest + b"\n", 1.0
+
+
+class CsvReader:
+    """Reads a CSV file after detecting its layout. The file can be read several times."""
+
+    def __init__(self, file: CsvText, options: TableOptions) -> None:
+        self.chunks, self.path, self._file, self._options = file.chunks, file.path, file, options
+        self.name, self.prefix, self.measurement, path = file.name, file.prefix, file.measurement, file.path
+        text = file.head().decode(errors="replace")
         if not text.strip():
             raise EmptyTable(f"{path} is empty.")
         layout = find_layout(text, options)
@@ -69,17 +110,7 @@ class CsvReader:
             parts.append("no header (name the columns with -header 'a,b,c')")
         if layout.skipped_lines > layout.header_line:
             parts.append(f"data from line {layout.skipped_lines + 1}")
-        if self.encoding == WINDOWS and not self._options.encoding:
-            parts.append("not UTF-8 and read as cp1252 (change this with -encoding)")
-        return parts
-
-    def _head(self) -> bytes:
-        head = b""
-        for chunk, _ in self.chunks():
-            head += chunk
-            if len(head) >= _HEAD_BYTES:
-                break
-        return head
+        return parts + self._file.encoding_notes()
 
     def blocks(self, *, use_arrow: bool = True) -> Iterator[Block]:
         """Yield all non-empty rows in blocks. Raise SourceError if the file cannot be parsed."""
@@ -87,25 +118,6 @@ class CsvReader:
         return _Scan(self).blocks(
             use_arrow=use_arrow and self.layout.delimiter != " " and self.layout.delimiter.isascii()
         )
-
-    def chunks(self) -> Iterator[tuple[bytes, float]]:
-        """Yield chunks of complete lines in UTF-8, each with the fraction of the file that has been read."""
-        for chunk, share in self._raw_chunks():
-            yield _WRAPPED_ROW.sub(lambda row: row[1].replace(b'""', b'"'), chunk) if self._is_wrapped else chunk, share
-
-    def _raw_chunks(self) -> Iterator[tuple[bytes, float]]:
-        with open_text(self.path) as text:
-            decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
-            rest = b""
-            while chunk_bytes := text.read():
-                rest += chunk_bytes if self.encoding == "utf-8" else decoder.decode(chunk_bytes).encode()
-                end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
-                if end:
-                    yield rest[:end], text.share_read
-                    rest = rest[end:]
-            # DOS programs end a file with Ctrl-Z, and an interrupted logger leaves zero bytes.
-            if rest := rest.rstrip(b"\x1a\0"):
-                yield rest + b"\n", 1.0
 
 
 class _Scan:
@@ -182,9 +194,9 @@ class _Scan:
             try:
                 cells = next(reader)
             except (csv.Error, EOFError):
-                raise self._open_quote(start) from None
+                raise open_quote(self._path, start) from None
             if self._line > start and any(map(self._contains_row, cells)):
-                raise self._open_quote(start)
+                raise open_quote(self._path, start)
             yield start, cells
 
     def _queue(self, chunk: bytes) -> None:
@@ -216,11 +228,13 @@ class _Scan:
             for cells in lines
         )
 
-    def _open_quote(self, line: int) -> SourceError:
-        return SourceError(
-            f"{self._path}:{line}: a quote in this row is not closed, so the following rows would become part of one "
-            "cell. Remove the quote or close it."
-        )
+
+def open_quote(path: Path, line: int) -> SourceError:
+    """Return the error for a stray quote."""
+    return SourceError(
+        f"{path}:{line}: a quote in this row is not closed, so the following rows would become part of one "
+        "cell. Remove the quote or close it."
+    )
 
 
 def _has_wrapped_rows(head: bytes) -> bool:

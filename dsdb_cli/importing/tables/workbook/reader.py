@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -18,8 +18,7 @@ from dsdb_cli.importing.tables.cells.scanner import RowScanner
 from dsdb_cli.importing.tables.times.column_names import is_time_name
 from dsdb_cli.importing.tables.times.patterns import CLOCK_ONLY
 from dsdb_cli.importing.tables.workbook.dates import in_format, swapped_date
-from dsdb_cli.importing.tables.workbook.orientation import has_time_parts, time_row, transposed
-from dsdb_cli.importing.tables.workbook.sheets import DATE, NUMBER, UNCALCULATED, Sheet, SheetRow, pack, unpack
+from dsdb_cli.importing.tables.workbook.sheets import DATE, NUMBER, UNCALCULATED, Sheet, SheetRow, unpack
 
 
 class SheetReader:
@@ -28,11 +27,7 @@ class SheetReader:
     def __init__(self, path: Path, sheet: Sheet, options: TableOptions) -> None:
         self.name, self.measurement = f"{path}, sheet {sheet.name}", default_measurement(path)
         head = list(islice(sheet.rows(), EXAMINED_ROWS))
-        self._across = time_row(head) if options.header is None else None
-        if self._across:
-            sheet = Sheet(sheet.name, pack(transposed(sheet.rows(), *self._across, f"{self.name}, row ")))
-            head, options = list(islice(sheet.rows(), EXAMINED_ROWS)), replace(options, header=self._across[1])
-        self.prefix = f"{self.name}, {'column' if self._across else 'row'} "
+        self.prefix = f"{self.name}, row "
         self._batches = sheet.batches or []
         self._time_format = "" if "," in options.time else options.time_format
         self._margin = _margin(sheet)
@@ -43,7 +38,7 @@ class SheetReader:
         rows = [Row(row.number, row.number, cells) for row in head if any(cells := row.cells[self._margin :])]
         layout = layout_of(rows, options)
         if layout is None:
-            self._reject_formulas(head, None)
+            reject_formulas(self.prefix, head, None)
             clocks = [row for row in rows if re.match(CLOCK_ONLY, row.cells[0])]
             if 2 * len(clocks) > len(rows) and 2 * sum(DATE in row.kinds for row in head) < len(clocks):
                 raise SourceError(
@@ -55,7 +50,9 @@ class SheetReader:
                 "header with -header (0 if there is none)."
             )
         reject_stray_lines(self.prefix, layout, options)
-        self._reject_formulas([row for row in head if layout.header_line <= row.number <= layout.skipped_lines], None)
+        reject_formulas(
+            self.prefix, [row for row in head if layout.header_line <= row.number <= layout.skipped_lines], None
+        )
         if options.header is None and layout.header_line:
             self._reject_wrong_times([row for row in head if row.number > layout.skipped_lines], layout)
         return replace(layout, names=layout.names + ("",) * (len(rows[0].cells) - len(layout.names)))
@@ -65,9 +62,7 @@ class SheetReader:
         line, key = layout.header_line, self._margin + layout.key
         header = dict(enumerate(layout.header_rows[0], self._margin))
         twins = [column for column, name in header.items() if name == header.get(key) and is_time_name(name)]
-        if has_time_parts(layout.names):
-            cause = "the columns are months or times of day, so each row has several timestamps. Give each its own row"
-        elif any(is_value(row.cells[twin]) and row.cells[twin] != row.cells[key] for twin in twins for row in data):
+        if any(is_value(row.cells[twin]) and row.cells[twin] != row.cells[key] for twin in twins for row in data):
             cause = "tables with different times are side by side. Move each to its own sheet"
         elif row := swapped_date(data, key):
             line = row.number
@@ -81,8 +76,6 @@ class SheetReader:
 
     def description(self) -> list[str]:
         """Return phrases that describe the position of the table."""
-        if self._across:
-            return [f"times across row {self._across[0].number}", "one field for each row"]
         if not self.layout.header_line:
             return ["no header" if any(self.layout.names) else "no header (name the columns with -header 'a,b,c')"]
         return [f"header in row {self.layout.header_line}"]
@@ -93,7 +86,7 @@ class SheetReader:
         for done, batch in enumerate(self._batches, 1):
             rows = [row for row in unpack(batch) if row.number > self.layout.skipped_lines]
             key = margin + scanner.key
-            self._reject_formulas(rows, key)
+            reject_formulas(self.prefix, rows, key)
             for row in rows if self._time_format else ():
                 row.cells[key] = in_format(row.cells[key], row.kinds[key], self._time_format)
             kinds = {row.number: row.kinds[margin:] for row in rows}
@@ -102,16 +95,15 @@ class SheetReader:
                 masks = (np.frombuffer(own, np.uint8) == ord(NUMBER)).reshape(-1, len(rows[0].kinds) - margin).T
                 yield replace(block, typed={position: mask for position, mask in enumerate(masks) if mask.any()})
 
-    def _reject_formulas(self, rows: Sequence[SheetRow], key: int | None) -> None:
-        """Raise SourceError for a formula without a result, unless column ``key`` shows that its row is not data."""
-        for row in rows:
-            if UNCALCULATED in row.kinds and (
-                key is None or row.kinds[key] == UNCALCULATED or is_value(row.cells[key])
-            ):
-                raise SourceError(
-                    f"{self.prefix}{row.number}: a formula has no stored result. Open the workbook in a spreadsheet "
-                    "application, recalculate it and save it."
-                )
+
+def reject_formulas(prefix: str, rows: Iterable[SheetRow], key: int | None) -> None:
+    """Raise SourceError for a formula without a result, unless column ``key`` shows that its row is not data."""
+    for row in rows:
+        if UNCALCULATED in row.kinds and (key is None or row.kinds[key] == UNCALCULATED or is_value(row.cells[key])):
+            raise SourceError(
+                f"{prefix}{row.number}: a formula has no stored result. Open the workbook in a spreadsheet "
+                "application, recalculate it and save it."
+            )
 
 
 def _margin(sheet: Sheet) -> int:

@@ -8,14 +8,19 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
+import pyarrow as pa
+
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, is_value
+from dsdb_cli.importing.tables.cells.plan import are_periods
 from dsdb_cli.importing.tables.chain import ChainedTable
+from dsdb_cli.importing.tables.grids.scan import GridSource
+from dsdb_cli.importing.tables.grids.table import no_grid
 from dsdb_cli.importing.tables.names import find_columns, flag_value, require_tags
 from dsdb_cli.importing.tables.times.column_names import is_time_name
 from dsdb_cli.importing.tables.workbook.extraction import read_sheets
-from dsdb_cli.importing.tables.workbook.orientation import times_in
+from dsdb_cli.importing.tables.workbook.grid import SheetGridTable, find_grid
 from dsdb_cli.importing.tables.workbook.reader import SheetReader
 from dsdb_cli.importing.tables.workbook.sheets import UNCALCULATED, Sheet
 from dsdb_cli.importing.tables.workbook.table import SheetTable
@@ -36,12 +41,16 @@ class WorkbookTable(ChainedTable):
         sheets = _selected(path, options.table.sheet)
         self._skipped = {sheet.name: "is hidden" for sheet in sheets if sheet.batches is None}
         readers, errors = self._readers([sheet for sheet in sheets if sheet.batches], options)
+        has_grid = any(isinstance(reader, GridSource) for reader in readers.values())
+        if options.table.unpivot and options.table.columns is None and not has_grid and not errors:
+            raise no_grid(path)
         parts, empty = [], []
         columns: dict[str, None] = {}
         shared = replace(options, table=replace(options.table, columns=columns))
         for name, reader in readers.items():
             try:
-                parts.append((name, SheetTable(reader, shared)))
+                table = SheetGridTable(reader, shared) if isinstance(reader, GridSource) else SheetTable(reader, shared)
+                parts.append((name, table))
             except EmptyTable:
                 empty.append(name)
             except SourceError as error:
@@ -61,12 +70,13 @@ class WorkbookTable(ChainedTable):
 
     def _readers(
         self, sheets: Sequence[Sheet], options: SourceOptions
-    ) -> tuple[dict[str, SheetReader], list[SourceError]]:
+    ) -> tuple[dict[str, SheetReader | GridSource], list[SourceError]]:
         """Return the readers of the data sheets, and the errors of those whose layout was not recognized."""
         readers, errors = {}, {}
         for sheet in sheets:
             try:
-                readers[sheet.name] = SheetReader(self._path, sheet, options.table)
+                grid = find_grid(self._path, sheet, options.table)
+                readers[sheet.name] = grid or SheetReader(self._path, sheet, options.table)
             except SourceError as error:
                 errors[sheet.name] = error
         notes = [sheet.name for sheet in sheets if _is_notes(sheet, readers.get(sheet.name))]
@@ -97,7 +107,7 @@ def _selected(path: Path, wanted: str) -> list[Sheet]:
     return [sheets[position] for position in dict.fromkeys(positions)]
 
 
-def _is_notes(sheet: Sheet, reader: SheetReader | None) -> bool:
+def _is_notes(sheet: Sheet, reader: SheetReader | GridSource | None) -> bool:
     """Return whether a sheet consists mainly of text, and nothing suggests that it is a list of events."""
     rows = list(islice(sheet.rows(), EXAMINED_ROWS))
     cells = [cell for row in rows for cell in row.cells if cell]
@@ -106,8 +116,11 @@ def _is_notes(sheet: Sheet, reader: SheetReader | None) -> bool:
         return False
     if _NOTES.fullmatch(sheet.name.strip()):
         return True
+    if isinstance(reader, GridSource):
+        return False
     if values and reader and any(map(is_time_name, reader.layout.names[reader.layout.key :][:1])):
         return False
     table = [row.cells for row in rows if sum(map(bool, row.cells)) > 1]
-    times = times_in(rows)
+    distinct = pa.array(set(cells), pa.string())
+    times = set(distinct.filter(are_periods(distinct)).to_pylist())
     return not any(2 * sum(cell in times for cell in column) >= len(table) > 1 for column in zip(*table, strict=True))

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Sequence
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import matches
+from dsdb_cli.importing.tables.cells.blocks import CellReader
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.cells.units import PLAIN
 from dsdb_cli.importing.tables.cells.values import NUMERIC
 from dsdb_cli.importing.tables.names import flag_value, wanted_units
-from dsdb_cli.importing.tables.workbook.reader import SheetReader
 
 _Field = tuple[str, str]
 _TWO_OR_MORE = r"^-?(?:[2-9]|[1-9]\d+)(?:[.,]\d+)?$"
@@ -26,8 +26,8 @@ class SheetTable(CellTable):
 
     _has_integers = False
 
-    def __init__(self, reader: SheetReader, options: SourceOptions) -> None:
-        super().__init__(reader, options)
+    def __init__(self, reader: CellReader, options: SourceOptions, own_tags: Sequence[str] = ()) -> None:
+        super().__init__(reader, options, own_tags)
         columns = {
             field: column
             for field, column in self._fields.columns.items()

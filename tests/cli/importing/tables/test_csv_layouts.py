@@ -6,7 +6,7 @@ import pytest
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.csv.reader import CsvReader
+from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
 from tests.cli.importing.tables.reading import read_text
 
 ROWS = "2026-03-01 00:00,1.5,7\n2026-03-01 01:00,2.5,8\n"
@@ -144,7 +144,7 @@ def test_arrow_and_python_parse_the_same_rows(tmp_path, monkeypatch, seed):
     path.write_bytes(generator.choice(["\n", "\r\n"]).join(lines).encode())
 
     def rows(use_arrow):
-        blocks = list(CsvReader(path, TableOptions()).blocks(use_arrow=use_arrow))
+        blocks = list(CsvReader(CsvText(path, TableOptions()), TableOptions()).blocks(use_arrow=use_arrow))
         found = [
             row
             for block in blocks

@@ -96,5 +96,5 @@ def test_the_flag_joins_several_lines(tmp_path):
 
 
 def test_years_as_column_names_are_explained(tmp_path):
-    with pytest.raises(SourceError, match="csv:1: dates or years run across the columns"):
+    with pytest.raises(SourceError, match="csv:1: years run across the columns"):
         read_text(tmp_path, ",2023,2024,2025\nrain,1.5,2.5,3.5\nsnow,0.5,1.5,2.5\n", "-header", "1")

@@ -149,13 +149,14 @@ def test_sheets_that_collide_need_a_tag(load, points):
 def test_times_across_the_columns(load, points, times):
     rows = [["Year", *times], ["coal", 1.5, 2.5], ["gas", 1767225600.5, 4.5]]
     expected = points(f"time,coal,gas\n{times[0]},1.5,1767225600.5\n{times[1]},2.5,4.5")
-    assert load(workbook(Data=[["Energy"], *rows]))[:2] == (expected, [])
+    long = "".join(f"{time},{row[0]},{row[at]}\n" for row in rows[1:] for at, time in enumerate(times, 1))
+    assert load(workbook(Data=[["Energy"], *rows]))[:2] == (points(f"time,Year,value\n{long}", "-tags", "Year"), [])
     assert load(workbook(Data=zip(*rows, strict=True)))[:2] == (expected, [])
 
 
 def test_times_of_day_across_the_columns_are_not_silently_fields(load):
     book = workbook(Data=[["Date", time(0), time(8), time(16)], [DAY, 1, 2, 3], [NEXT_DAY, 4, 5, 6]])
-    with pytest.raises(SourceError, match=r"each row has several timestamps.* -header 1 "):
+    with pytest.raises(SourceError, match=r"-unpivot value.* -header 1 "):
         load(book)
     assert len(load(book, "-header", "1")[0]) == 2
 
@@ -281,11 +282,6 @@ def test_an_opendocument_spreadsheet(tmp_path, points):
     assert read(tmp_path / "t.ods")[:2] == (points(text), [])
 
 
-def test_years_across_the_columns_can_have_footnotes(load, points):
-    book = workbook(Data=[[None, "20211)", 2022, "2023*", "20242), 3)"], ["wage", 1.5, 2.5, 3.5, 4.5]])
-    assert load(book)[:2] == (points("year,wage\n2021,1.5\n2022,2.5\n2023,3.5\n2024,4.5\n"), [])
-
-
 def test_fractions_do_not_continue_percentages(tmp_path):
     (tmp_path / "a.csv").write_text(f"time,v\n{DAY},45%\n")
     workbook(Data=[["time", "v"], [NEXT_DAY, 0.46]]).save(tmp_path / "b.xlsx")
@@ -296,9 +292,11 @@ def test_fractions_do_not_continue_percentages(tmp_path):
 
 
 def test_values_below_an_unreadable_year_do_not_become_names(load, points):
-    lines, mistakes, _ = load(workbook(Data=[[None, "2017 est.", *range(2018, 2028)], ["wage", *[1.5] * 11]]))
-    assert lines == points("year,wage\n" + "".join(f"{year},1.5\n" for year in range(2018, 2028)))
-    assert "2017 est." in mistakes[0]
+    lines, mistakes, _ = load(workbook(Data=[[None, "mid-2017", *range(2018, 2028)], ["wage", *[1.5] * 11]]))
+    assert lines == points(
+        "column1,year,value\n" + "".join(f"wage,{year},1.5\n" for year in range(2018, 2028)), "-tags", "column1"
+    )
+    assert "mid-2017" in mistakes[0]
 
 
 def test_files_and_sheets_without_rows_do_not_stop_a_folder(tmp_path):
@@ -308,16 +306,3 @@ def test_files_and_sheets_without_rows_do_not_stop_a_folder(tmp_path):
     lines, _, notes = read(tmp_path)
     assert len(lines) == 2
     assert "without data in a supported format: b.xlsx, c.json" in notes
-
-
-def test_stacked_tables_must_have_the_same_times(load, points):
-    first, water = [["Item", 2020, 2021], ["gas", 1.5, 2.5], []], ["water", 3.5, 4.5]
-    assert load(workbook(Data=[*first, first[0], water]))[0] == points("time,gas,water\n2020,1.5,3.5\n2021,2.5,4.5")
-    with pytest.raises(SourceError, match="row 4: a table with other times"):
-        load(workbook(Data=[*first, ["Item", 2016, 2017], water]))
-
-
-def test_months_below_years_are_not_stored_in_january(load):
-    months = [[f"{date(2020, month, 1):%B}", 1.5, 2.5] for month in range(1, 13)]
-    with pytest.raises(SourceError, match="row 1: the rows are months"):
-        load(workbook(Data=[["Item", 2020, 2021], *months]))

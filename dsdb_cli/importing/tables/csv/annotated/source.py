@@ -17,6 +17,7 @@ from dsdb_cli.importing.tables.csv.annotated.columns import QUERY_COLUMNS, TYPES
 from dsdb_cli.importing.tables.csv.annotated.records import numbered_rows
 from dsdb_cli.importing.tables.csv.annotated.table import AnnotatedCsv
 from dsdb_cli.importing.tables.csv.annotated.untyped import QueryReader
+from dsdb_cli.importing.tables.csv.reader import CsvText
 from dsdb_cli.importing.tables.table_source import TableSource
 
 _TYPE = rf"(?:{'|'.join(TYPES)})"
@@ -40,7 +41,11 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
     if line and table.target and table.target.types(options.measurement or default_measurement(path), "table"):
         return plain.open_source(found, options)  # This continues an import by version 0.3.0, which had no such reader.
     if line:
-        return TableSource(path, options, lambda: CellTable(QueryReader(path, replace(table, header=line)), options))
+        return TableSource(
+            path,
+            options,
+            lambda: CellTable(QueryReader(CsvText(path, options.table), replace(table, header=line)), options),
+        )
     if not table.delimiter and (other := _OTHER_DELIMITER.search(found.head)):
         options = replace(options, table=replace(table, delimiter=other[1].decode()))
     return TableSource(path, options, lambda: AnnotatedCsv(path, options))
