@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
-from dsdb_cli.importing.tables.grids.header import Header, spread
+from dsdb_cli.importing.tables.grids.header import ROMAN, Header, spread
 from dsdb_cli.importing.tables.grids.periods import has_year, is_total, period
 from dsdb_cli.importing.tables.grids.times import GridTimes, Parts
 from dsdb_cli.importing.tables.names import find_columns, flag_value, unused_name, wanted_type
@@ -119,6 +119,7 @@ class Grid:
         header, word, tags = self.header, name_word(name), self._options.tags
         is_part = header.kind == "year" and word in (*PART_NAMES["month"], *PART_NAMES["quarter"])
         is_part |= word in _TIME_WORDS and all(re.search(r"\d", row.cell(position)) for row in header.sample[:3])
+        is_part |= header.kind == "year" and header.sample[0].cell(position) in ROMAN[:4]
         if is_part and not self.times.labels and not find_columns([name], tags)[0]:
             raise self.times.error(
                 f'cannot combine "{header.sample[0].cell(position)}" in column {name} with the headings. Use -tags '

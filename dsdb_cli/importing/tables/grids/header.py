@@ -27,7 +27,7 @@ from dsdb_cli.importing.tables.times.patterns import are_dates
 
 SLOT_S = {24: 3_600, 25: 3_600, 48: 1_800, 50: 1_800, 96: 900, 100: 900, 144: 600, 288: 300}
 """The interval for each number of numbered columns. Some tables have room for a day of 25 hours."""
-_ROMAN = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
+ROMAN = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
 
 
 class GridRow(NamedTuple):
@@ -92,18 +92,18 @@ class Header:
 def headings(row: GridRow) -> tuple[str, dict[int, Period]]:
     """Return the kind of the periods that a row consists of and their columns, or an empty string if it has others."""
     found = {position: period(cell) for position, cell in enumerate(row.cells) if cell}
-    if set(_ROMAN[:4]) <= set(row.cells):
+    if set(ROMAN[:4]) <= set(row.cells):
         kind, step = ("month", 1) if "V" in row.cells else ("quarter", 3)
-        found |= {at: Period(kind, step * _ROMAN.index(row.cells[at]) + 1) for at in found if row.cells[at] in _ROMAN}
+        found |= {at: Period(kind, step * ROMAN.index(row.cells[at]) + 1) for at in found if row.cells[at] in ROMAN}
     counts = Counter(one.kind for one in found.values() if one.kind)
     kind = max(counts, key=lambda one: (counts[one], one != "year"), default="")
     own = {position: one for position, one in found.items() if one.kind == kind}
     if kind == "date" and any(re.fullmatch(r"\d{4}-\d\d", one.text) for one in own.values()):
         own = {position: one for position, one in own.items() if "Q" not in one.text}
-    if len(own) > 1 == len(set(own.values())) and kind != "year":
-        return "", {}
     start = min(own, default=0)
     others = {row.cells[position] for position in found if position > start and position not in own}
+    if kind == "month" and len(set(own.values())) == 1 < len(own) and others:
+        return "", {}  # "Out" is October in Portuguese.
     has_numbers = any(is_value(cell) and period(cell).kind in ("", "number") for cell in others)
     if not kind or has_numbers or sum(not is_total(cell) for cell in others) > len(own) + 2 * (len(own) > 11):
         return "", {}
@@ -167,6 +167,8 @@ def _years(above: GridRow | None, header: Header) -> dict[int, int]:
         years = {at: period(cell).number for at, cell in enumerate(row.cells) if period(cell).kind == "year"}
         if not years or (row is above and len(years) == 1 and row.cell(0).endswith(":")):
             continue
+        if years.keys() >= header.periods.keys():
+            return years
         runs = [[header.start]]
         for one, later in pairwise(header.periods):
             if header.periods[later].number <= header.periods[one].number:
@@ -194,6 +196,10 @@ def _time_labels(header: Header, options: TableOptions) -> dict[str, list[int]]:
         )
         if header.kind == "year" and 2 * sum(bool(month_and_day(cell)) for cell in cells) > len(cells):
             kind = "month and day"
+        elif header.kind == "year" and set(cells) == set(ROMAN[:4]):
+            kind = "quarter"
+        elif word in PART_NAMES["year"] and header.kind not in ("year", "date") and cells and cells[0].isdecimal():
+            kind = "year"
         elif kind == "number":
             kind = next((part for part in ("month", "quarter", "day", "hour") if word in PART_NAMES[part]), "")
             kind = kind or (

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import NamedTuple
@@ -12,11 +12,12 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
+from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
 from dsdb_cli.importing.tables.grids.columns import Grid
 from dsdb_cli.importing.tables.grids.header import GridRow, Header, divides_years, header_of, headings
 from dsdb_cli.importing.tables.grids.periods import period
 from dsdb_cli.importing.tables.grids.times import Parts
-from dsdb_cli.importing.tables.times.column_names import is_time_name
+from dsdb_cli.importing.tables.times.column_names import PART_NAMES, name_word
 
 _EXAMINED_ROWS = 50
 
@@ -54,7 +55,8 @@ def first_header(rows: Iterable[GridRow], options: TableOptions) -> Header | Non
             continue
         if header := header_of(head[index - 1] if index else None, row, head[index + 1 :][:_EXAMINED_ROWS], options):
             return header
-        if sum(map(is_value, row.cells)) > 2 and headings(row)[0] != "year":
+        # A date and a number, or any three values, are a row of an ordinary table.
+        if sum(map(is_value, row.cells)) > 2 - (period(row.cells[0]).kind == "date") and headings(row)[0] != "year":
             break
     return None
 
@@ -70,6 +72,7 @@ def data_rows(source: GridSource, options: SourceOptions) -> Iterator[DataRow]:
         ahead.extend(islice(rows, 1))
         header, parts = grid.header, grid.times.row_parts(row, year)
         is_timed = bool(parts and grid.times.labels)
+        is_apart = last_data + 1 < row.number and last_data > header.row.number
         if row.number == header.row.number:
             title, text = text, ""
         elif _is_title(row, header):
@@ -82,7 +85,16 @@ def data_rows(source: GridSource, options: SourceOptions) -> Iterator[DataRow]:
                 text = words
         elif row.number <= (header.below or header.row).number or (not is_timed and _is_above_header(grid, row, ahead)):
             continue
-        elif is_timed or not _is_heading(header, row, is_apart=last_data + 1 < row.number > header.row.number + 1):
+        elif is_timed or not _is_heading(header, row, is_apart=is_apart):
+            if (
+                not is_timed
+                and options.table.header is None
+                and _may_be_years(row.cells[header.start :], is_apart=is_apart)
+            ):
+                raise SourceError(
+                    f"{source.prefix}{row.number}: this row may have values or the years of another table. Use -header "
+                    f'{source.header.row.number} if they are values, and otherwise label the row "Year".'
+                )
             year, last_data = parts.year if parts else year, row.number
             yield DataRow(grid, row, parts, (title, text))
         elif row.cells != header.row.cells or text or header.years or header.above or header.below:
@@ -116,7 +128,8 @@ def _is_heading(header: Header, row: GridRow, *, is_apart: bool) -> bool:
     start = header.start
     first = list(islice(filter(None, row.cells[start:]), 4))
     is_same = row.cells[:start] == header.row.cells[:start]
-    if len(first) > 1 and is_same and any(row.cells[:start]) and not row.has_values(start):
+    has_names = is_apart and len({cell.lower() for cell in first if cell[1:]} - set(PLACEHOLDERS)) == len(first)
+    if len(first) > 1 and (has_names or (is_same and any(row.cells[:start]))) and not row.has_values(start):
         return True
     if not is_same and all(period(cell).kind in ("", "number") for cell in first):
         return False
@@ -127,9 +140,17 @@ def _is_heading(header: Header, row: GridRow, *, is_apart: bool) -> bool:
         return row.cells == header.row.cells or (steps == {1} and period(header.row.cells[start]).kind == "number")
     if kind != "year":
         return bool(kind) and (is_same or (len(periods) > 1 and not all(map(str.isdecimal, first))))
-    if periods == header.periods or (any(row.cells[:start]) and is_same):
+    is_labelled = any(name_word(cell) in PART_NAMES["year"] for cell in row.cells[:start])
+    if periods == header.periods or is_labelled or (any(row.cells[:start]) and is_same):
         return True
-    is_marked = is_apart or is_same or any(map(is_time_name, row.cells[:start]))
-    return (
-        len(steps) == 1 and abs(steps.pop()) in (1, 5, 10) if is_marked else len(numbers) > 3 and steps in ({1}, {-1})
-    )
+    return steps in ({1}, {-1}) and (is_apart or is_same or len(numbers) > 3)
+
+
+def _may_be_years(cells: Sequence[str], *, is_apart: bool) -> bool:
+    """Return whether cells are years in order, which are either evenly spaced or set apart from the previous row."""
+    if not all(period(cell).kind == "year" for cell in cells if cell):
+        return False
+    years = [period(cell).number for cell in cells if cell]
+    steps = {later - one for one, later in pairwise(years)}
+    is_sorted = bool(steps) and min(steps) * max(steps) > 0
+    return is_sorted and (is_apart or (len(years) > 2 and len(steps) == 1))

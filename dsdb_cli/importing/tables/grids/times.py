@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.grids.header import SLOT_S, GridRow, Header
+from dsdb_cli.importing.tables.grids.header import ROMAN, SLOT_S, GridRow, Header
 from dsdb_cli.importing.tables.grids.periods import DAY_S, YEAR_AS_DATE, has_short_year, month_and_day, period
 from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
@@ -128,6 +128,8 @@ class GridTimes:
                 start = self._first_slot_s()
                 return [Parts(clock=start + index * SLOT_S[len(numbers)]) for index in range(len(numbers))]
             case "clock":
+                if (12, 1) in pairwise(number // 3_600 for number in numbers):
+                    raise self.error("the times start again after 12:00. Add AM and PM to the headings")
                 # Times that start again after midnight are on the next day, unless they are another group of columns.
                 wraps = any(later + DAY_S // 2 <= one for one, later in pairwise(numbers))
                 clocks = [number + DAY_S * (wraps and number < numbers[0]) for number in numbers]
@@ -154,7 +156,7 @@ class GridTimes:
 
     def row_parts(self, row: GridRow, last_year: int) -> Parts | None:
         """Return the parts in a row's labels, or None if one is invalid. A year can be stated once for its months."""
-        date, numbers = "", {"year": self._year}
+        date, numbers = "", {"year": self._year and (last_year or self._year)}
         for part, position in self.labels.items():
             cell = row.cell(position)
             kind, number, text = period(cell)
@@ -168,6 +170,10 @@ class GridTimes:
                 numbers[part] = int(text[:4])
             elif part == "month and day" and (both := month_and_day(cell)):
                 numbers["month"], numbers["day"] = both
+            elif part == "year" and re.fullmatch(r"\d\d", cell):
+                numbers[part] = number + (2000 if number < 50 else 1900)
+            elif part == "quarter" and cell in ROMAN[:4]:
+                numbers[part] = 3 * ROMAN.index(cell) + 1
             elif kind == part:
                 numbers[part] = number
             else:

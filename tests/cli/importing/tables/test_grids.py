@@ -170,6 +170,10 @@ def test_every_cell_is_stored_or_reported(tmp_path, unpivot):
         (",2020,,,2021\nk,Q3,Q4,Total,Q1\na,,1,1,2\n", ["k=a v=1 2020-10", "k=a v=2 2021-01"]),
         ("Year,Jan,Feb\n2020-12-31,,2\n", ["v=2 2020-02"]),
         (",2020,2021\nJan 31,,\n1-Feb,,2\nMar 01,3,\n", ["v=2 2021-02", "v=3 2020-03"]),
+        (",2020,2021\nk,Jun,Jun\na,1,2\n", ["k=a v=1 2020-06", "k=a v=2 2021-06"]),
+        ("Yr,Jan,Feb\n99,,2\n", ["v=2 1999-02"]),
+        (",2020,2021\nI,1,\nII,,2\nIII,,3\nIV,4,\n", ["v=1 2020-01", "v=2 2021-04", "v=3 2021-07", "v=4 2020-10"]),
+        ("Year,Jan,Feb\n2020,,2\n\nk,2018,2019\na,1,\n", ["v=2 2020-02", "k=a v=1 2018-01"]),
         ("k,Lat,2020,2021\na,4.5,1,\n", ["k=a Lat=4.5,v=1 2020-01"]),
         ("k,2020,flag,2021,flag\na,1,,2,est\n", ["k=a v=1 2020-01", 'k=a v=2,flag="est" 2021-01']),
         ("u,geo\\time\t2021M02 \t2021M01 \nNR,AT\t1.5 p\t: \n", ['geo=AT,u=NR v=1.5,flag="p" 2021-02']),
@@ -186,6 +190,12 @@ def test_headers(unpivot, text, expected):
         (",2020,2021\nDec,1,\nJan,2,\n", "-unpivot-start previous-year", ["v=1 2019-12", "v=2 2020-01"]),
         ("k,Dec,Jan\na,1,2\n", "-unpivot-start 2025", ["k=a v=1 2025-12", "k=a v=2 2026-01"]),
         ("Week,2020,2021\n7,1,\n", "-tags Week", ["Week=7 v=1 2020-01"]),
+        (
+            "k,2020,2021\na,1,\n\nb,1950,1990\n",
+            "-header 1",
+            ["k=a v=1 2020-01", "k=b v=1950 2020-01", "k=b v=1990 2021-01"],
+        ),
+        ("k,Jan,Feb\na,1,\n2026\na,,2\n", "-unpivot-start 2025", ["k=a v=1 2025-01", "k=a v=2 2026-02"]),
         ("k,Jan-24,Feb-24\na,,2\n", "-time-format '%b-%y'", ["k=a v=2 2024-02"]),
         ("day,00:00,12:00\n01/02/2024,1,\n", "-dates day-first", ["v=1 2024-02"]),
         ("a,b,00:00,12:00\n2024-01-01,2024-02-01,1,\n", "-time b", ["a=2024-01-01 v=1 2024-02"]),
@@ -265,3 +275,17 @@ def test_a_long_grid_keeps_its_line_numbers_and_stops_at_a_stray_quote(tmp_path)
         read_text(tmp_path, f"{text}k7,2\n", *UNPIVOT)
     with pytest.raises(SourceError, match="csv:592: a quote"):
         read_text(tmp_path, text.replace("k590", '"k590'), *UNPIVOT)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("k,2020,2021\na,1,2\n\nname,low,high\nb,3,4\n", "csv:4: a different kind of table"),
+        ("Date,11:00,12:00,1:00\n2024-01-01,1,2,3\n", "csv:1: .* AM and PM"),
+        ("k,2020,2021,2020\na,1,2,3\n", "csv:1: the heading 2020 occurs twice"),
+        ("k,2020,2021,k,2022,2023\na,1,2,b,3,4\n", "csv:1: tables are side by side"),
+    ],
+)
+def test_values_do_not_get_the_wrong_heading(unpivot, text, message):
+    with pytest.raises(SourceError, match=message):
+        unpivot(text)
