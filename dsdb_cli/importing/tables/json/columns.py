@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, repeat
 from types import NoneType
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -23,7 +23,17 @@ DOTNET_DATE = re.compile(r"/Date\((-?\d{1,15})(?:[+-]\d{4})?\)/")
 """Matches .NET's dates. The milliseconds are in UTC even if an offset follows."""
 _MONGO_TYPES = frozenset(("$date", "$oid", "$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"))
 """The keys with which MongoDB's Extended JSON wraps a value. They are not part of the column name."""
+_LABEL_KEYS = ("name", "key", "parameter", "variable", "metric", "sensor", "channel", "value_type", "type", "index")
+_VALUE_KEYS = ("value", "values")
 _ARROW_TYPES = {str: pa.string(), bytes: pa.string(), int: pa.int64(), bool: pa.bool_()}
+
+
+class Shape(NamedTuple):
+    """The records of an object, the members that are not part of them, and the columns that are tags."""
+
+    records: list[Record]
+    rest: Record
+    tags: tuple[str, ...] = ()
 
 
 class ShapeError(Exception):
@@ -34,14 +44,17 @@ def leaves(record: Record, parent: str = "") -> Iterator[tuple[str, Any]]:
     """Yield the column name and the value of each member of a record, including the members of nested objects."""
     for key, value in record.items():
         value = _mongo_date(value) if key == "$date" else value
-        if isinstance(value, dict):
+        if isinstance(value, dict) and isinstance(value := joined_time(value), dict):
             yield from leaves(value, _name(parent, key))
         else:
             yield _name(parent, key), value
 
 
 def flatten(records: Sequence[Record]) -> dict[str, list[Any]]:
-    """Return the ``leaves`` of many records by column, with None where a record has no value."""
+    """Return the ``leaves`` of many records by column, with None where a record has no value.
+
+    Arrays of named readings also become columns.
+    """
     found: dict[str, list[Any]] = {}
     for name, values in _columns(records, ""):
         if name in found:
@@ -70,12 +83,55 @@ def _columns(records: Sequence[Record], parent: str) -> Iterator[tuple[str, list
         name, values = _name(parent, key), list(map(dict.get, records, repeat(key)))
         values = list(map(_mongo_date, values)) if key == "$date" else values
         types = set(map(type, values))
+        if list in types and (key in _VALUE_KEYS or _has_readings(values)):
+            values = [_readings(record, key) for record in records]
+            types = set(map(type, values))
+        if dict in types and any("_seconds" in one or "seconds" in one for one in values if type(one) is dict):
+            values = list(map(joined_time, values))
+            types = set(map(type, values))
         if dict not in types:
             yield name, values
             continue
         if types - {dict, NoneType}:
             yield name, [None if isinstance(value, dict) else value for value in values]
-        yield from _columns([value if isinstance(value, dict) else {} for value in values], name)
+        yield from _columns(values if len(types) == 1 else [one if type(one) is dict else {} for one in values], name)
+
+
+def _has_readings(column: list[Any]) -> bool:
+    firsts = [one[0] for one in column if type(one) is list and one and type(one[0]) is dict]
+    return not set(chain.from_iterable(firsts)).isdisjoint(_VALUE_KEYS)
+
+
+def _readings(record: Record, key: str) -> Any:
+    """Return a member, with ``[{"name": "a", "values": [1], "unit": "W"}]`` read as ``{"a": 1, "a.unit": "W"}``."""
+    array = record.get(key)
+    if type(array) is not list or not array:
+        return array
+    if type(first := array[0]) is not dict:
+        is_single = key in _VALUE_KEYS and len(array) == 1 and type(first) is not list
+        return first if is_single and record.keys() & _LABEL_KEYS else array
+    label, value = (next(filter(first.__contains__, keys), "") for keys in (_LABEL_KEYS, _VALUE_KEYS))
+    if not (label and value):
+        return first if key == "value" and len(array) == 1 else array
+    found: Record = {}
+    for one in array:
+        if type(one) is not dict or type(name := one.get(label)) not in (str, int):
+            return array
+        own = {str(name) if at == value else f"{name}.{at}": _readings(one, at) for at in one if at != label}
+        if not own or found.keys() & own:
+            return array
+        found |= own
+    return found
+
+
+def joined_time(value: Any) -> Any:
+    """Format a timestamp of Firestore or Protocol Buffers. Return any other value, such as a duration, unchanged."""
+    if type(value) is dict and len(value) == 2 and (seconds := value.get("_seconds", value.get("seconds"))) is not None:
+        nanos = value.get("_nanoseconds", value.get("nanoseconds", value.get("nanos")))
+        digits = r"-?[0-9]{1,11}" if "_seconds" in value else r"[0-9]{9,10}"
+        if type(nanos) is int and 0 <= nanos < 10**9 and re.fullmatch(digits, str(seconds)):
+            return f"{np.datetime64(int(seconds), 's')}.{nanos:09}Z"
+    return value
 
 
 def _name(parent: str, key: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Collection, Iterator
 from itertools import islice
@@ -21,16 +20,14 @@ from dsdb_cli.importing.tables.json.parsing import Parser
 from dsdb_cli.importing.tables.json.points import HEADER
 from dsdb_cli.importing.tables.json.record_set import RecordSet
 from dsdb_cli.importing.tables.json.records import KeyPath, RecordFinder
+from dsdb_cli.importing.tables.json.shapes import SAMPLE
 from dsdb_cli.importing.tables.json.spool import shared_spool
+from dsdb_cli.importing.tables.json.time_keys import END, LATER_TIME, START, name_rank
 from dsdb_cli.importing.tables.names import existing_tags, flag_value
 from dsdb_cli.output.table import counted
 
 _MAX_PATHS = 1_000
 _MAX_LISTED = 12
-_LATER_TIME = re.compile(
-    r"(?:^|[\W_]|(?<=[a-z])(?=[A-Z]))(?i:end(?:ed|s|time|date)?|stop|until|closed|finished|updated|modified)(?![a-z])"
-)
-"""Matches keys that are the time only if no other key is. The order of the keys in an object has no meaning."""
 
 
 class JsonReader:
@@ -52,7 +49,7 @@ class JsonReader:
         self._check_time_keys()
         self.prefix = f"{self.name}:" if self.records.has_own_lines else f"{self.name}, record "
         self.preamble = list(self.records.omitted.values())
-        self._keys = _column_order(sorted(self.records.names, key=lambda key: bool(_LATER_TIME.search(key))))
+        self._keys = _column_order(sorted(self.records.names, key=lambda key: bool(LATER_TIME.search(key))))
         names = ["" if key == f"column{at}" else HEADER.get(key, key) for at, key in enumerate(self._keys, 1)]
         self.layout = Layout(",", 0, self.records.line - 1 if self.records.has_own_lines else 0, tuple(names))
 
@@ -92,7 +89,8 @@ class JsonReader:
             f"{self.name}:{max(self._sets[path].line for path in paths)}: the file has several sets of records: "
             f"{_listed([self._counted(path) for path in ranked])}. "
         )
-        if len(set(map(len, paths))) == 1:
+        times = {frozenset(keys[0] for keys in self._sets[path].time_keys) for path in paths}
+        if len(set(map(len, paths))) == len(times) == 1:
             pattern = tuple(keys[0] if len(set(keys)) == 1 else "*" for keys in zip(*paths, strict=True))
             message += f"To import all of them, with their names as a tag, use {_flag(pattern)}. "
         return SourceError(f"{message}To import one set at a time, select it, as in {_flag(ranked[0])}.")
@@ -120,7 +118,18 @@ class JsonReader:
                 f"values, use -tags {flag_value([*tags, *records.varying])}. If they do not describe "
                 f"the records, like page numbers, use {_flag(self._path)}."
             )
-        if records.count == 1 and (nested := [name for name, is_nested in records.arrays.items() if is_nested]):
+        if records.is_timed and (unread := sum(records.unread.values())) > max(SAMPLE, records.numbers):
+            raise SourceError(
+                f'{place}: the timestamps are in "{_text(self._path)}", but {unread:,} numbers are in arrays without '
+                f'timestamps, such as "{max(records.unread, key=records.unread.__getitem__)}". If they are the '
+                f"readings, export the data as CSV. If they are not, use {_flag(self._path)}."
+            )
+        is_document = not (self._parser.is_lines or {".jsonl", ".ndjson"} & set(Path(self.name.lower()).suffixes))
+        if (
+            is_document
+            and records.count == 1
+            and (nested := [name for name, is_nested in records.arrays.items() if is_nested])
+        ):
             raise NoTimeSeries(
                 f'{place}: no timestamps were found in the array "{nested[0]}". If its elements are the records, use '
                 f"{_flag((*self._path, nested[0]))}. To store the array as a string, use {_flag(self._path)}."
@@ -140,13 +149,21 @@ class JsonReader:
         reading.records = "\0".join(own)
 
     def _check_time_keys(self) -> None:
-        """Raise SourceError if a record's time would depend on the keys of the other records."""
+        """Raise SourceError if a record's time would depend on the keys of the other records, or is ambiguous."""
         preferred = {keys[0]: line for keys, line in self.records.time_keys.items()}
         for (first, *others), line in () if self._options.table.time else self.records.time_keys.items():
             if first not in HEADER and (other := next((key for key in others if key in preferred), None)):
                 raise SourceError(
                     f'{self.name}:{line}: the time of this record appears to be "{first}", but that of a record on '
                     f'line {preferred[other]} is "{other}". Select one, as in -time {flag_value([other])}.'
+                )
+            keys = sorted((first, *others), key=lambda key: (not name_rank(key), bool(LATER_TIME.search(key))))
+            ends = {END.sub("", key) for key in keys if END.search(key)}
+            starts = [key for key in keys if START.search(key) and START.sub("", key) in ends]
+            if starts and name_rank(first) < 2 and not START.search(keys[0]):
+                raise SourceError(
+                    f"{self.name}:{line}: the record has an interval and another timestamp. Use -time "
+                    f"{flag_value(starts[:1])} for the start of the interval, or -time {flag_value(keys[:1])}."
                 )
 
     def description(self) -> list[str]:
@@ -160,9 +177,9 @@ class JsonReader:
 
     def notes(self) -> Iterator[str]:
         """Yield messages about the parts of the file that do not become ordinary columns."""
-        if omitted := self.records.omitted:
+        if omitted := [name for name in self.records.omitted if name not in self.records.names]:
             yield f"{self.name}: outside the records, and not imported unless -tags names them: {_listed(omitted)}."
-        if others := [self._counted(path) for path in self._sets if path != self._path]:
+        if others := [self._counted(path) for path in self._sets if not self._is_read(path)]:
             yield f"{self.name}: without timestamps, and not imported: {_listed(others)}."
         if count := self._finder.unselected:
             yield f'{self.name}: skipped {counted(count, "object")} without records in "{_text(self._path)}".'
@@ -172,6 +189,12 @@ class JsonReader:
             yield f"{self.name}: arrays are stored as JSON strings: {_listed(arrays)}.{advice}"
         if key := self._parser.repeated_key:
             yield f"{self.name}: warning: an object repeats the key {key!r}, and only its last value is read."
+
+    def _is_read(self, path: KeyPath) -> bool:
+        """Return True for the imported records, for their wrappers, and for the arrays that they store as strings."""
+        outer, inner = sorted((path, self._path), key=len)
+        arrays = (_text((*outer, name)) for name in self._sets[outer].arrays)
+        return outer == inner or any(f"{_text(inner)}.".startswith(f"{array}.") for array in arrays)
 
     def blocks(self) -> Iterator[Block]:
         """Yield all records in blocks."""

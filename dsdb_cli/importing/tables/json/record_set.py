@@ -29,6 +29,8 @@ class RecordSet:
         zones: The time zones that the records or their wrappers state.
         arrays: The columns that contain arrays, and whether these contain objects or arrays.
         omitted: The first value of each member of a wrapper that is not imported.
+        unread: The number of numbers in each omitted array.
+        numbers: The number of cells that are numbers.
         varying: The omitted members whose values differ between wrappers.
         time_keys: Each combination of columns that can contain a record's time, with a line on which it occurs.
         kinds: True if there are InfluxDB points, and False if there are other records with a time.
@@ -48,6 +50,8 @@ class RecordSet:
         self.zones: set[str] = set()
         self.arrays: dict[str, bool] = {}
         self.omitted: dict[str, str] = {}
+        self.unread: dict[str, int] = {}
+        self.numbers = 0
         self.varying: dict[str, None] = {}
         self.time_keys: dict[tuple[str, ...], int] = {}
         self.kinds: set[bool] = set()
@@ -61,6 +65,8 @@ class RecordSet:
         self.outer_times.update(part.outer_times)
         self.zones.update(filter(None, [part.zone]))
         for name, value in part.omitted.items() if len(self.omitted) < _MAX_TRACKED else ():
+            if isinstance(value, list) and name not in self.unread:
+                self.unread[name] = _count_numbers(value)
             text = "" if isinstance(value, list) else text_of(value)[:200]
             if self.omitted.setdefault(name, text) != text and not (is_time(name, value) or is_point(part.records[0])):
                 self.varying[name] = None
@@ -93,11 +99,20 @@ class RecordSet:
             self.zones.update(filter(None, (stated_zone(dict(zip(zones, row, strict=True))) for row in rows)))
         # One record represents all records that have the same keys in the same order.
         for index in dict(zip(map(tuple, records), range(len(records)), strict=True)).values():
-            if len(self.time_keys) < _MAX_TRACKED and (keys := time_keys(records[index])):
-                self.time_keys.setdefault(tuple(keys), lines[index])
+            found = time_keys(records[index]) if len(self.time_keys) < _MAX_TRACKED else []
+            if keys := tuple(key for key in found if key not in self.outer_times):
+                self.time_keys.setdefault(keys, lines[index])
                 self.kinds.add(is_point(records[index]))
-        self._positions.append(self._spool.write({name: cells_of(one) for name, one in columns.items()}, lines))
+        cells = {name: cells_of(one) for name, one in columns.items()}
+        self.numbers += sum(int(is_number.sum()) for _, is_number in cells.values())
+        self._positions.append(self._spool.write(cells, lines))
 
     def blocks(self) -> Iterator[tuple[Columns, Int64s]]:
         """Yield the cells and the lines of the records. A block has only the columns that occur in its records."""
         return self._spool.read(self._positions)
+
+
+def _count_numbers(value: object) -> int:
+    if isinstance(value, dict | list):
+        return sum(map(_count_numbers, value.values() if isinstance(value, dict) else value))
+    return type(value) in (int, bytes)

@@ -6,21 +6,28 @@ top-level value is examined on its own, so a line of JSON Lines is read in the s
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain
-from time import strptime
 from typing import Any
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
-from dsdb_cli.importing.tables.json.columns import Record, leaves
+from dsdb_cli.importing.tables.json.columns import Record, Shape, leaves
+from dsdb_cli.importing.tables.json.cubes import from_cube
 from dsdb_cli.importing.tables.json.parsing import Batch
 from dsdb_cli.importing.tables.json.points import from_point, is_point
 from dsdb_cli.importing.tables.json.shapes import SAMPLE, from_row, is_row, table_in, unique_names, with_named_pairs
-from dsdb_cli.importing.tables.json.time_keys import is_date, is_moment, is_period, is_time, name_rank, stated_zone
+from dsdb_cli.importing.tables.json.steps import has_start_and_step, is_step_label
+from dsdb_cli.importing.tables.json.time_keys import (
+    has_format,
+    is_date,
+    is_moment,
+    is_period,
+    is_time,
+    name_rank,
+    stated_zone,
+)
 from dsdb_cli.importing.tables.names import unused_name
 
 KeyPath = tuple[str, ...]
@@ -36,8 +43,8 @@ class Part:
         is_timed: Whether the records appear to have timestamps.
         shared: The members of the enclosing objects that become columns of every record.
         omitted: The members of the enclosing objects that are not imported.
-        tags: The keys in ``shared`` that hold the names of groups.
-        outer_times: The keys in ``shared`` that hold timestamps, although the records have their own.
+        tags: The columns that hold the names of groups.
+        outer_times: The columns that may hold timestamps, but not those of the records.
         zone: The time zone that an enclosing object states.
     """
 
@@ -88,6 +95,7 @@ class RecordFinder:
         self._wanted = table.records.replace("[]", "").removeprefix(".") if table.records else None
         self._times = {name.strip().casefold() for name in table.time.split(",") if name}
         self._requested = {name.strip().casefold() for name in (*options.tags, *existing_tags, *table.types)}
+        self._fields = {name.casefold() for name in (*table.types, *table.units)}
         self._names, self._detects_header = table.names, table.header != 0
         self._format = table.time_format
         self._top = _Array()
@@ -101,13 +109,15 @@ class RecordFinder:
             yield part, batch.lines if index is None else [batch.lines[index]] * len(part.records)
 
     def _is_time(self, name: str, value: Any) -> bool:
-        return name.casefold() in self._times or is_time(name, value) or self._has_format(value)
+        return name.casefold() in self._times or is_time(name, value) or has_format(value, self._format)
 
-    def _has_format(self, value: Any) -> bool:
-        if self._format and isinstance(value, str):
-            with suppress(ValueError, re.error):
-                return bool(strptime(value, self._format))
-        return False
+    def _table(self, shape: Shape) -> Part:
+        part = self._part(shape.records)
+        part.tags = shape.tags
+        if shape.tags and "time" in shape.records[0]:
+            # The format identifies the time, so no other date replaces it.
+            part.is_timed, part.outer_times = True, tuple(set(chain.from_iterable(shape.records)) - {"time"})
+        return part
 
     def _part(self, records: list[Record]) -> Part:
         sample = records if len(records) <= SAMPLE else chain(records[:SAMPLE], records[:: len(records) // SAMPLE])
@@ -145,7 +155,7 @@ class RecordFinder:
             yield from ((part, index) for part in parts)
 
     def _inner_array(self, values: list[Any], place: _Place, number: int) -> list[Part]:
-        """Return the records of an array within an array, with a column that identifies the inner array."""
+        """Return the records of an array within an array, with the number of the inner array as their wrapper."""
         match values:
             case [{"entity_id": entity}, *_]:
                 # The minimal form of Home Assistant's history names the entity only in the first state.
@@ -153,7 +163,7 @@ class RecordFinder:
                     [{"entity_id": entity, **one} if isinstance(one, dict) else one for one in values], place
                 )
         parts = self._search(values, place)
-        return self._wrap(parts, {"group": number}, inherits=True) if place.is_repeated else parts
+        return self._wrap(parts, {"group": number}, inherits=False) if place.is_repeated else parts
 
     def _is_header(self, row: list[Any]) -> bool:
         return self._detects_header and all(isinstance(cell, str) and not is_value(cell) for cell in row)
@@ -172,6 +182,10 @@ class RecordFinder:
             members = list(chain.from_iterable(map(dict.values, objects)))
             types = set(map(type, members))
             if dict in types and not place.is_repeated and any(map(_has_only_objects, objects)):
+                return False
+            if list in types and has_start_and_step(keys) and any(table_in(one, self._is_time) for one in objects):
+                return False
+            if dict in types and "dimension" in keys and any(map(from_cube, objects)):
                 return False
             for key in keys if list in types else ():
                 cells = [cell for one in objects if type(member := one.get(key)) is list for cell in member]
@@ -202,14 +216,17 @@ class RecordFinder:
         if shape and is_element and self._is_measurement(value):
             # The object is also a record, so its table is selected by the name of one of the table's members.
             key = min(value.keys() - shape.rest.keys())
-            table = self._wrap(
-                [replace(self._part(shape.records), path=(key,))], shape.rest, inherits=place.is_repeated
-            )
+            table = self._wrap([replace(self._table(shape), path=(key,))], shape.rest, inherits=place.is_repeated)
             readings = {"": self._part([from_point(value)]), key: table[0]}
             if chosen := [part for path, part in readings.items() if place.wanted in (None, path)]:
                 return chosen
         elif shape and not place.wanted:
-            return self._members(shape.rest, place, [self._part(shape.records)])
+            return self._members(shape.rest, place, [self._table(shape)])
+        elif shape and place.wanted and place.wanted not in shape.rest and isinstance(value[place.wanted], list):
+            # An array of a table is not read without its header or its times.
+            return self._wrap(
+                [replace(self._table(shape), path=(place.wanted,))], shape.rest, inherits=place.is_repeated
+            )
         if not place.wanted and not place.is_repeated and (keyed := self._keyed_records(value)):
             return [keyed]
         if place.wanted == "" and not is_element and not self._is_measurement(value):
@@ -281,30 +298,23 @@ class RecordFinder:
         members = dict(_described(wrapper, ""))
         zone, times = stated_zone(members), {name for name, value in members.items() if self._is_time(name, value)}
         are_timed = any(part.is_timed for part in parts)
-        if len(parts) == len(times) == 1 and not are_timed:
-            _add_steps(parts[0], members, *times)
         for part in parts if members else ():
             part.zone = part.zone or zone
             taken = {*chain.from_iterable(part.records), *part.shared}
             # Records without a time of their own belong to the object that has it.
             takes_all = (inherits and not is_point(part.records[0])) or (bool(times) and not are_timed)
             for name, value in members.items():
-                is_clash = name in taken or (name in times and are_timed and name.casefold() not in self._times)
+                is_taken = name in taken or name.partition(".")[0] in taken
+                is_clash = is_taken or (name in times and are_timed and name.casefold() not in self._times)
                 key = unused_name(f"parent.{name}", taken) if is_clash else name
                 is_wanted = key.casefold() in self._requested or key.casefold() in self._times
                 is_column = is_wanted or (takes_all and (not isinstance(value, list) or len(value) <= SAMPLE))
                 (part.shared if is_column else part.omitted)[key] = value
                 if is_column and name in times and part.is_timed:
                     part.outer_times += (key,)
+                if is_column and key.casefold() not in self._fields and is_step_label(name, value):
+                    part.tags += (key,)
         return parts
-
-
-def _add_steps(part: Part, members: Record, time_key: str) -> None:
-    """Move a wrapper's Unix time to its unnamed rows, if it also states the seconds between them."""
-    start, step = members[time_key], members.get("step_time", members.get("step"))
-    if type(start) is type(step) is int and 10**9 <= start < 10**10 and "column1" in part.records[0]:
-        part.records = [{time_key: start + index * step, **row} for index, row in enumerate(part.records)]
-        del members[time_key]
 
 
 def _described(wrapper: Record, parent: str) -> Iterator[tuple[str, Any]]:

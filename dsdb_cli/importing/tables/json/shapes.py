@@ -2,33 +2,40 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
-from typing import Any, NamedTuple
+from typing import Any
 
-from dsdb_cli.importing.tables.json.columns import Record, ShapeError, leaves, text_of
+from dsdb_cli.importing.tables.json.columns import Record, Shape, ShapeError, leaves, text_of
+from dsdb_cli.importing.tables.json.cubes import from_cube
 from dsdb_cli.importing.tables.json.points import from_series
+from dsdb_cli.importing.tables.json.steps import has_start_and_step, stepped_times
 from dsdb_cli.importing.tables.json.time_keys import is_date, is_moment, is_period, is_time, name_rank
 from dsdb_cli.importing.tables.names import unused_name
 
 SAMPLE = 20
 """The number of keys or elements that are examined to recognize a shape."""
 _HEADER_WORDS = ("col", "field", "head", "name", "label", "key", "schema", "meta", "legend")
+_CLOCK = re.compile(r"\d\d?:\d\d(?::\d\d)?")
 IsTime = Callable[[str, Any], bool]
-
-
-class Shape(NamedTuple):
-    """The records of an object, and the members that are not part of them."""
-
-    records: list[Record]
-    rest: Record
 
 
 def table_in(value: Record, has_time: IsTime) -> Shape | None:
     """Return the table that an object represents, or None if the object is a record or only a wrapper."""
     if records := from_series(value):
         return Shape(records, {})
-    return _keyed_by_time(value) or _named_rows(value) or _keyed_columns(value, has_time) or _arrays(value, has_time)
+    if not any(isinstance(member, dict | list) for member in value.values()):
+        return _keyed_by_time(value)
+    return (
+        from_cube(value)
+        or _data_frame(value)
+        or _keyed_by_time(value)
+        or _named_rows(value)
+        or _keyed_columns(value, has_time)
+        or _arrays(value, has_time)
+        or _stepped(value)
+    )
 
 
 def with_named_pairs(value: Record) -> Record:
@@ -82,7 +89,7 @@ def _keyed_by_time(value: Record) -> Shape | None:
         return None
     records: list[Record] = []
     rest = {}
-    for key, member in value.items():
+    for key, member in _finest_periods(value):
         if not any(map(str.isdigit, key)):
             rest[key] = member
             continue
@@ -92,6 +99,18 @@ def _keyed_by_time(value: Record) -> Shape | None:
                 return None  # The keys are identifiers or years that group the records.
             records.append(_with_time(key, record))
     return Shape(records, rest) if records else None
+
+
+def _finest_periods(value: Record) -> Iterator[tuple[str, Any]]:
+    """Yield the members of an object. A period whose keys are times within it is replaced by its own members."""
+    for key, member in value.items():
+        inner = member if isinstance(member, dict) else {}
+        if inner and all(map(_CLOCK.fullmatch, inner)) and is_date(key) and ":" not in key:
+            yield from ((f"{key} {clock}", one) for clock, one in inner.items())
+        elif any(one.startswith(key) for one in islice(inner, 2)) and is_period(key) and all(map(is_date, inner)):
+            yield from _finest_periods(inner)
+        else:
+            yield key, member
 
 
 def _wraps_series(record: Record) -> bool:
@@ -129,6 +148,42 @@ def _named_rows(value: Record) -> Shape | None:
             used.append("index")
         return Shape(records, {name: member for name, member in value.items() if name not in used})
     return None
+
+
+def _data_frame(value: Record) -> Shape | None:
+    """Read Grafana's ``{"schema": {"fields": […]}, "data": {"values": […]}}``, which has an array for each field."""
+    match value:
+        case {"schema": {"fields": list(fields)} as schema, "data": {"values": list(columns)} as data, **rest}:
+            if len(fields) == len(columns) and all(map(is_row, columns)) and len(set(map(len, columns))) == 1:
+                names = unique_names(map(_column_name, fields))
+                for name, field in zip(names, fields, strict=True):
+                    rest[name] = field.get("labels") if isinstance(field, dict) else None
+                rest |= {"name": schema.get("name"), "data": data | {"values": None}}
+                return Shape([from_row(names, row) for row in zip(*columns, strict=True)], rest)
+    return None
+
+
+def _stepped(value: Record) -> Shape | None:
+    """Read ``{"start": "2026-01-31", "step": "1h", "values": [5, 6]}``. The elements can also be rows."""
+    if not has_start_and_step(value):
+        return None
+    arrays = {key: member for key, member in value.items() if isinstance(member, list) and _are_readings(member)}
+    lengths = set(map(len, arrays.values()))
+    if len(lengths) != 1 or not (found := stepped_times(value, arrays, *lengths)):
+        return None
+    times, used = found
+    columns = ([from_row((), one) if is_row(one) else one for one in array] for array in arrays.values())
+    names = unique_names(["time", *arrays])
+    records = [from_row(names, row) for row in zip(times, *columns, strict=True)]
+    return Shape(records, {key: member for key, member in value.items() if key not in arrays and key not in used})
+
+
+def _are_readings(array: list[Any]) -> bool:
+    """Return True for an array of numbers, or of rows of numbers that have no time of their own."""
+    rows = [one if is_row(one) else [one] for one in array[:SAMPLE]]
+    if any(len(row) > 1 and any(map(is_moment, row)) for row in rows):
+        return False
+    return bool(rows) and all(cell is None or type(cell) in (int, bytes) for row in rows for cell in row)
 
 
 def _column_name(column: Any) -> Any:

@@ -9,9 +9,13 @@ import re
 from functools import lru_cache
 from typing import Any
 
+import pyarrow as pa
+
+from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.layout import is_value
-from dsdb_cli.importing.tables.json.columns import DOTNET_DATE, Record, leaves, text_of
+from dsdb_cli.importing.tables.json.columns import DOTNET_DATE, Record, joined_time, leaves, text_of
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word, named_time_columns
+from dsdb_cli.importing.tables.times.patterns import format_pattern
 
 _NUMBER = re.compile(r"[+\-−]?\d*[.,]?\d*(?:[eE][+-]?\d+)?")
 _EPOCH = re.compile(r"-?\d{9,19}(?:\.\d+)?|\d\.\d+[eE]\+?(?:0?9|1\d)|(?:1[89]|20)\d\d[01]\d[0-3]\d")
@@ -20,6 +24,11 @@ _NO_DATE = re.compile(r"\d+:|\d+\.\d+\.\d(?!\d)|(?:\d+\.){3}\d+$|[-+\d.]*,[\d.,]
 """Matches times of day, versions, IP addresses, grouped numbers and identifiers, which start like dates."""
 _ZONE_KEY = re.compile(r"(?:timezone(?:name|id)?|^tz(?:id|name)?|(?:utc|gmt|tz|timezone)offset(?:seconds)?)$")
 _UTC = re.compile(r"(?i)(?:etc/)?(?:utc|gmt|z)?[+-]?[0:.]*")
+_WORD = r"(?:^|(?<=[\W_])|(?<=[a-z])(?=[A-Z]))(?i:(?:{})(?:time|date)?)(?![a-z])"
+START = re.compile(_WORD.format("start(?:ed|s)?|beg(?:in)?|from"))
+END = re.compile(_WORD.format("end(?:ed|s)?|stop|until|till|to|last$"))
+LATER_TIME = re.compile(f"{END.pattern}|{_WORD.format('closed|finished|updated|modified')}")
+"""Matches keys that are the time only if no other key is. The order of the keys in an object has no meaning."""
 
 
 def is_date(value: Any) -> bool:
@@ -51,10 +60,22 @@ def name_rank(name: str) -> int:
 
 def is_time(name: str, value: Any) -> bool:
     """Return True if a member looks like a timestamp. A number also needs a suitable name."""
-    rank = name_rank(name)
+    rank, value = name_rank(name), joined_time(value) if type(value) is dict else value
     if rank == 2 and isinstance(value, str | int) and _YEAR_OR_MONTH.fullmatch(str(value)):
         return True
     return is_moment(value) if rank else is_date(value)
+
+
+def has_format(value: Any, time_format: str) -> bool:
+    """Return True for a string that matches the ``strptime`` format of -time-format."""
+    is_possible = "%" in time_format and isinstance(value, str) and len(value) < 80
+    return is_possible and _matches_format(re.sub("[0-9]", "0", text_of(value)), re.sub("[0-9]", "0", time_format))
+
+
+@lru_cache(maxsize=4_096)
+def _matches_format(text: str, time_format: str) -> bool:
+    """Match a text in which all digits are zeros, so that the cache covers every time of the same form."""
+    return bool(matches(pa.array([text]), format_pattern(time_format))[0])
 
 
 def time_keys(record: Record) -> list[str]:

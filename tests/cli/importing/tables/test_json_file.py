@@ -31,7 +31,33 @@ SHAPES = {
     '[{"date":"2026-03-03","data":[{"year":2026,"a":1}]}]': 't a=1i,parent.date="2026-03-03" T1',
     '[{"target":"m","datapoints":[[1600000000,1767225600]]}]': 't value=1600000000i,target="m" T1',
     '{"d":[{"at":"/Date(1767225600000+0100)/","a":1}]}': "t a=1i T1",
-    '[[{"time":T1}],[{"time":T2}]]': "t group=1i T1|t group=2i T2",
+    '[{"time":T1,"p":[{"name":"a","values":[1.5],"unit":"W"},{"name":"b","values":[2]}]}]': (
+        't p.a=1.5,p.a.unit="W",p.b=2i T1'
+    ),
+    '[{"time":T1,"value":[{"n":7}]}]': "t value.n=7i T1",
+    '{"d":[{"at":{"_seconds":1767225600,"_nanoseconds":5},"d":{"seconds":3,"nanos":0}}]}': (
+        "t d.seconds=3i,d.nanos=0i 1767225600000000005"
+    ),
+    '{"k":{"at":{"seconds":1767225600,"nanos":0}},"l":{"at":T2}}': 't key="k" T1|t key="l" T2',
+    '[{"timestep":"1h","v":[{"time":T1,"a":1}]}]': "t,timestep=1h a=1i T1",
+    '[{"d":{"a":1},"v":[{"time":T1,"d":{"a":2}}]}]': "t d.a=2i,parent.d.a=1i T1",
+    '{"2026-01":{"2026-01-01":{"00:00":1},"2026-01-02":{T2:2}}}': "t value=1i T1|t value=2i T2",
+    '{"h":{"start":T1,"interval":"1d","data":[1,2]}}': "t data=1i T1|t data=2i T2",
+    '{"start":1767139200000,"end":T2,"interval":24,"a":[null,1,2]}': "t a=1i T1|t a=2i T2",
+    '{"from":"2025-12-01","resolution":"P1M","data":[null,2]}': "t data=2i T1",
+    '{"start":T1,"step":2,"data":[1,2]}': 't step=2i,data="[1,2]" T1',
+    '{"start":T1,"step":"P1D","position":[1,2]}': 't step="P1D",position="[1,2]" T1',
+    '{"schema":{"fields":[{"name":"Time"},{"name":"a"}]},"data":{"values":[[T1,T2],[1,2]]}}': "t a=1i T1|t a=2i T2",
+    '{"id":["geo","time"],"size":[2,2],"value":{"1":5,"2":6},"status":{"2":"e"},"dimension":{'
+    '"geo":{"category":{"index":{"y":1,"x":0}}},"time":{"category":{"index":[T1,T2]}}}}': (
+        't,geo=x value=5i T2|t,geo=y value=6i,status="e" T1'
+    ),
+    '{"dataSets":[{"series":{"1":{"observations":{"1":[5,0],"0":[6,null]}}}}],"structure":{"dimensions":{'
+    '"series":[{"id":"G","values":[{"id":"x"},{"id":"y"}]}],'
+    '"observation":[{"id":"TIME_PERIOD","values":[{"id":"2026"},{"id":"1970"}]}]},'
+    '"attributes":{"observation":[{"id":"S","values":[{"id":"2020-01-01"}]}]}}}': (
+        't,G=y OBS_VALUE=5i,S="2020-01-01" 0|t,G=y OBS_VALUE=6i T1'
+    ),
     '{"2001":{"v":[[T1,1]]},"2002":{"v":[[T1,2]]}}': "t,group=2001 column2=1i T1|t,group=2002 column2=2i T1",
     '[{"site":[{"code":"x"}],"v":[{"time":T1}]}]': 't site.code="x" T1',
     '{"time":T1,"a":20.0,"b":9007199254740993,"c":"1.5"}': "t a=20,b=9007199254740993i,c=1.5 T1",
@@ -74,6 +100,11 @@ def test_shape(tmp_path: Path, text: str) -> None:
 
 
 ADVICE = {
+    '[[{"time":T1,"a":1}],[{"time":T2,"a":2}]]': "t,group=1 a=1i T1|t,group=2 a=2i T2",
+    '{"x":{T1:1,T2:2},"g":[{"start":T1}]}': "t x=1i T1|t x=2i T2",
+    '{"x":[{"time":T1,"a":1},{"time":T2,"a":2}],"gaps":[{"start":T1}]}': "t a=1i T1|t a=2i T2",
+    '[{"editTime":1767312000,"startTime":T1,"endTime":1767312000}]': "t editTime=1767312000i,endTime=1767312000i T1",
+    f'{{"axis":[{{"time":T1,"a":1}}],"readings":{list(range(30))}}}': "t a=1i T1",
     '{"timezone":"Asia/Tokyo"}\n{"time":"2026-01-01 09:00","a":1}': "t a=1i T1",
     '{"time":T1,"sensors":{"2001":5}}': "t sensors.2001=5i T1",
     '{"ts":T1,"n":2,"time":[T1,T2],"a":[1,2]}': "t a=1i T1|t a=2i T2",
@@ -106,6 +137,24 @@ def test_everything_that_is_not_imported_is_listed(tmp_path: Path) -> None:
     assert "repeats the key 'a'" in notes
 
 
+def test_a_wrapper_whose_records_are_imported_is_not_listed(tmp_path: Path) -> None:
+    lines, _, notes = read_json(tmp_path, '{"v":[{"time":1,"a":1},{"time":2,"a":2}]}', "-precision", "ms")
+    assert len(lines) == 2
+    assert "not imported" not in notes
+
+
+def test_a_single_line_is_read_like_several(tmp_path: Path) -> None:
+    path, line = (
+        tmp_path / "t.jsonl",
+        '{{"time":"2026-01-0{}","p":[{{"name":"a","value":1}},{{"name":"a","value":2}}]}}\n',
+    )
+    path.write_text(line.format(1) + line.format(2))
+    first = read(path)[0][0]
+    assert first.startswith('t p="[')  # A repeated name cannot become a column.
+    path.write_text(line.format(1))
+    assert read(path)[0] == [first]
+
+
 def test_invalid_lines_are_rejected_individually(tmp_path: Path) -> None:
     lines, problems, _ = read_json(tmp_path, ':1}\n{"time":T1,"a":1}\n\n{"a":5}\n{"time":T2,"a":2}\n{"ti')
     assert lines == ["t a=1i T1", "t a=2i T2"]
@@ -117,6 +166,10 @@ def test_invalid_lines_are_rejected_individually(tmp_path: Path) -> None:
 
 
 ERRORS = {
+    "JSON-stat dataset do not match": (
+        '{"id":["t"],"size":[1],"value":[1,2],"dimension":{"t":{"category":{"index":[T1]}}}}'
+    ),
+    "deletes observations": '{"dataSets":[{"action":"Delete"}],"structure":{}}',
     "t:3: invalid JSON: expecting value, at: x}]": '[\n{"time":T1,"a":1},\n{"a":x}]',
     "t:2: invalid JSON: the text ends": '[{"time":T1,"a":1},\n{"time":T2,"a":1}',
     "t:1: the JSON value is nested too deeply": '{"a":' * 100_000,
