@@ -94,7 +94,7 @@ def _columns(records: Sequence[Record], parent: str) -> Iterator[tuple[str, list
             continue
         if types - {dict, NoneType}:
             yield name, [None if isinstance(value, dict) else value for value in values]
-        yield from _columns(values if len(types) == 1 else [one if type(one) is dict else {} for one in values], name)
+        yield from _columns([one if type(one) is dict else {} for one in values], name)
 
 
 def _has_readings(column: list[Any]) -> bool:

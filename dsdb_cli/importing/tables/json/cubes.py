@@ -31,7 +31,7 @@ def from_cube(value: Record) -> Shape | None:
     return shape
 
 
-def _json_stat(dataset: Record) -> Shape:
+def _json_stat(dataset: Record, /) -> Shape:
     layout = dataset if "size" in dataset else dataset["dimension"]
     times = (layout.get("role") or {}).get("time") or [name for name in layout["id"] if name_rank(name)]
     axes: dict[str, list[str]] = {}
@@ -55,7 +55,7 @@ def _json_stat(dataset: Record) -> Shape:
         if position:
             raise ValueError
         records.append({name: cell for name, cell in record.items() if cell is not None})
-    rest = {key: dataset[key] for key in ("label", "source") if key in dataset}
+    rest: Record = {key: dataset[key] for key in ("label", "source") if key in dataset}
     return Shape(records, rest, tuple(name for name in axes if name != "time"))
 
 
@@ -65,7 +65,7 @@ def _status(status: Any, position: int) -> Any:
     return status.get(str(position)) if isinstance(status, dict) else status
 
 
-def _sdmx(message: Record) -> Shape:
+def _sdmx(message: Record, /) -> Shape:
     records: list[Record] = []
     tags: dict[str, None] = {}
     rest: Record = {}
