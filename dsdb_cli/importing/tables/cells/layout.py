@@ -93,6 +93,12 @@ def is_value(cell: str) -> bool:
     return bool(_NUMBER.fullmatch(cell) or _TIME.match(cell))
 
 
+def _starts_series(names: Sequence[str]) -> bool:
+    """Return whether the first name is one of a series, such as "s1, s2" or "IBM.Open, IBM.High", and not the time."""
+    shapes = [re.sub(r"\d+|\.(?:Open|High)$|^(?:Open|High)$", "0", name) for name in names]
+    return any("0" in shape and shape in shapes[1:] and not is_time_name(shape) for shape in shapes[:1])
+
+
 def layout_of(rows: Sequence[Row], options: TableOptions, delimiter: str = "") -> Layout | None:
     """Return the layout of the first table in the non-empty ``rows``, or None if they are not a table."""
     body = Body.of(rows)
@@ -134,6 +140,7 @@ class Body:
     Attributes:
         width: The most common number of cells.
         filled_width: The most common number of cells, not counting empty cells at the end.
+        used_columns: The number of columns that are not empty. Notes and formatting add empty columns to a sheet.
         key: The first column that has timestamps or, failing that, numbers.
         pattern: The pattern that the cells of the key column match.
         evenness: The fraction of rows that have ``width`` cells.
@@ -144,6 +151,7 @@ class Body:
 
     width: int
     filled_width: int
+    used_columns: int
     key: int
     pattern: re.Pattern[str]
     evenness: float
@@ -168,11 +176,12 @@ class Body:
         is_clean = 2 * sum(any(";" in cell or "\t" in cell for cell in row) for row in tail) < len(tail)
         has_points = any(re.fullmatch(r"-?\d+\.\d+", cell) for cell in cells)
         filled_width = Counter(len(header_names(row)) for row in tail).most_common(1)[0][0]
+        used = min(width, len({position for row in tail for position, cell in enumerate(row) if cell}))
         for pattern in (_TIME, re.compile(_NUMBER.pattern + "$"), re.compile(r"\D*\d"), _ANYTHING):
             for key in range(min(width, 100)):
                 if 2 * sum(len(row) > key and bool(pattern.match(row[key])) for row in tail) > len(tail):
                     evenness = widths[width] / len(tail)
-                    return Body(width, filled_width, key, pattern, evenness, numeric_share, is_clean, has_points)
+                    return Body(width, filled_width, used, key, pattern, evenness, numeric_share, is_clean, has_points)
         return None
 
     def fits(self, row: Row) -> bool:
@@ -200,7 +209,7 @@ class Body:
             header = start - 1
         if header is not None:
             return replace(self._with_header(delimiter, rows, header, options), former_names=former)
-        has_text = any(len(row.cells) > 1 and row.cells[0][:1] != "#" for row in rows[:start])
+        has_text = any(any(row.cells[1:]) and row.cells[0][:1] != "#" for row in rows[:start])
         if start == len(rows) or options.header or (has_text and options.header is None):
             return None
         return Layout(delimiter, 0, rows[start].first_line - 1, options.names or ("",) * self.width, self.key)
@@ -266,6 +275,8 @@ class Body:
             before, at_key = (any(map(is_time_name, header[one : one + 1])) for one in (self.key - 1, self.key))
             if before and not at_key:
                 return "", *names
+        if not self.key and len(header) == self.filled_width - 1 and self.pattern is _TIME and _starts_series(names):
+            return "", *names
         # Surplus cells can be the result of an unquoted decimal comma, or of spaces within a value.
         is_split_safely = delimiter not in ", " or (delimiter == "," and self.has_decimal_points)
         return (*names, *[""] * (self._own_width(below) - len(names))) if is_split_safely else names
@@ -309,7 +320,15 @@ class Body:
         """Return whether a later row of a CSV file is more likely to be the header than an earlier row."""
         above, below = rows[earlier[1]], rows[later[1]]
         is_comment = above.cells[0].startswith("#") and not below.cells[0].startswith("#")
-        if later[1] - earlier[1] > _MAX_HEADER_LINES or (is_comment and not earlier[0].is_titled):
+        # Many rows of attributes, such as the source of each column, can follow the names. Their cells repeat.
+        is_attribute = (
+            later[0] < earlier[0]
+            and not later[0].is_titled
+            and later[0].distinct_names < sum(map(bool, below.cells))
+            and all(len(header_names(row.cells)) == self.width for row in rows[earlier[1] : later[1]])
+        )
+        is_distant = later[1] - earlier[1] > _MAX_HEADER_LINES and not is_attribute
+        if is_distant or (is_comment and not earlier[0].is_titled):
             return True
         # A "name,value" row above the header has two columns. A row of units has all columns and follows the header.
         is_second_row = below.first_line == above.last_line + 1 and earlier[0].is_titled and self.width > 2
@@ -327,14 +346,15 @@ class Body:
         words = [name for name in filled if not is_value(name)]
         key_name = names[self.key] if self.key < len(names) else ""
         has_time_name = any(map(is_time_name, names[max(0, self.key - 1) : self.key + 1]))
-        is_index = not key_name and len(filled) == self.width - 1
+        is_index = not key_name and len(filled) + 1 in (self.width, self.used_columns)
         if len(filled) < (1 if is_index else 2) or (is_value(key_name) and not has_time_name):
             return None
-        if not has_time_name and (2 * len(filled) < self.width or (2 * len(words) < len(filled) and not is_index)):
+        is_sparse = 2 * len(filled) < self.used_columns
+        if not has_time_name and (is_sparse or (2 * len(words) < len(filled) and not is_index)):
             return None
         is_units = 2 * sum(map(headings.resembles_unit, filled)) > len(filled)
         has_no_times = not any(map(_TIME.match, filled))
-        is_wide = 3 * len(filled) >= self.width and len(names) <= 2 * self.width + 2
+        is_wide = 3 * len(filled) >= (self.used_columns if len(filled) > 2 else self.width) and len(names) <= 2 * self.width + 2
         return _Rating(
             is_titled=has_time_name and is_wide and (has_no_times or len(filled) > 2),
             is_complete=self.width - 1 <= len(row.cells) and len(names) <= self.width + 1,

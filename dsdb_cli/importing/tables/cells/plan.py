@@ -81,10 +81,10 @@ class HeaderPlan:
         self._measurement = options.measurement or reader.measurement
         self._has_given_measurement = bool(options.measurement)
         self._missing = pa.array(options.table.missing, pa.string())
-        original = _plain_names(block.names)
+        original = plain_names(block.names)
         self.is_influx = original[:2] == ["name", "time"] or original[:3] == ["name", "tags", "time"]
         self.is_influx |= block.tags is not None
-        self.names = _unique_names(original)
+        self.names = unique_names(original)
         self.time = self._find_time(reader, block, options, [not name for name in original])
         self.time_names = tuple(self.names[position] for position in self.time.positions)
         dates = block.columns[self.time.positions[0]].slice(0, _SAMPLE_ROWS)
@@ -110,7 +110,7 @@ class HeaderPlan:
 
     def _keep_former_names(self, former: Sequence[str], block: Block) -> None:
         """Name the columns as version 0.3.0 did, if the flags or the target use those names and not the current."""
-        old = _unique_names(_plain_names([*former, *[""] * len(self.names)][: len(self.names)]))
+        old = unique_names(plain_names([*former, *[""] * len(self.names)][: len(self.names)]))
         changed = [at for at, name in enumerate(self.names) if name != old[at] and at not in self.time.positions]
         if not former or not changed:
             return
@@ -145,7 +145,7 @@ class HeaderPlan:
         if table.time:
             # The time column below pandas' levels can also be selected by the name of a level.
             wanted, rows = table.time.split(","), (self.names, *reader.layout.header_rows)
-            rows += (_unique_names(reader.layout.former_names),)
+            rows += (unique_names(reader.layout.former_names),)
             names = next((row for row in rows if not find_columns(row[: len(self.names)], wanted)[1]), self.names)
             positions = require_columns(reader.name, "-time", names, wanted)
             return finder.given(positions, has_format=bool(table.time_format))
@@ -191,11 +191,12 @@ class HeaderPlan:
             yield unescape_text(name) or self._measurement, pc.indices_nonzero(pc.equal(columns[0], name))
 
 
-def _plain_names(names: Sequence[str]) -> list[str]:
+def plain_names(names: Sequence[str]) -> list[str]:
+    """Return the names without escapes and without pandas' placeholders."""
     return ["" if _PANDAS_PLACEHOLDER.fullmatch(name) else unescape_text(name) for name in names]
 
 
-def _unique_names(names: Sequence[str]) -> list[str]:
+def unique_names(names: Sequence[str]) -> list[str]:
     """Return a unique name for each column. Unnamed columns get a generated name, and duplicates get a number."""
     unique: list[str] = []
     for position, name in enumerate(names):

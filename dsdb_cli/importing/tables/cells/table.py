@@ -17,6 +17,7 @@ from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
+from dsdb_cli.importing.tables.cells.side_by_side import separated
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
@@ -44,7 +45,7 @@ class CellTable:
         self._own_tags = own_tags
         self._name = reader.name
         self._options = options
-        self._reader = reader
+        self._reader = separated(reader, options.table.time)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
         self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"

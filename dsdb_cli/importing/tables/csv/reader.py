@@ -106,6 +106,8 @@ class CsvReader:
         parts = [f"{DELIMITER_NAMES.get(layout.delimiter, repr(layout.delimiter))}-separated"]
         if layout.header_line:
             parts.append(f"header on line {layout.header_line}")
+            if layout.names[-1:] == ("",):
+                parts.append("fewer names than columns (if they are misplaced, list all with -header 'a,b,c')")
         elif not self._options.names:
             parts.append("no header (name the columns with -header 'a,b,c')")
         if layout.skipped_lines > layout.header_line:

@@ -203,3 +203,14 @@ def test_a_numbered_row_without_a_time_is_not_a_header(tmp_path):
     text = "Index,Timestamp,Event,Info,v\n4,,StartDate,x,\n5,2026-01-01,read,,1.5\n6,2026-01-02,read,,2.5\n"
     lines, mistakes, _ = read_text(tmp_path, text, "-header", "1")
     assert (len(lines), len(mistakes)) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("header", "fields"),
+    [("s1,s2", "s1=1.5,s2=2.5"), ("Open,High", "Open=1.5,High=2.5"), ("Tarih,a", "a=1.5,column3=2.5")],
+)
+def test_a_header_that_lacks_one_name(tmp_path, header, fields):
+    (tmp_path / "t.csv").write_text(f"{header}\n2026-03-01,1.5,2.5\n")
+    [point], _, notes = read(tmp_path / "t.csv")
+    assert point.split()[1] == fields
+    assert ("fewer names than columns" in notes) == ("column3" in fields)

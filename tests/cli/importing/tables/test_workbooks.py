@@ -306,3 +306,15 @@ def test_files_and_sheets_without_rows_do_not_stop_a_folder(tmp_path):
     lines, _, notes = read(tmp_path)
     assert len(lines) == 2
     assert "without data in a supported format: b.xlsx, c.json" in notes
+
+
+@pytest.mark.parametrize("header", [[[None, "level"]], [["Tarih", "level"]], []])
+def test_a_distant_note_does_not_change_the_header(load, header):
+    rows = [*header, *TABLE[1:]]
+    assert load(workbook(Data=[["Report"], [], *rows, [*[None] * 12, "Note"]]))[0] == load(workbook(Data=rows))[0]
+
+
+def test_rows_of_attributes_do_not_replace_the_names(load, points):
+    attributes = [[label, "daily", "daily"] for label in "ABCDEFGHIJKL"]
+    book = workbook(Data=[["Code", "gold", "oil"], *attributes, *([DAY + timedelta(n), 1.5, 2.5] for n in range(40))])
+    assert load(book)[0][:1] == points("time,gold,oil\n2026-03-01,1.5,2.5")

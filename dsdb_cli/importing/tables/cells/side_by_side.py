@@ -1,0 +1,139 @@
+"""Separates tables that stand side by side, so that each value gets the time of its own table."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.tables.arrays import matches
+from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
+from dsdb_cli.importing.tables.cells.plan import are_periods, plain_names, unique_names
+from dsdb_cli.importing.tables.names import find_columns
+from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word, named_time_columns
+from dsdb_cli.importing.tables.times.patterns import are_dates
+from dsdbd.model.columns import Bools
+
+_SAMPLE_CELLS = 200
+_CALENDAR_WORDS = {word for part in ("year", "quarter", "month", "day") for word in PART_NAMES[part] if len(word) > 2}
+
+
+def separated(reader: CellReader, time: str) -> CellReader:
+    """Return a reader with separate blocks for each table, or ``reader`` if each row has only one time.
+
+    If ``time``, the value of -time, names a column that some table lacks, that column applies to the whole row.
+    """
+    layout = reader.layout
+    if not layout.header_rows:
+        return reader
+    header = plain_names([*layout.header_rows[0], *[""] * len(layout.names)][: len(layout.names)])
+    stems = list(map(_stem, header))
+    if all(header[2:-1]) and not any(stems.count(stem) > 1 for stem in stems[layout.key :][:1]):
+        return reader
+    first = next(reader.blocks(), None)
+    if first is None or first.names != layout.names:
+        return reader
+    tables = _find_tables(first, header, is_csv=bool(layout.delimiter))
+    clocks = [[at for at in span if at == key or _is_plain_time(header[at])] for key, span in tables.items()]
+    blocks = (block for block in reader.blocks() if block.names == layout.names)
+    if len(tables) < 2 or not any(_differ(block, clocks[0], own) for block in blocks for own in clocks[1:]):
+        return reader
+    names = unique_names(plain_names(layout.names))
+    for at in (at for own in clocks for at in own):
+        names[at] = _stem(header[at]) if _is_plain_time(header[at]) else header[at] or names[at]
+    spans = {span: tuple(names[at] for at in span) for span in tables.values()}
+    if time and any(find_columns(own, time.split(","))[1] for own in spans.values()):
+        return reader
+    return _SideBySide(reader, spans)
+
+
+class _SideBySide:
+    """Divides the blocks of another reader. ``spans`` has the columns of each table and their names."""
+
+    def __init__(self, reader: CellReader, spans: dict[range, tuple[str, ...]]) -> None:
+        self.name, self.prefix, self.measurement = reader.name, reader.prefix, reader.measurement
+        self.layout, self.preamble = reader.layout, reader.preamble
+        self._reader, self._spans = reader, spans
+
+    def description(self) -> list[str]:
+        return [*self._reader.description(), f"{len(self._spans)} tables side by side"]
+
+    def blocks(self) -> Iterator[Block]:
+        for block in self._reader.blocks():
+            if block.names != self.layout.names:
+                yield block
+                continue
+            for span, names in self._spans.items():
+                rows = _filled(block, span)
+                yield replace(
+                    block,
+                    names=names,
+                    columns=[block.columns[at].filter(rows) for at in span],
+                    lines=block.lines[rows],
+                    typed={at - span.start: mask[rows] for at, mask in block.typed.items() if at in span},
+                    short_rows=0 if span.start else block.short_rows,
+                    unmatched_lines=block.unmatched_lines[: 0 if span.start else None],
+                )
+
+
+def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[int, range]:
+    """Return the time column and all columns of each table.
+
+    A further time can also be a value, such as a due date. It starts a table if it has the name of the first time
+    column, or if it follows an empty column and has a generic name or rows of its own.
+    """
+    samples = [cells.filter(pc.not_equal(cells, "")).slice(0, _SAMPLE_CELLS) for cells in block.columns]
+    times = [at for at, cells in enumerate(samples) if _are_times(header[at], cells)]
+    numbers = [
+        at
+        for at, cells in enumerate(samples)
+        if at not in times and not _is_plain_time(header[at]) and matches(cells, r"^\W{0,2}\d[^:]*$").any()
+    ]
+    gaps = [at for at, cells in enumerate(samples) if not header[at] and not len(cells)]
+    starts = dict.fromkeys(times[:1], 0)
+    for at in times[1:]:
+        first, value = times[0], next((one for one in numbers if one > max(starts)), at)
+        is_twin = _stem(header[at]) == _stem(header[first])
+        has_same_labels = is_twin and at - first > value and header[at - first : at] == header[:first]
+        start = at - first if has_same_labels else at
+        if value >= start:
+            continue
+        has_own_rows = (_filled(block, [at]) & ~_filled(block, range(start))).any()
+        is_apart = start - 1 in gaps and (not header[at] or _is_plain_time(header[at]) or has_own_rows)
+        if (is_twin or is_apart) and at < numbers[-1]:
+            starts[at] = start
+        elif is_twin and start - 1 not in gaps:
+            return {}  # The times follow their values, as in "Date, Max, Date, Min, Date".
+    spans = list(map(range, starts.values(), [*list(starts.values())[1:], len(header)]))
+    if is_csv and not gaps and len(set(map(len, spans))) > 1:
+        return {}  # Version 0.3.0 stores a repeated date in an irregular header as a field, which can be correct.
+    return dict(zip(starts, spans, strict=True))
+
+
+def _are_times(name: str, cells: Any) -> bool:
+    return bool(len(cells) and (are_periods if is_time_name(name) else are_dates)(cells).mean() > 0.5)
+
+
+def _stem(name: str) -> str:
+    """Remove the number from a name such as "Date 2" or "Date.1"."""
+    return re.sub(r"(?<=[^\W\d_])[ ._]?\d{1,3}$", "", name)
+
+
+def _is_plain_time(name: str) -> bool:
+    return bool(named_time_columns([_stem(name)])) or name_word(_stem(name)) in _CALENDAR_WORDS
+
+
+def _filled(block: Block, columns: Sequence[int]) -> Bools:
+    """Return a mask of the rows that have a cell in any of the columns."""
+    found: Bools = np.logical_or.reduce([np.asarray(pc.not_equal(block.columns[at], "")) for at in columns])
+    return found
+
+
+def _differ(block: Block, left: Sequence[int], right: Sequence[int]) -> bool:
+    """Return whether a row has a time in the columns ``right`` that is not the time in the columns ``left``."""
+    rows = _filled(block, right)
+    return [block.columns[at].filter(rows) for at in left] != [block.columns[at].filter(rows) for at in right]

@@ -1,0 +1,65 @@
+"""Tables that stand side by side, compared with the same tables in separate files."""
+
+import random
+from itertools import zip_longest
+
+import pytest
+
+from tests.cli.importing.tables.reading import read
+from tests.cli.importing.tables.test_workbooks import workbook
+
+
+@pytest.fixture(params=["csv", "xlsx"])
+def points(request, tmp_path):
+    def points(lines, *flags):
+        path = tmp_path / f"t.{request.param}"
+        if request.param == "csv":
+            path.write_text("\n".join(lines))
+        else:
+            workbook(Data=[line.split(",") for line in lines]).save(path)
+        found, mistakes, _ = read(path, *flags)
+        assert not mistakes
+        return sorted(found)
+
+    return points
+
+
+@pytest.mark.parametrize(
+    ("names", "gap"),
+    [
+        (("Date", "Date", "Date"), ","),
+        (("Tarih", "Tarih.1"), ","),
+        (("Date", "Timestamp"), ",,"),
+        (("", ""), ",,"),
+        (("Date,Time", "Date,Time"), ",,,"),
+    ],
+)
+@pytest.mark.parametrize("seed", range(2))
+def test_each_table_has_its_own_times(points, names, gap, seed):
+    lengths, tables = random.Random(seed).sample([2, 9, 20], 3), []
+    for number, name in enumerate(names):
+        clock = f"{',' if ',' in name else ' '}0{number}:30"
+        rows = [f"2026-03-{day + 1:02}{clock},{day}.5" for day in range(lengths[number])]
+        tables.append([f"{name},{('mm', 'wind', 'sun')[number]}", *rows])
+    joined = map(gap.join, zip_longest(*tables, fillvalue="," * tables[0][0].count(",")))
+    assert points(joined) == sorted(point for table in tables for point in points(table))
+
+
+@pytest.mark.parametrize("flags", [(), ("-time", "Date")])
+def test_titles_distinguish_equal_names(points, flags):
+    lines = ["Gold,,,Oil,", "Date,Price,,Date,Price", "2026-03-01,1.5,,2026-03-02,2.5"]
+    assert points(lines, *flags) == points(["Date,Gold Price,Oil Price", "2026-03-01,1.5,", "2026-03-02,,2.5"])
+
+
+@pytest.mark.parametrize(
+    ("header", "row", "flags"),
+    [
+        ("Date,a,,Date,b", "1.5,,2026-03-01,2.5", ()),
+        ("Date,a,,Due date,b", "1.5,,2026-03-09,2.5", ()),
+        ("Date,Max,Date,Min,Date", "2.5,2026-03-09,1.5,2026-03-11", ()),
+        ("Date,a,,Timestamp,b", "1.5,,2026-03-09,2.5", ("-time", "Date")),
+    ],
+)
+def test_further_times_that_are_fields(points, header, row, flags):
+    [point] = points([header, f"2026-03-01,{row}"], *flags)
+    assert '="2026-03-' in point
