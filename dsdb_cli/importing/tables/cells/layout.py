@@ -354,7 +354,10 @@ class Body:
             return None
         is_units = 2 * sum(map(headings.resembles_unit, filled)) > len(filled)
         has_no_times = not any(map(_TIME.match, filled))
-        is_wide = 3 * len(filled) >= (self.used_columns if len(filled) > 2 else self.width) and len(names) <= 2 * self.width + 2
+        is_wide = (
+            3 * len(filled) >= (self.used_columns if len(filled) > 2 else self.width)
+            and len(names) <= 2 * self.width + 2
+        )
         return _Rating(
             is_titled=has_time_name and is_wide and (has_no_times or len(filled) > 2),
             is_complete=self.width - 1 <= len(row.cells) and len(names) <= self.width + 1,

@@ -9,16 +9,16 @@ from itertools import islice
 from pathlib import Path
 
 import numpy as np
+import pyarrow as pa
 
 from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, Layout, Row, is_value, layout_of, reject_stray_lines
 from dsdb_cli.importing.tables.cells.scanner import RowScanner
-from dsdb_cli.importing.tables.times.column_names import is_time_name
-from dsdb_cli.importing.tables.times.patterns import CLOCK_ONLY
-from dsdb_cli.importing.tables.workbook.dates import in_format, swapped_date
-from dsdb_cli.importing.tables.workbook.sheets import DATE, NUMBER, UNCALCULATED, Sheet, SheetRow, unpack
+from dsdb_cli.importing.tables.times.patterns import CLOCK_ONLY, are_dates
+from dsdb_cli.importing.tables.workbook.dates import in_format, with_true_dates
+from dsdb_cli.importing.tables.workbook.sheets import NUMBER, UNCALCULATED, Sheet, SheetRow, unpack
 
 
 class SheetReader:
@@ -28,10 +28,10 @@ class SheetReader:
         self.name, self.measurement = f"{path}, sheet {sheet.name}", default_measurement(path)
         head = list(islice(sheet.rows(), EXAMINED_ROWS))
         self.prefix = f"{self.name}, row "
-        self._batches = sheet.batches or []
         self._time_format = "" if "," in options.time else options.time_format
         self._margin = _margin(sheet)
         self.layout = self._find_layout(head, options)
+        self._batches = with_true_dates(sheet, self.layout.skipped_lines, options.dates, self.prefix).batches or []
         self.preamble = [" ".join(filter(None, row.cells)) for row in head if row.number <= self.layout.skipped_lines]
 
     def _find_layout(self, head: Sequence[SheetRow], options: TableOptions) -> Layout:
@@ -39,12 +39,14 @@ class SheetReader:
         layout = layout_of(rows, options)
         if layout is None:
             reject_formulas(self.prefix, head, None)
+        if layout is None or (layout.header_line and not layout.key and not any(layout.names[:1])):
             clocks = [row for row in rows if re.match(CLOCK_ONLY, row.cells[0])]
-            if 2 * len(clocks) > len(rows) and 2 * sum(DATE in row.kinds for row in head) < len(clocks):
+            if 2 * len(clocks) > len(rows) and not are_dates(pa.array(clocks[-1].cells)).any() and not options.time:
                 raise SourceError(
                     f"{self.prefix}{clocks[0].first_line}: the rows have times of day, such as {clocks[0].cells[0]}, "
                     "but no dates. Add a column with the date of each row."
                 )
+        if layout is None:
             raise NoTimeSeries(
                 f"{self.name}: cannot find a header followed by rows with timestamps. Specify the row number of the "
                 "header with -header (0 if there is none)."
@@ -53,26 +55,7 @@ class SheetReader:
         reject_formulas(
             self.prefix, [row for row in head if layout.header_line <= row.number <= layout.skipped_lines], None
         )
-        if options.header is None and layout.header_line:
-            self._reject_wrong_times([row for row in head if row.number > layout.skipped_lines], layout)
         return replace(layout, names=layout.names + ("",) * (len(rows[0].cells) - len(layout.names)))
-
-    def _reject_wrong_times(self, data: Sequence[SheetRow], layout: Layout) -> None:
-        """Raise SourceError if the time column would give some values the wrong timestamp."""
-        line, key = layout.header_line, self._margin + layout.key
-        header = dict(enumerate(layout.header_rows[0], self._margin))
-        twins = [column for column, name in header.items() if name == header.get(key) and is_time_name(name)]
-        if any(is_value(row.cells[twin]) and row.cells[twin] != row.cells[key] for twin in twins for row in data):
-            cause = "tables with different times are side by side. Move each to its own sheet"
-        elif row := swapped_date(data, key):
-            line = row.number
-            cause = (
-                f"the day and the month of {row.cells[key]} seem to be exchanged, because only the days up to 12 are "
-                "date cells. Import the text file from which the sheet was made"
-            )
-        else:
-            return
-        raise SourceError(f"{self.prefix}{line}: {cause}, or use -header {layout.header_line} to import it as it is.")
 
     def description(self) -> list[str]:
         """Return phrases that describe the position of the table."""

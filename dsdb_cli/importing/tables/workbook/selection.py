@@ -13,7 +13,7 @@ import pyarrow as pa
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, is_value
-from dsdb_cli.importing.tables.cells.plan import are_periods
+from dsdb_cli.importing.tables.cells.plan import are_periods, unique_names
 from dsdb_cli.importing.tables.chain import ChainedTable
 from dsdb_cli.importing.tables.grids.scan import GridSource
 from dsdb_cli.importing.tables.grids.table import no_grid
@@ -47,9 +47,12 @@ class WorkbookTable(ChainedTable):
         parts, empty = [], []
         columns: dict[str, None] = {}
         shared = replace(options, table=replace(options.table, columns=columns))
+        detecting = replace(shared, table=replace(shared.table, time=""))
+        untimed = [name for name, reader in readers.items() if _lacks_time(reader, options.table.time)]
         for name, reader in readers.items():
+            own = detecting if name in untimed and len(untimed) < len(readers) else shared
             try:
-                table = SheetGridTable(reader, shared) if isinstance(reader, GridSource) else SheetTable(reader, shared)
+                table = SheetGridTable(reader, shared) if isinstance(reader, GridSource) else SheetTable(reader, own)
                 parts.append((name, table))
             except EmptyTable:
                 empty.append(name)
@@ -105,6 +108,11 @@ def _selected(path: Path, wanted: str) -> list[Sheet]:
     if unknown:
         raise SourceError(f'{path} has no sheet "{unknown[0]}" for -sheet. Its sheets are: {", ".join(names)}.')
     return [sheets[position] for position in dict.fromkeys(positions)]
+
+
+def _lacks_time(reader: SheetReader | GridSource, time: str) -> bool:
+    """Return whether a sheet lacks a column that -time lists."""
+    return isinstance(reader, GridSource) or bool(find_columns(unique_names(reader.layout.names), time.split(","))[1])
 
 
 def _is_notes(sheet: Sheet, reader: SheetReader | GridSource | None) -> bool:

@@ -7,7 +7,7 @@ import pytest
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
-from tests.cli.importing.tables.reading import read_text
+from tests.cli.importing.tables.reading import read, read_text
 
 ROWS = "2026-03-01 00:00,1.5,7\n2026-03-01 01:00,2.5,8\n"
 TABLE = f"time,level,pumps\n{ROWS}"

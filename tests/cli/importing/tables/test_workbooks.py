@@ -161,10 +161,21 @@ def test_times_of_day_across_the_columns_are_not_silently_fields(load):
     assert len(load(book, "-header", "1")[0]) == 2
 
 
-def test_tables_side_by_side_must_have_the_same_times(load):
-    assert len(load(workbook(Data=[row * 2 for row in TABLE]))[0]) == 2
-    with pytest.raises(SourceError, match="row 1: tables with different times"):
-        load(workbook(Data=[TABLE[0] * 2, TABLE[1] + TABLE[2]]))
+def test_the_time_flag_applies_to_the_sheets_that_have_its_columns(load, points):
+    book = workbook(A=[["Seen", "level"], TABLE[1]], B=[TABLE[0], TABLE[2]])
+    assert load(book, "-time", "Seen")[0] == points(CSV)
+    with pytest.raises(SourceError, match='no column "Sen"'):
+        load(book, "-time", "Sen")
+
+
+@pytest.mark.parametrize(("order", "spelling"), [("day-first", "%d/%m/%Y %H:%M"), ("month-first", "%m/%d/%Y %H:%M")])
+def test_swapped_dates_are_restored_even_if_the_text_starts_late(load, points, order, spelling):
+    times = [datetime.fromisoformat("2026-03-11") + timedelta(minutes=n) for n in range(2900)]
+    cells = [one.strftime(spelling) if one.day > 12 else one.replace(month=one.day, day=3) for one in times]
+    book = workbook(Data=[TABLE[0], *([cell, 1.5] for cell in cells)])
+    with pytest.raises(SourceError, match=f"Use -dates {order} "):
+        load(book, "-header", "1")
+    assert load(book, "-dates", order)[0] == points("time,level\n" + "".join(f"{one},1.5\n" for one in times))
 
 
 def test_dates_that_a_spreadsheet_has_swapped(load):
