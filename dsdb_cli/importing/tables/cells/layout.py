@@ -176,7 +176,8 @@ class Body:
         is_clean = 2 * sum(any(";" in cell or "\t" in cell for cell in row) for row in tail) < len(tail)
         has_points = any(re.fullmatch(r"-?\d+\.\d+", cell) for cell in cells)
         filled_width = Counter(len(header_names(row)) for row in tail).most_common(1)[0][0]
-        used = min(width, len({position for row in tail for position, cell in enumerate(row) if cell}))
+        with_data = {position for row in tail for position, cell in enumerate(row) if cell}
+        used = min(width, max(len(with_data), *(len(row) - row.count("") for row in filled)))
         for pattern in (_TIME, re.compile(_NUMBER.pattern + "$"), re.compile(r"\D*\d"), _ANYTHING):
             for key in range(min(width, 100)):
                 if 2 * sum(len(row) > key and bool(pattern.match(row[key])) for row in tail) > len(tail):

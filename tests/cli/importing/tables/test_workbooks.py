@@ -329,3 +329,9 @@ def test_rows_of_attributes_do_not_replace_the_names(load, points):
     attributes = [[label, "daily", "daily"] for label in "ABCDEFGHIJKL"]
     book = workbook(Data=[["Code", "gold", "oil"], *attributes, *([DAY + timedelta(n), 1.5, 2.5] for n in range(40))])
     assert load(book)[0][:1] == points("time,gold,oil\n2026-03-01,1.5,2.5")
+
+
+def test_sparse_rows_below_a_wide_header_are_not_the_header(load, points):
+    settings = [[None, None, "Alert", "High"]] * 10
+    book = workbook(Data=[[*TABLE[0], *"abcdefgh"], *settings, *([DAY + timedelta(n), 1.5] for n in range(40))])
+    assert load(book)[0][0] == points(CSV)[0]
