@@ -100,9 +100,11 @@ def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[i
         is_twin = _stem(header[at]) == _stem(header[first])
         has_same_labels = is_twin and at - first > value and header[at - first : at] == header[:first]
         start = at - first if has_same_labels else at
-        if value >= start:
+        rows = _filled(block, [at])
+        is_note = not header[at] and (at + 1 == len(header) or _filled(block, [at + 1])[rows].mean() < 0.5)
+        if value >= start or (is_note and not any(header[at:])):
             continue
-        has_own_rows = (_filled(block, [at]) & ~_filled(block, range(start))).any()
+        has_own_rows = (rows & ~_filled(block, range(start))).any()
         is_apart = start - 1 in gaps and (not header[at] or _is_plain_time(header[at]) or has_own_rows)
         if (is_twin or is_apart) and at < numbers[-1]:
             starts[at] = start

@@ -63,3 +63,8 @@ def test_titles_distinguish_equal_names(points, flags):
 def test_further_times_that_are_fields(points, header, row, flags):
     [point] = points([header, f"2026-03-01,{row}"], *flags)
     assert '="2026-03-' in point
+
+
+def test_dates_in_the_margin_are_not_a_table(points):
+    rows = ["2026-03-01,1.5,,2026-01-07,", "2026-03-02,2.5,,,16", "2026-03-03,3.5,,,17"]
+    assert len(points(["Date,a,,,", *rows])) == 3
