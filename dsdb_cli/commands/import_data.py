@@ -71,7 +71,8 @@ Flags for tables; each one overrides what is detected:
   -time 'column', -time 'Date,Time'
                               the column or columns that contain the time
   -time-format '%d.%m.%Y %H:%M'
-                              format of the time, as for strptime; excel for the day numbers of a spreadsheet
+                              format of the time, as for strptime; excel for day numbers, year for decimal years
+  -period '30m'               the last column of -time numbers periods of this length, from 1 at midnight
   -timezone 'Europe/Berlin'   time zone or UTC offset of timestamps without a zone (default UTC)
   -repeated-hour 'first|second'
                               which hour is meant when the clocks go back, if the order of rows does not show it

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dsdb_cli.errors import UsageError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.units import PLAIN, is_unit
-from dsdb_cli.importing.tables.times.epochs import EXCEL
+from dsdb_cli.importing.tables.times.epochs import CALENDAR_UNITS
 from dsdb_cli.importing.tables.times.patterns import format_pattern
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 from dsdbd.text.flags import Kind, Parsed
@@ -21,6 +21,7 @@ _TEXT_FLAGS = (
     "time-format",
     "timezone",
     "repeated-hour",
+    "period",
     "dates",
     "decimal",
     "types",
@@ -79,6 +80,7 @@ def table_options(parsed: Parsed) -> TableOptions:
         units=_units(parsed.text("units")),
         encoding=_encoding(parsed.text("encoding")),
         repeated_hour=parsed.text("repeated-hour"),
+        period_ns=_period_ns(parsed.text("period")),
         keeps_all=parsed.switch("keep-all"),
         keeps_last=parsed.switch("keep-last") or ("tags" in parsed.values and not parsed.text("tags")),
         file_tag=parsed.text("file-tag"),
@@ -122,6 +124,14 @@ def _zone(zone: str) -> str:
     return zone
 
 
+def _period_ns(text: str) -> int:
+    found = re.fullmatch(r"([0-9]{1,4})([mh])", text)
+    minutes = int(found[1]) * (60 if found[2] == "h" else 1) if found else 0
+    if text and (not minutes or 60 % minutes):
+        raise _invalid("period", text, "an hour or a part of it, such as 1h, 30m or 15m")
+    return minutes * 60 * 10**9
+
+
 def _encoding(name: str) -> str:
     try:
         return codecs.lookup(name).name if name else ""
@@ -131,7 +141,7 @@ def _encoding(name: str) -> str:
 
 def _time_format(text: str) -> str:
     try:
-        if text not in ("", EXCEL):
+        if text not in ("", *CALENDAR_UNITS):
             format_pattern(text)
     except ValueError as error:
         raise _invalid("time-format", text, str(error)) from None

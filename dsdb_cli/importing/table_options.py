@@ -20,6 +20,7 @@ class TableOptions:
         types: The field type of each column.
         encoding: The encoding of a file that is not Unicode.
         repeated_hour: ``first`` or ``second``, for local times that occur twice if the row order does not decide.
+        period_ns: The length of the periods of a day that the last time column numbers.
         keeps_all: Whether a tag numbers the rows with the same time and tags.
         keeps_last: Whether rows may overwrite earlier rows with the same time and tags.
         file_tag: The tag that stores the name of the file.
@@ -47,6 +48,7 @@ class TableOptions:
     types: Mapping[str, str] = field(default_factory=dict)
     encoding: str = ""
     repeated_hour: str = ""
+    period_ns: int = 0
     keeps_all: bool = False
     keeps_last: bool = False
     file_tag: str = ""
@@ -65,3 +67,8 @@ class TableOptions:
     target: Target | None = field(default=None, repr=False)
     columns: dict[str, None] | None = field(default=None, repr=False)
     shared: SharedFields | None = field(default=None, repr=False)
+
+    @property
+    def has_time_format(self) -> bool:
+        """Whether flags describe the text of the time columns, so that their roles are not detected."""
+        return bool(self.time_format or self.period_ns)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
@@ -32,6 +32,7 @@ class Rows:
         share: The fraction of the input that has been read, from 0 to 1.
         time_columns: The names of the columns that the timestamps come from, if ``-time`` can select others.
         has_zoned_dates: Whether the timestamps are written as midnight with a UTC offset.
+        time_advice: Returns a sentence about fields that may be a part of the time, or an empty string.
     """
 
     measurement: str
@@ -44,6 +45,7 @@ class Rows:
     share: float = 0.0
     time_columns: Sequence[str] = ()
     has_zoned_dates: bool = False
+    time_advice: Callable[[], str] = str
 
     def __len__(self) -> int:
         return len(self.times)

@@ -148,11 +148,11 @@ class HeaderPlan:
             rows += (unique_names(reader.layout.former_names),)
             names = next((row for row in rows if not find_columns(row[: len(self.names)], wanted)[1]), self.names)
             positions = require_columns(reader.name, "-time", names, wanted)
-            return finder.given(positions, has_format=bool(table.time_format))
-        found = finder.find()
+            return finder.given(positions, has_format=table.has_time_format)
+        found = finder.find(has_format=table.has_time_format or bool(self._options.precision))
         if found is None and (flags := finder.suggestions()):
             raise NoTimeSeries(
-                f"{place}: no column is named like a timestamp, but some numbers look like times. If they are, use "
+                f"{place}: no column is recognized as the time, but some cells look like times. If they are, use "
                 f"{' or '.join(flags[:3])}. The columns are: {', '.join(self.names)}."
             )
         if found is None:
@@ -162,7 +162,7 @@ class HeaderPlan:
                 f"columns are: {', '.join(self.names)}."
                 + (" If this line is not the header, use -header." if block.header_line or any(unnamed) else "")
             )
-        return finder.given(found.positions, has_format=True) if table.time_format else found
+        return finder.given(found.positions, has_format=True) if table.has_time_format else found
 
     def fields_of(self, measurement: str) -> dict[str, int]:
         """Return the position of each column that is a field in a measurement."""

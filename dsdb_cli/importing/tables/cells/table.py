@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -21,6 +22,8 @@ from dsdb_cli.importing.tables.cells.side_by_side import separated
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
+from dsdb_cli.importing.tables.times.completion import Completion
+from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
 from dsdb_cli.importing.tables.times.patterns import are_dates
 from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
 from dsdb_cli.importing.tables.times.strings import TimeStrings
@@ -48,6 +51,8 @@ class CellTable:
         self._reader = separated(reader, options.table.time)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
+        self._omitted: dict[tuple[str, ...], OmittedDates] = {}
+        self._counts_hours = False
         self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"
         self._existing = ExistingFields(self, options)
         self._fields = Fields(reader.name, options.table, self._existing, self._reread)
@@ -77,15 +82,21 @@ class CellTable:
         if block.names not in self._plans:
             self._plans[block.names] = HeaderPlan(self._reader, block, self._options, self._own_tags)
         plan = self._plans[block.names]
-        cells = plan.time.cells(block.columns)
+        cells = self._omitted.setdefault(block.names, OmittedDates(plan.time)).cells(block.columns)
         self._time_strings(plan).add(cells)
+        if [role for _, role in plan.time.parts] == ["date", "hour"]:
+            self._counts_hours |= bool(matches(cells, " 24$").any())
         for column in self._field_cells(block, cells):
             self._fields.add(column)
 
+    def _new_pass(self) -> dict[tuple[str, ...], OmittedDates]:
+        return {names: OmittedDates(plan.time) for names, plan in self._plans.items()}
+
     def _reread(self) -> Iterator[FieldCells]:
+        dates = self._new_pass()
         for block in self._reader.blocks():
             if len(block.lines):
-                yield from self._field_cells(block, self._plans[block.names].time.cells(block.columns))
+                yield from self._field_cells(block, dates[block.names].cells(block.columns))
 
     def _field_cells(self, block: Block, time_cells: Any) -> Iterator[FieldCells]:
         plan = self._plans[block.names]
@@ -158,6 +169,13 @@ class CellTable:
         lines += self._fields.describe({key: name for plan in plans for key, name in plan.renamed.items()})
         yield "\n".join(lines)
         yield from (f"{self._name}: warning: {times.warning}" for times in self._times.values() if times.warning)
+        if omitted := sum(dates.count for dates in self._omitted.values()):
+            yield (
+                f"{self._name}: found {counted(omitted, 'row')} without a date. Such a row takes the date above it, "
+                "unless the time would then go backward."
+            )
+        if self._counts_hours:
+            yield f"{self._name}: hour 1 is read as 01:00. If it is the hour that starts at midnight, use -period 1h."
         if self._short_rows:
             rows = counted(self._short_rows, "row")
             yield (
@@ -180,16 +198,15 @@ class CellTable:
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Yield the rows that have a valid time, and reject the other rows."""
-        prefix = self._reader.prefix
+        prefix, dates = self._reader.prefix, self._new_pass()
         for block in self._reader.blocks():
             yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue
             plan, columns, lines = self._plans[block.names], block.columns, block.lines
-            cells = plan.time.cells(columns)
-            time_ns, is_valid, is_local = self._time_strings(plan).convert(cells)
+            time_ns, is_valid, is_local = dates[block.names].times(columns, self._time_strings(plan).convert)
             if not is_valid.all():
-                yield from _untimed_rows(prefix, block, plan, cells, ~is_valid)
+                yield from _untimed_rows(prefix, block, plan, plan.time.cells(columns), ~is_valid)
                 columns = [one.filter(is_valid) for one in columns]
                 time_ns, is_local, lines = time_ns[is_valid], is_local[is_valid], lines[is_valid]
             for measurement, rows in plan.measurements(columns):
@@ -212,7 +229,12 @@ class CellTable:
                     block.share,
                     plan.time_names,
                     plan.has_zoned_dates,
+                    partial(_time_advice, plan, measurement, own),
                 )
+
+
+def _time_advice(plan: HeaderPlan, measurement: str, columns: Sequence[Any]) -> str:
+    return Completion(plan.names, columns, plan.time, list(plan.fields_of(measurement).values())).advice()
 
 
 def _untimed_rows(

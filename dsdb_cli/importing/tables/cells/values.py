@@ -32,7 +32,7 @@ PLACEHOLDERS = (
     "-", "--", "---", "----", "–", "—", ".", "..", "...", "?", "na", "n/a", "n.a.", "nan", "-nan", "nat", "<na>",
     "null", "nil", "none", "undefined", "missing", "unavailable", "unknown", "inf", "+inf", "-inf", "infinity",
     "-infinity", "\\n", "#n/a", "#nv", "#div/0!", "#value!", "#wert!", "#ref!", "#bezug!", "#name?", "#num!", "#zahl!",
-    "…", "not available", "not applicable", "no data reported",
+    "…", "not available", "not applicable", "no data reported", "#n/a n/a",
 )  # fmt: skip
 """The strings that mean "no value" in a column of numbers or booleans, in lowercase."""
 _TRUE, _FALSE = ("true", "wahr"), ("false", "falsch")

@@ -14,7 +14,6 @@ from dsdb_cli.importing.tables.collisions.missed_times import (
     is_in_repeated_hour,
     likely_zone,
     time_role,
-    unread_clock,
     with_time,
 )
 from dsdb_cli.importing.tables.collisions.overwrites import Groups, Overwrites, Row, conflict
@@ -26,6 +25,7 @@ from dsdb_cli.output.table import counted
 from dsdbd.model.timestamps import format_rfc3339nano
 
 _MAX_TRIALS = 4
+_LONG_RUN = 10
 _MANY_GROUPS = 100
 _FIRST_CELLS = 300_000
 
@@ -54,11 +54,18 @@ class Advice:
         self._gaps: dict[tuple[str, ...], int] = {}
         self._first = next(self._rows(_Remedy()))
         self._columns: dict[str, list[Any]] = defaultdict(list)
+        count = 0
         for rows in self._rows(_Remedy()):
+            count += len(rows)
             for name in filter(table.can_be_tag, rows.fields):
                 self._columns[name] += rows.fields[name].drop_null().to_pylist()
             if sum(map(len, self._columns.values())) > _FIRST_CELLS:
                 break
+        # A column that is nearly always empty has remarks, such as a logger's events.
+        self._names = [*self._columns, *self._first.tags]
+        self._columns = {
+            name: own for name, own in self._columns.items() if 10 * len(own) > count or len(own) > _LONG_RUN
+        }
 
     def message(self, overwrites: Overwrites) -> str:
         """Return the error message: the first collision, the flags that keep all rows, and the cost of -keep-last."""
@@ -68,11 +75,6 @@ class Advice:
         flags, remarks = self._flags(remedy), []
         if remedy.zone:
             remarks.append(f"An hour repeats when the clocks go back; replace {remedy.zone} with the file's time zone.")
-        if not remedy.time and (clock := unread_clock(self._first)):
-            remarks.append(
-                f"If the column {clock} is the time of day, use -time {flag_value([*self._first.time_columns, clock])} "
-                "instead."
-            )
         if remedy.keeps_all:
             remarks.append("Rows that share a time are then numbered in a tag.")
         if gaps := self._gaps.get(remedy.tags):
@@ -82,12 +84,25 @@ class Advice:
             flags.append("-repeated-hour first")
             remarks.append(suggested.problem)
         remarks += (f"Note that {warning}" for warning in suggested.warnings)
+        doubt = "" if remedy.time else self._first.time_advice() or self._incomplete_time(remedy, groups)
+        use = f"The time may be incomplete. {doubt} Otherwise, use" if doubt else "Use"
         same = "the same time and tags" if self._table.tags else "the same time"
         return (
             f"{later.prefix}{later.number}: this row has {same} ({format_rfc3339nano(later.time_ns)}) as "
             f"{earlier.prefix}{earlier.number}, but a different value for {field}, so one would overwrite the other. "
-            f"Nothing was written. Use {' '.join(flags)} to store every row. {''.join(f'{one} ' for one in remarks)}"
+            f"Nothing was written. {use} {' '.join(flags)} to store every row. {''.join(f'{one} ' for one in remarks)}"
             f"By itself, -keep-last would discard {counted(overwrites.discarded, 'row')}."
+        )
+
+    def _incomplete_time(self, remedy: _Remedy, groups: Groups) -> str:
+        """Return a sentence if the colliding rows look like a run of readings rather than events, or else ""."""
+        size = sum(map(len, groups)) // len(groups)
+        texts = ({pair for row in group for pair in row.values.items() if isinstance(pair[1], str)} for group in groups)
+        if not remedy.keeps_all or remedy.tags or size < _LONG_RUN or any(len(own) > len(dict(own)) for own in texts):
+            return ""
+        return (
+            f"About {size:,} rows share each time, and they differ only in numbers. If they were recorded one after "
+            "another, list all parts of the time in -time, or add a column with the full time."
         )
 
     def _flags(self, remedy: _Remedy) -> list[str]:
@@ -97,8 +112,9 @@ class Advice:
             flags.append(f"-time {flag_value([*dates, remedy.time])}")
         if columns := [name for name in remedy.tags if name not in ORIGINS]:
             flags.append(f"-tags {flag_value([*self._table.tags, *columns])}")
-        taken = [*self._columns, *self._first.tags]
-        flags += (f"-{kind}-tag {unused_name(kind, taken)}" for key, kind in ORIGINS.items() if key in remedy.tags)
+        flags += (
+            f"-{kind}-tag {unused_name(kind, self._names)}" for key, kind in ORIGINS.items() if key in remedy.tags
+        )
         if remedy.zone:
             flags.append(f"-timezone {remedy.zone}")
         return flags + ["-keep-all"] * remedy.keeps_all

@@ -15,7 +15,7 @@ from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.collisions.overwrites import Groups, Row
 from dsdb_cli.importing.tables.rows import Rows
 from dsdb_cli.importing.tables.times import patterns
-from dsdb_cli.importing.tables.times.column_names import CLOCK_WORD, MEASURED_TIME_WORD, name_word
+from dsdb_cli.importing.tables.times.column_names import MEASURED_TIME_WORD, name_word
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
@@ -60,13 +60,6 @@ def time_role(rows: Rows, name: str) -> str:
         return "" if matches(cells, MIDNIGHT).all() else "date"
     is_hour = _HOUR_WORD.search(word) or (word in _PERIOD_WORDS and len(cells.unique()) == 24)
     return "hour" if is_hour and matches(cells, r"^(?:[01]?\d|2[0-4])$").all() else ""
-
-
-def unread_clock(rows: Rows) -> str:
-    """Return a field that is named like a time of day, if the rows have mere dates."""
-    are_dates = rows.time_columns and not (rows.times % _DAY_NS).any()
-    names = (name for name in rows.fields if CLOCK_WORD.fullmatch(name_word(name).removeprefix("uhr")))
-    return next(names, "") if are_dates else ""
 
 
 def with_time(rows: Rows, name: str, options: TableOptions) -> Rows | None:

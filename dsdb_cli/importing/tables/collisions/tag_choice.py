@@ -11,15 +11,12 @@ import pyarrow as pa
 
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.collisions.overwrites import Groups, Row, conflict
+from dsdb_cli.importing.tables.times.column_names import IDENTIFIER
 from dsdb_cli.importing.tables.times.patterns import are_dates
 
 ORIGINS = {"\0file": "file", "\0sheet": "sheet"}
 """The names that stand for the file and the sheet of a row in a list of columns, and their usual tag keys."""
 
-_IDENTIFIER = re.compile(
-    r"(?i:(?<![a-z])(?:id|no|nr|code|station|stn|sensor|channel|device|meter|site|register|serial|ean|node|phase)$"
-    r"|(?:station|sensor|device|meter|site|node|serial)[ _]?(?:id|no|number)$|nummer$)|[a-z]I[dD]$"
-)
 _OBSERVED = re.compile(
     r"(?i)(?<![a-z])(?:v|val|values?|wert|reading|result|status|quality|flag|error|amount|betrag|balance|saldo|debit"
     r"|credit|price|cost|count|quantity|volume|temp|temperature|humidity|power|energy|usage|consumption|voltage|current"
@@ -29,6 +26,7 @@ _OBSERVED = re.compile(
 _SHORT_NAME = re.compile(r"\D{1,24}\d{0,2}")
 _OBSERVED_TEXT = r"(?i)^(?:on|off|open|closed|ok|error)$|^\d+:\d\d(?:[: ]|$)|^\W*\d+(?:[.,]\d+ ?| )\D{0,5}$|^.{100}"
 _MANY_GROUPS = 10
+_MIN_GROUPS = 3
 _FEW_ROWS = 10
 _TEXT_RANK = 2
 
@@ -61,7 +59,7 @@ def separating_tags(
             return []
     for name in candidates[::-1]:
         # A column that is not named like an identifier can separate a few more rows by chance.
-        tolerated = least if name in ORIGINS or _IDENTIFIER.search(name) else least + (total - least) // 10
+        tolerated = least if name in ORIGINS or IDENTIFIER.search(name) else least + (total - least) // 10
         if excess([other for other in candidates if other != name]) <= tolerated:
             candidates.remove(name)
     return [name for name in (*columns, *ORIGINS) if name in candidates]
@@ -90,7 +88,10 @@ def _rank(name: str, first: Sequence[Any], groups: Groups) -> tuple[int, int] | 
     are_names = len(first) <= _FEW_ROWS and all(isinstance(one, str) and _SHORT_NAME.fullmatch(one) for one in first)
     if not are_names and len(set(first)) > max(len(first) // 2, *map(len, groups)):
         return None
-    is_named = bool(_IDENTIFIER.search(name))
+    is_named = bool(IDENTIFIER.search(name))
+    # A few collisions in a long table can be separated by chance. A series would collide in more of its rows.
+    if not is_named and len(groups) < _MIN_GROUPS and len(first) > _FEW_ROWS * sum(map(len, groups)):
+        return None
     is_text, coverage = all(isinstance(value, str) for value in values), _coverage(name, groups)
     is_observed = _OBSERVED.search(name) and (not is_named or name.lower().endswith("code"))
     if is_observed and not (is_text and coverage == 1 and len(groups) > 2):

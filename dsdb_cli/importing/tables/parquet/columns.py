@@ -84,7 +84,9 @@ class ParquetColumns:
         sample = flattened(next(file.iter_batches(_SAMPLE_ROWS), empty))
         self._types = dict(zip(sample.schema.names, sample.schema.types, strict=True))
         self._time, self.time_names = self._find_time(sample)
-        is_typed = len(self.time_names) == 1 and _is_moment(self._types[self.time_names[0]])
+        is_typed = (
+            len(self.time_names) == 1 and not options.table.period_ns and _is_moment(self._types[self.time_names[0]])
+        )
         self._strings = None if is_typed else TimeStrings(options.table, options.precision)
         self._findings: Counter[tuple[str, str]] = Counter()
         self._rows = 0
@@ -117,9 +119,11 @@ class ParquetColumns:
         found = None
         if finder and table.time:
             positions = require_columns(self.path, "-time", names, table.time.split(","))
-            found = finder.given(positions, has_format=bool(table.time_format))
+            found = finder.given(positions, has_format=table.has_time_format)
         elif finder:
-            found = finder.find() or (TimeColumns(((named[0], "date"),)) if named else None)
+            found = finder.find(has_format=table.has_time_format or bool(self._options.precision)) or (
+                TimeColumns(((named[0], "date"),)) if named else None
+            )
         if found is None:
             raise NoTimeSeries(f"{self.path} has no timestamp column. Select one with -time: {', '.join(names)}.")
         parts = tuple((index, role) for index, (_, role) in enumerate(found.parts))

@@ -10,7 +10,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import first_of, integers, matches, to_ascii
 from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.times import patterns
@@ -26,7 +25,8 @@ from dsdb_cli.importing.tables.times.column_names import (
 )
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, ZONED_MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.epochs import NUMBER
-from dsdb_cli.importing.tables.times.strings import TimeStrings
+from dsdb_cli.importing.tables.times.format_search import format_choices
+from dsdb_cli.importing.tables.times.strings import examined
 from dsdbd.model.columns import Int64s
 
 _PART_RANGES = {
@@ -35,6 +35,7 @@ _PART_RANGES = {
 }  # fmt: skip
 _DATE_ROLES = ("year", "month", "day", "day_of_year", "quarter")
 _DIRECTIVES = {"zone": " %Z", "half": " %p"}
+_SEARCHED_COLUMNS = 30
 _MINUTE_NS = 60 * 10**9
 _DAY_NS = 86_400 * 10**9
 _HAS_CLOCK = r"\d:\d|^\d{10}|\d[T _]\d{4}|[-/.]\d+[T ]\d"
@@ -47,6 +48,7 @@ _ZONE_CELL = r"^(?:[A-Z]{2,3}[TZ]|UTC|(?:UTC|GMT)[+-][\d:]+|[+-]\d\d:?\d\d)$"
 _POSSIBLE_TIMES = {
     r"^(?:9|[12]\d)\d{8}(?:\d{3}){0,3}(?:\.\d+)?$|^(?:19|20)\d\d(?:[01]\d(?:[0-3]\d)?)?$": "",
     r"^4\d{4}\.\d{5,}$": " -time-format excel",
+    r"^(?:1[7-9]|20)\d\d\.\d{2,}$|^(?:1[7-9]|20)\d\d(?:\.[05])?$": " -time-format year",
 }
 
 
@@ -75,7 +77,7 @@ class TimeColumnFinder:
                     "of an hour, or hours and minutes. Format the column as a time of day, such as 08:30."
                 )
         if has_format or len(positions) == 1:
-            return TimeColumns(tuple((position, "text") for position in positions))
+            return TimeColumns.as_text(positions)
         first, *others = positions
         if self._share(first, _SMALL_INTEGER) > 0.5 and all(self._date_share(other) < 0.5 for other in others):
             if self._share(first, r"^\d$") and not any(self._share(other, r"^\d{4}$") for other in others[:2]):
@@ -83,10 +85,9 @@ class TimeColumnFinder:
                     f"{self._place}: the column {self._names[first]} does not contain years. List the year, the month "
                     "and the day in -time, in this order. If the table has no year, add a column with it."
                 )
-            is_ordinal = self._words[others[0]] in PART_NAMES["day_of_year"]
-            parts = list(
-                zip(positions, ("year", "day_of_year") if is_ordinal else ("year", "month", "day"), strict=False)
-            )
+            roles = [role for role in ("day_of_year", "quarter") if self._words[others[0]] in PART_NAMES[role]]
+            roles = roles if self._share(others[0], _SMALL_INTEGER) > 0.5 else []
+            parts = list(zip(positions, ("year", *(roles or ("month", "day"))), strict=False))
         else:
             # The time of day may be listed before the date.
             date = next((position for position in positions if self._date_share(position) > 0.5), first)
@@ -103,8 +104,8 @@ class TimeColumnFinder:
                 parts.append((position, self._numeric_clock(position, dict(parts), is_given=True) or "clock"))
         return self._with_doubt(parts)
 
-    def find(self) -> TimeColumns | None:
-        """Return the columns that make up the timestamp, or None if there are none."""
+    def find(self, *, has_format: bool = False) -> TimeColumns | None:
+        """Return the columns that make up the timestamp, or None. ``has_format`` means that flags describe it."""
         named = named_time_columns(self._names)
         rest = sorted(
             set(range(len(self._names))) - set(named), key=lambda one: (not is_time_name(self._names[one]), one)
@@ -116,6 +117,8 @@ class TimeColumnFinder:
             if date is None:
                 date = next((position for position in [*named, *rest] if self._has_years(position)), None)
             if date is None:
+                if len(named) > 1 and not has_format:
+                    self._reject_unknown_pair(sorted(named[:2]))
                 return TimeColumns(((named[0], "date"),)) if named else None
             for sparse in rest[: rest.index(date)] if date in rest else ():
                 if self._date_share(sparse) > 0.9 and self._is_sparse(sparse):
@@ -145,20 +148,28 @@ class TimeColumnFinder:
         return TimeColumns(tuple(parts))
 
     def _date_format(self, positions: Iterable[int]) -> str:
-        cells = TimeColumns(tuple((one, "text") for one in positions)).cells(self._columns)
-        return patterns.date_format(str(cells[0]), _examined(cells).order)
+        cells = TimeColumns.as_text(positions).cells(self._columns)
+        return patterns.date_format(str(cells[0]), examined(cells).order)
 
     def _names_seconds(self, position: int) -> bool:
         return "hhmmss" in self._names[position].lower()
 
     def suggestions(self) -> list[str]:
-        """Return flags for the columns whose numbers could be times, although their names do not say so."""
-        return [
-            f"{self._time_flag([position])}{more}"
-            for position in range(len(self._names))
-            for pattern, more in _POSSIBLE_TIMES.items()
-            if self._share(position, pattern) > 0.9
-        ]
+        """Return flags for the columns whose cells could be times, although they were not recognized."""
+        found = []
+        for position, cells in enumerate(self._sample[:_SEARCHED_COLUMNS]):
+            if self._share(position, NUMBER) < 0.5 or is_time_name(self._names[position]):
+                found.append(format_choices(cells, f"{self._time_flag([position])} "))
+        for position in range(len(self._names)):
+            flags = [more for pattern, more in _POSSIBLE_TIMES.items() if self._share(position, pattern) > 0.9]
+            found += [f"{self._time_flag([position])}{more}" for more in flags[:1]]
+        return list(filter(None, found))
+
+    def _reject_unknown_pair(self, positions: Sequence[int]) -> None:
+        """Raise SourceError if two columns that are named like times have an unrecognized format together."""
+        cells = TimeColumns.as_text(positions).cells(self._columns)
+        if choices := format_choices(cells, f"{self._time_flag(positions)} "):
+            raise SourceError(f"{self._place}: the format of the date and time is not recognized. Use {choices}.")
 
     def _time_flag(self, positions: Iterable[int]) -> str:
         return f"-time {flag_value(self._names[position] for position in positions)}"
@@ -257,7 +268,9 @@ class TimeColumnFinder:
         is_named = is_time_name(self._names[position]) or self._words[position] in PART_NAMES["month"]
         if self._words[position].startswith(("annual", "year")):
             is_named |= set(self._steps(position)) in ({1}, {-1})
-        return is_named and self._share(position, patterns.YEAR_OR_MONTH) > 0.9
+        years = self._share(position, patterns.YEAR_OR_MONTH)
+        # Headings and footnotes share the first column with the years.
+        return is_named and years > 0.5 and years + self._share(position, "[A-Za-z]{3}") > 0.9
 
     def _is_date_only(self, position: int) -> bool:
         cells = pc.replace_substring_regex(self._sample[position], MIDNIGHT, "")
@@ -380,11 +393,5 @@ class TimeColumnFinder:
         return found[:1]
 
 
-def _examined(cells: Any) -> TimeStrings:
-    strings = TimeStrings(TableOptions())
-    strings.add(cells)
-    return strings
-
-
 def _times(cells: Any) -> Int64s:
-    return _examined(cells).convert(cells).time_ns
+    return examined(cells).convert(cells).time_ns

@@ -37,6 +37,11 @@ PART_NAMES = {
     "second": ("second", "sec", "ss", "sekunde"),
     "quarter": ("quarter", "qtr", "quartal"),
 }
+IDENTIFIER = re.compile(
+    r"(?i:(?<![a-z])(?:id|no|nr|code|station|stn|sensor|channel|device|meter|site|register|serial|ean|node|phase)$"
+    r"|(?:station|sensor|device|meter|site|node|serial)[ _]?(?:id|no|number)$|nummer$)|[a-z]I[dD]$"
+)
+"""Matches the names of columns that identify a series."""
 _IN_BRACKETS = re.compile(r"[(\[][^()\[\]]*+[)\]]")
 ZONE_NAMES = ("tz", "tzcd", "timezone", "zone", "zeitzone", "utcoffset", "timeoffset", "offset")
 

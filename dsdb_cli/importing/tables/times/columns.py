@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -43,6 +43,11 @@ class TimeColumns:
 
     parts: tuple[tuple[int, str], ...]
     doubt: str = ""
+
+    @classmethod
+    def as_text(cls, positions: Iterable[int]) -> TimeColumns:
+        """Return columns that are joined with spaces, as for -time-format."""
+        return cls(tuple((position, "text") for position in positions))
 
     @property
     def positions(self) -> list[int]:

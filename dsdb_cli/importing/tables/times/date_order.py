@@ -111,9 +111,10 @@ class DateOrder:
         days = {order: own.time_ns[valid] // _DAY_NS for order, own in times.items()}
         if order := self._certain_order(days, parts):
             return order, ""
+        days = dict(sorted(days.items(), key=lambda one: (self._is_future(one[1]), spread(one[1]))))
         shown = int(np.argmax([len(set(readings)) for readings in zip(*days.values(), strict=True)]))
         readings = " or ".join(f"{own.astype('M8[D]')[shown]} ({order})" for order, own in days.items())
-        flags = " or ".join(f"-dates {order}" for order in orders)
+        flags = " or ".join(f"-dates {order}" for order in days)
         return orders[0], f'has dates such as "{dates.filter(valid)[shown]}", which may be {readings}. Use {flags}'
 
     def _certain_order(self, days: dict[str, Int64s], parts: dict[str, Any]) -> str:
@@ -154,7 +155,7 @@ class DateOrder:
         """Return True if the year clearly comes last, given the day numbers with the year last and first."""
         if (last == first).all() or (len(last) >= _MIN_SORTED_DATES and _is_sorted(last) and not _is_sorted(first)):
             return True
-        evidence = _spread(first) - _spread(last)
+        evidence = spread(first) - spread(last)
         if evidence < -_DECISIVE or (self._is_future(last) and not self._is_future(first)):
             return False
         if evidence > _DECISIVE or (self._is_future(first) and not self._is_future(last)):
@@ -170,7 +171,7 @@ class DateOrder:
         return bool(days.max() > self._today + 366)
 
 
-def _spread(days: Int64s) -> float:
+def spread(days: Int64s) -> float:
     """Return the logarithm of the product of the steps between consecutive dates."""
     return float(np.log(np.maximum(np.abs(np.diff(days)), 1)).sum())
 

@@ -18,10 +18,14 @@ from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS
 
 NUMBER = r"^[+-]?\d{1,19}(?:[.,]\d+)?$"
 EXCEL = "excel"
+_YEAR = "year"
+CALENDAR_UNITS = {EXCEL: "spreadsheet day numbers, rounded to milliseconds", _YEAR: "decimal years, rounded to seconds"}
+"""The values of -time-format that are units of local time, and their descriptions."""
 UNIT_NAMES = {"s": "seconds", "ms": "milliseconds", "u": "microseconds", "ns": "nanoseconds"}
 _UNIT_BOUNDS = (10**8, 10**11, 10**14, 10**17)
 """The smallest epoch timestamp that is assumed to be in each unit. Each bound corresponds to March 1973."""
 _EXCEL_DAYS = (20_000, 80_000)
+_YEARS = (1678, 2262)
 _EXCEL_EPOCH_DAYS = 25_569
 _DAY_MS = 86_400_000
 
@@ -34,6 +38,7 @@ class Magnitudes:
     count: int = 0
     modern: int = 0
     excel_days: int = 0
+    years: int = 0
     _examples: dict[tuple[str, bool], float] = field(default_factory=dict)
 
     def add(self, numbers: npt.NDArray[np.float64]) -> None:
@@ -50,6 +55,7 @@ class Magnitudes:
                     if chosen.any():
                         self._examples.setdefault((unit, only_modern), numbers[chosen.argmax()])
         self.excel_days += int(((numbers >= _EXCEL_DAYS[0]) & (numbers <= _EXCEL_DAYS[1])).sum())
+        self.years += int(((numbers >= _YEARS[0]) & (numbers < _YEARS[1])).sum())
 
     def examples(self, *, only_modern: bool) -> dict[str, float]:
         """Return, for each unit, a number that by itself would be a valid timestamp in that unit."""
@@ -70,9 +76,12 @@ class Magnitudes:
             return ""
         if self.excel_days == self.count:
             return "contains numbers that may be spreadsheet day numbers. If they are, use -time-format excel"
+        if self.years == self.count:
+            return "contains numbers that may be decimal years. If they are, use -time-format year"
         return (
-            "contains numbers whose unit cannot be determined. If they are Unix timestamps, use -precision s, "
-            "ms, u or ns; if they are dates, use -time-format, as in -time-format %d%m%Y"
+            "contains numbers that are too small for Unix timestamps. If they are dates, give their format, as in "
+            "-time-format %d%m%Y. If they count from the start of a recording, add a column with the full time; "
+            "only if they count from 1970, use -precision s, ms, u or ns"
         )
 
 
@@ -99,6 +108,12 @@ def epoch_times(whole: Int64s, billionths: Int64s, units: list[str]) -> tuple[In
         # Spreadsheets store times with millisecond precision.
         milliseconds = (whole - _EXCEL_EPOCH_DAYS) * _DAY_MS + (billionths * _DAY_MS + 10**9 // 2) // 10**9
         return milliseconds * 10**6, (whole > 60) & (whole < _EXCEL_EPOCH_DAYS + MAX_TIME_NS // 10**6 // _DAY_MS)
+    if units == [_YEAR]:
+        start, end = (
+            (whole.clip(*_YEARS) - first).astype("M8[Y]").astype("M8[s]").view(np.int64) for first in (1970, 1969)
+        )
+        since_1970 = start + (billionths * (end - start) + 10**9 // 2) // 10**9
+        return since_1970 * 10**9, (whole >= _YEARS[0]) & (whole < _YEARS[1])
     unit_ns = np.full(len(whole), PRECISION_NS[units[0]], np.int64)
     for unit in units[1:]:
         unit_ns[whole >= MODERN_EPOCHS[unit][0]] = PRECISION_NS[unit]

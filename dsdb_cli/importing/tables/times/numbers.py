@@ -14,7 +14,14 @@ import pyarrow.compute as pc
 
 from dsdb_cli.importing.tables.arrays import first_of, matches, to_numpy
 from dsdb_cli.importing.tables.times import patterns
-from dsdb_cli.importing.tables.times.epochs import EXCEL, UNIT_NAMES, Magnitudes, epoch_times, split_number, unit_of
+from dsdb_cli.importing.tables.times.epochs import (
+    CALENDAR_UNITS,
+    UNIT_NAMES,
+    Magnitudes,
+    epoch_times,
+    split_number,
+    unit_of,
+)
 from dsdb_cli.importing.tables.times.parts import captured, times_of_parts
 from dsdbd.model.columns import Bools
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -51,7 +58,7 @@ class TimeNumbers:
             return
         numbers = to_numpy(pc.replace_substring(cells, ",", ".").cast(pa.float64()))
         self._magnitudes.add(numbers)
-        may_be_finer = self._unit != EXCEL and (self._unit or pc.max(pc.binary_length(cells)).as_py() > 19)
+        may_be_finer = self._unit not in CALENDAR_UNITS and (self._unit or pc.max(pc.binary_length(cells)).as_py() > 19)
         if may_be_finer and not pc.all(pc.ascii_is_decimal(cells)).as_py():
             digits = _FRACTION_DIGITS.get(self._unit or unit_of(np.abs(numbers).max()), 9)
             self._note("truncated", cells, matches(cells, rf"[.,]\d{{{digits}}}0*[1-9]"))
@@ -92,6 +99,14 @@ class TimeNumbers:
             return [self._unit] if self._unit else []
         # InfluxDB writes nanoseconds unless it is asked for another precision.
         return ["ns"] if self._is_influx and self._magnitudes.modern < len(self) else self._magnitudes.units()
+
+    @property
+    def are_unexplained(self) -> bool:
+        """Whether the numbers fit no known form or unit."""
+        sizes = self._magnitudes
+        return not (
+            self.units() or self.date_pattern() or self._doubtful_date() or len(self) in (sizes.excel_days, sizes.years)
+        )
 
     def problem(self) -> str:
         """Return a message with the possible readings and their flags, or an empty string if there is only one."""

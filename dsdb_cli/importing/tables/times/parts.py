@@ -53,6 +53,11 @@ def times_of_parts(parts: Mapping[str, Any], zone: str = "") -> Times:
     days = months.astype("M8[D]") + (day_number - 1) * np.timedelta64(1, "D")
     period = "M8[Y]" if "day_of_year" in parts else "M8[M]"
     is_valid = (month >= 1) & (month <= 12) & (days.astype(period) == months.astype(period))
+    if "week" in parts:
+        # An ISO week starts on a Monday, and belongs to the year of its Thursday. Day 0 is a Thursday.
+        thursdays = days + (-days.astype(np.int64) % 7 + 7 * (number("week") - 1)) * np.timedelta64(1, "D")
+        is_valid &= thursdays.astype("M8[Y]") == days.astype("M8[Y]")
+        days = thursdays - np.timedelta64(3, "D")
     is_valid &= (year >= 1678) & (year < 2262)
     hour, minute, second = number("hour"), number("minute"), number("second")
     if "half" in parts:

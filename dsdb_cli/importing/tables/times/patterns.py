@@ -66,7 +66,8 @@ FORMATS = (
 )
 CLOCK_ONLY = rf"^\d{{1,2}}:\d{{1,2}}(?::\d{{1,2}}(?:[.,:]\d+)?)? ?(?:{_HALF}|[Uu]hr)? ?(?:{ZONE})?(?: ?[-–] ?\d.*)?$"
 HOUR_RANGE = "^(?:{}|23 ?[-–] ?00?) ?h?$".format("|".join(f"0?{hour} ?[-–] ?0?{hour + 1}" for hour in range(24)))
-INTERVAL = rf"^(.*?\d:\d\d(?:\.\d+)?(?: ?{_HALF})?(?: ?(?:{ZONE}))?)(?: +[-–] +\d|/\d{{4}}-).*:\d\d.*$"
+_INTERVAL_END = r"(?:(?: +[-–] +\d|/\d{4}-).*:\d\d.*|/P[\dYMWDTHS.]+)"
+INTERVAL = rf"^(.*?\d:\d\d(?:\.\d+)?(?: ?{_HALF})?(?: ?(?:{ZONE}))?){_INTERVAL_END}$"
 INTERVAL_OR_OFFSET = r" (?P<hour>\d\d?):(?P<minute>\d\d) ?-(?P<end_hour>\d\d?):(?P<end_minute>\d\d)$"
 _WEEKDAY_PREFIX = rf"^[{_LETTERS}]{{2,10}}[.,]* +(\d+[-/.]\d+[-/.]\d)"
 _ZONE_COMMENT = rf"([+-]\d\d:?\d\d|Z) ?(?:[A-Z]{{3,4}}|[+-]\d\d|\[\S+\]|\([{_LETTERS} ]+\))$"
@@ -82,7 +83,7 @@ _DIRECTIVES = {
     "e": r" ?(?P<day>\d{1,2})", "j": r"(?P<day_of_year>\d{1,3})", "b": _MONTH_NAME, "B": _MONTH_NAME, "a": r"\pL+",
     "A": r"\pL+", "H": r"(?P<hour>\d{1,2})", "I": r"(?P<hour>\d{1,2})", "M": r"(?P<minute>\d{1,2})",
     "S": r"(?P<second>\d{1,2})", "f": r"(?P<fraction>\d+)", "p": f"(?P<half>{_HALF})", "z": f"(?P<zone>{ZONE})",
-    "Z": f"(?P<zone>{ZONE})", "%": "%",
+    "Z": f"(?P<zone>{ZONE})", "q": r"(?P<quarter>[1-4])", "V": r"(?P<week>\d{1,2})", "%": "%",
 }  # fmt: skip
 _CLOCKS = {
     "%H:%M-%H:%M": r"(?P<hour>\d{1,2}):(?P<minute>\d{1,2}) ?-\d{1,2}:\d\d",
@@ -123,7 +124,9 @@ def format_pattern(time_format: str) -> str:
         pattern = re.sub(r"\?P<\w+>", lambda name: "?:" if name[0] in name.string[: name.start()] else name[0], pattern)
     groups = re.findall(r"\?P<(\w+)>", pattern)
     if "year" not in groups or len(set(groups)) < len(groups):
-        raise ValueError("excel, or a format with %Y or %y in which no directive occurs twice")
+        raise ValueError("excel, year, or a format with %Y or %y in which no directive occurs twice")
+    if {"week", "quarter"} & set(groups) and len({"week", "quarter", "month", "month_name", "day"} & set(groups)) > 1:
+        raise ValueError("a format in which %q or %V is the only part of the date besides the year")
     return pattern
 
 

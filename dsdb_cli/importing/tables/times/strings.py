@@ -17,15 +17,18 @@ from dsdb_cli.importing.tables.arrays import first_of, matches, to_ascii, to_num
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.abbreviations import zone_problem
 from dsdb_cli.importing.tables.times.date_order import DateOrder, in_order
-from dsdb_cli.importing.tables.times.epochs import EXCEL, NUMBER, UNIT_NAMES, epoch_times, split_number
+from dsdb_cli.importing.tables.times.epochs import CALENDAR_UNITS, NUMBER, UNIT_NAMES, epoch_times, split_number
+from dsdb_cli.importing.tables.times.format_search import format_choices
 from dsdb_cli.importing.tables.times.intervals import Intervals
 from dsdb_cli.importing.tables.times.numbers import TimeNumbers
 from dsdb_cli.importing.tables.times.parts import Times, captured, times_of_parts
+from dsdb_cli.importing.tables.times.periods import Periods
 from dsdbd.model.columns import Bools
 
 _ISO = r"^(?:19|20|21)\d\d-\d\d-\d\d(?:[T ]\d\d(?::|$)|$)"
 _ZONE_NAME = r"\d(?: ?[AP]M)? ?(?P<zone>[A-Z]{2,3}[TZ])(?: \d{4})?$"
 _BELOW_NANOSECOND = r"\d[.,]\d{9}0*[1-9]"
+_SAMPLE_CELLS = 2_000
 _MAX_LENGTH_WITHOUT_CHECK = 23
 """A date and time with ten decimal places is longer than this."""
 
@@ -38,8 +41,10 @@ class TimeStrings:
 
     def __init__(self, options: TableOptions, precision: str = "", *, is_influx: bool = False) -> None:
         self._options = options
-        self._unit = EXCEL if options.time_format == EXCEL else "" if options.time_format else precision
-        has_format = options.time_format not in ("", EXCEL)
+        has_format = options.time_format not in ("", *CALENDAR_UNITS)
+        self._unit = "" if has_format else options.time_format or precision
+        self._periods = Periods(options.period_ns, options.zone) if options.period_ns else None
+        self._sample: Any = None
         self._given_format = patterns.format_pattern(options.time_format) if has_format else ""
         self._numbers = TimeNumbers(self._unit, time.time_ns(), is_influx=is_influx)
         self._dates = DateOrder(time.time_ns())
@@ -50,11 +55,13 @@ class TimeStrings:
 
     def add(self, cells: Any) -> None:
         """Collect evidence about the time format from a block of the column."""
+        cells = self._periods.add(cells) if self._periods else cells
         cells = cells.filter(pc.not_equal(cells, ""))
         if not len(cells):
             return
-        # A question mark stands for a missing hour, as in the heading of a day.
-        self._examples.setdefault("first", min(cells[:2].to_pylist(), key=lambda cell: cell.endswith("?")))
+        if self._sample is None:
+            self._sample = pc.unique(cells.slice(0, _SAMPLE_CELLS))
+            self._examples["first"] = str(cells[0])
         if self._given_format:
             self._counts["dates"] += int(matches(to_ascii(cells), self._given_format).sum())
             self._add_fractions(cells)
@@ -116,15 +123,25 @@ class TimeStrings:
 
     def problem(self) -> str:
         """Return a message that explains why the column cannot be parsed and which flag to use, or an empty string."""
+        if self._periods is None:
+            return self._date_problem()
+        return (self._date_problem() if self._examples else "") or self._periods.problem(self._convert_dates)
+
+    def _date_problem(self) -> str:
         examples, numbers = self._examples, len(self._numbers)
         if "first" not in examples:
             return "has no timestamp in any row"
+        is_unknown = not self._counts["dates"] and (not numbers or self._numbers.are_unexplained)
+        if is_unknown and (choices := format_choices(self._sample)):
+            fault = "does not match -time-format" if self._given_format else "is not a recognized date"
+            return f'starts with "{examples["first"]}", which {fault}. Use {choices}'
         if not numbers and not self._counts["dates"]:
             if self._given_format:
                 return f'starts with "{examples["first"]}", which does not match -time-format'
             return (
                 f'starts with "{examples["first"]}", which is not a recognized date. Select the column or columns '
-                "with -time, or specify the format, as in -time-format '%d.%m.%Y %H:%M'"
+                "with -time, or specify the format, as in -time-format '%d.%m.%Y %H:%M'. If the rows lack "
+                "the year or the date, add a column with it"
             )
         if self._zone_problem:
             return self._zone_problem
@@ -155,7 +172,7 @@ class TimeStrings:
     @property
     def has_local_times(self) -> bool:
         """True if some timestamps in the column have no time zone."""
-        is_formatted = self._given_format or self._number_format() or self._unit == EXCEL
+        is_formatted = self._given_format or self._number_format() or self._unit in CALENDAR_UNITS
         return bool(self._counts["local"] or is_formatted or self._intervals.are_certain)
 
     def description(self) -> str:
@@ -163,12 +180,13 @@ class TimeStrings:
         units = self._numbers.units()
         if units and len(self._numbers) > self._counts["dates"]:
             names = " or ".join(UNIT_NAMES.get(unit, f"units of {unit}") for unit in units)
-            parts = ["spreadsheet day numbers, rounded to milliseconds" if units == [EXCEL] else f"{names} since 1970"]
+            parts = [CALENDAR_UNITS.get(units[0], f"{names} since 1970")]
         else:
-            parts = [f'such as "{self._examples["first"]}"']
+            example = first_of(self._sample, self._convert_dates(self._sample).is_valid)
+            parts = [f'such as "{example or self._examples["first"]}"']
         if self._dates:
             parts.append(self.order.replace("-", " "))
-        if "interval" in self._examples or self._intervals.are_certain:
+        if "interval" in self._examples or self._intervals.are_certain or self._periods:
             parts.append("at the start of each interval")
         if cell := self._examples.get("truncated") or self._numbers.truncated:
             parts.append(f'rounded down to whole nanoseconds ("{cell}")')
@@ -176,6 +194,9 @@ class TimeStrings:
 
     def convert(self, cells: Any) -> Times:
         """Convert a block of the column to timestamps."""
+        return self._periods.convert(cells, self._convert_dates) if self._periods else self._convert_dates(cells)
+
+    def _convert_dates(self, cells: Any) -> Times:
         if self._intervals.are_certain:
             cells = pc.replace_substring_regex(cells, patterns.INTERVAL_OR_OFFSET, r" \1:\2")
         iso = None if self._given_format else _iso_times(cells)
@@ -190,7 +211,7 @@ class TimeStrings:
         if is_number.any() and (units := self._numbers.units()):
             whole, billionths, fits = split_number(cells.filter(pa.array(is_number)))
             found.time_ns[is_number], is_valid = epoch_times(whole, billionths, units)
-            found.is_valid[is_number], found.is_local[is_number] = is_valid & fits, units == [EXCEL]
+            found.is_valid[is_number], found.is_local[is_number] = is_valid & fits, units[0] in CALENDAR_UNITS
         elif self._number_format():
             self._match(cells, np.flatnonzero(is_number), [self._number_format()], found)
         formats = [self._given_format] if self._given_format else list(patterns.FORMATS)
@@ -216,6 +237,13 @@ class TimeStrings:
                     column[rows[is_match]] = values
                 rows = rows[~is_match]
         return rows
+
+
+def examined(cells: Any) -> TimeStrings:
+    """Return the format that some cells have by themselves, without flags."""
+    strings = TimeStrings(TableOptions())
+    strings.add(cells)
+    return strings
 
 
 def _iso_times(cells: Any) -> Times | None:

@@ -90,10 +90,10 @@ def test_a_daily_import_needs_no_flag(tmp_path, form):
     ("cells", "readings"),
     [
         (["26/01/13 10:00"], "2013-01-26 (day-first) or 2026-01-13 (year-first)"),
-        (["25.01.13", "25.01.14"], "2013-01-25 (day-first) or 2025-01-13 (year-first)"),
+        (["25.01.13", "25.01.14"], "2025-01-13 (year-first) or 2013-01-25 (day-first)"),
         (["99/01/15", "13/01/15", "14/01/15"], "Use -dates year-first"),
         (["01.02.2025", "01.13.2025"], "Use -dates month-first"),
-        (["1.5.2025 23:45", "1.6.2025 0:00"], "2025-05-01 (day-first) or 2025-01-05 (month-first)"),
+        (["1.5.2025 23:45", "1.6.2025 0:00"], "2025-01-05 (month-first) or 2025-05-01 (day-first)"),
         (["190105"], "-time-format %y%m%d if it is 2019-01-05"),
         (["2501190900"], "-precision s if it is 2049"),
         (["0", "1737277200", *["1737277200000"] * 3], "-precision s if it is 2025-01-19"),

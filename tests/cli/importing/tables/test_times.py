@@ -272,7 +272,7 @@ def test_ranges_without_colons_need_a_format(tmp_path, cells, form, first):
 
 
 def test_the_advice_mentions_a_time_of_day_that_was_not_read(tmp_path):
-    with pytest.raises(SourceError, match="-time Date,Time instead"):
+    with pytest.raises(SourceError, match="time of day, use -time Date,Time"):
         read_text(tmp_path, "Date,Time,v\n2026-03-14,8.30,1\n2026-03-14,8.45,2\n")
 
 

@@ -241,7 +241,7 @@ def test_times_of_day_without_dates_are_named_as_the_cause(load):
 
 
 def test_a_day_heading_is_skipped_and_an_empty_date_is_named(load):
-    rows = [["date", "hour", "x"], ["March 01, 2026"], [DAY, 1, 1.5], [DAY, 2, 2.5], [None, 3, 3.5]]
+    rows = [["date", "hour", "x"], ["March 01, 2026"], [DAY, 1, 1.5], [DAY, 2, 2.5], [None, 1, 3.5]]
     lines, (problem,), notes = load(workbook(a=rows))
     assert len(lines) == 2
     assert "row 5: the row has no valid timestamp, because date is empty" in problem

@@ -1,0 +1,171 @@
+"""The first flags that an error suggests give the times from which a table was generated."""
+
+import random
+import re
+import shlex
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pyarrow as pa
+import pytest
+
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.table_options import TableOptions
+from dsdb_cli.importing.tables.times.columns import TimeColumns
+from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
+from dsdb_cli.importing.tables.times.strings import TimeStrings
+from tests.cli.importing.tables.reading import read_text
+
+START = datetime(2020, 1, 27, tzinfo=UTC)
+FLAG = r"-[a-z-]+ (?:'[^']*'|\S*[^\s.,])"
+MONTHS = [datetime(year, month, 1, tzinfo=UTC) for year in (2019, 2020) for month in range(1, 13)]
+
+
+def every(count, start=START, **step):
+    return [start + timedelta(**step) * index for index in range(count)]
+
+
+def table(header, form, moments):
+    generator = random.Random(1)
+    parts = ({"q": (one.month + 2) // 3, "p": 2 * one.hour + one.minute // 30 + 1} for one in moments)
+    cells = (one.strftime(form).format(**own) for one, own in zip(moments, parts, strict=True))
+    return f"{header},v\n" + "".join(f"{cell},{generator.random():.4f}\n" for cell in cells)
+
+
+def times(lines):
+    return [datetime.fromisoformat(line.split()[-1]) for line in lines]
+
+
+def error_of(directory, text, *flags):
+    with pytest.raises(SourceError) as caught:
+        read_text(directory, text, *flags)
+    return caught.value.message
+
+
+@pytest.mark.parametrize(
+    ("header", "form", "moments"),
+    [
+        ("date,jam", "%F,%-H", every(48, hours=1)),
+        ("date,jam", "%F,%-H", every(48, hours=1)[::-1]),
+        ("date,a,b", "%d.%m.%Y,%-H,%-M", every(200, minutes=15)),
+        ("date,a", "%F,%-H%M", every(48, minutes=30)),
+        ("date,a", "%F,%-H時", every(48, hours=1)),
+        ("date,hour,a", "%F,%-H,%-M", every(50, minutes=10)),
+        ("date,SP", "%d/%m/%Y,{p}", every(100, minutes=30)),
+        ("year,month,day,SP", "%Y,%-m,%-d,{p}", every(100, minutes=30)),
+        ("year,luna", "%Y,%-m", MONTHS),
+        ("year,a", "%Y,M%m", MONTHS),
+        ("year,a", "%Y,%B", MONTHS),
+        ("year,a", "%Y,{q}", MONTHS[::3]),
+        ("year,quarter", "%Y,Q{q}", MONTHS[::3]),
+        ("year,week", "%G,%-V", every(400, weeks=1)),
+        ("year,a", "%Y,%-j", every(400, days=1)),
+        ("year,c,b,a", "%Y,%-H,%-d,%-m", every(1000, hours=1)),
+        ("date,a", "%Y-%m,%-d", every(70, days=1)),
+        ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
+        ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
+        ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
+        ("time", "%Y%m%d-%T:000", every(9, hours=7)),
+        ("time", "%d/%m/%Y (%a)", every(9, days=1)),
+        ("time", "from %d/%m/%Y to 31/12/2020", every(9, days=1)),
+        ("time", "%d%m%Y", every(9, days=1)),
+        ("Date,Time", "%y%m%d,%H%M%S", every(30, hours=7)),
+        ("a", "%-d de %B de %Y", every(9, days=1)),
+        ("a", "%b-%y", MONTHS),
+        ("a", "%Y%b", MONTHS),
+        ("a", "%m.%Y г", MONTHS),
+        ("a", "Q{q} %Y", MONTHS[::3]),
+        ("a", "{q}. Quartal %Y", MONTHS[::3]),
+        ("a", "%G-W%V", every(400, weeks=1)),
+        ("time", "%m/%d/%Y", every(4, datetime(2020, 3, 5, tzinfo=UTC), days=1)),
+    ],
+)
+def test_the_first_advice_gives_the_right_times(tmp_path, header, form, moments):
+    text = table(header, form, moments)
+    message = error_of(tmp_path, text)
+    lines, problems, _ = read_text(tmp_path, text, *shlex.split(re.search(f"[Uu]se((?: {FLAG})+)", message)[1]))
+    assert (times(lines), problems) == (moments, []), message
+
+
+def test_an_identifier_is_not_suggested_as_the_hour(tmp_path):
+    assert "written. Use -tags sensor to" in error_of(tmp_path, table("date,sensor", "%F,%-H", every(48, hours=1)))
+
+
+def test_a_run_of_readings_is_not_presented_as_events(tmp_path):
+    assert "incomplete. About 24 rows share each time" in error_of(tmp_path, table("date", "%F", every(48, hours=1)))
+
+
+def test_a_rare_remark_is_not_suggested_as_a_tag(tmp_path):
+    text = table("time,coupler", "%F %R,", every(48, hours=1)) + "2020-01-27 00:00,attached,7.5\n"
+    assert "Use -keep-all" in error_of(tmp_path, text)
+
+
+def test_a_listed_quarter_is_not_a_month(tmp_path):
+    text = table("year,quarter", "%Y,{q}", MONTHS[::3])
+    assert times(read_text(tmp_path, text, "-time", "year,quarter")[0]) == MONTHS[::3]
+
+
+def test_decimal_years(tmp_path):
+    text = "time,v\n2020.5,1\n2021.5,2\n"
+    assert "use -time-format year" in error_of(tmp_path, text)
+    lines = read_text(tmp_path, text, "-time-format", "year")[0]
+    assert lines == ["t v=1i 2020-07-02T00:00:00Z", "t v=2i 2021-07-02T12:00:00Z"]
+
+
+def test_an_interval_with_a_duration_is_stored_at_its_start(tmp_path):
+    moments = every(3, hours=1)
+    assert times(read_text(tmp_path, table("time", "%FT%T+00:00/PT1H", moments))[0]) == moments
+
+
+@pytest.mark.parametrize("day", ["2025-03-29", "2025-10-25"])
+def test_periods_count_from_local_midnight(tmp_path, day):
+    zone = ZoneInfo("Europe/London")
+    moments = every(140, datetime.fromisoformat(day).replace(tzinfo=zone).astimezone(UTC), minutes=30)
+    dates = [one.astimezone(zone).date() for one in moments]
+    rows = [f"{date},{index - dates.index(date) + 1},1\n" for index, date in enumerate(dates)]
+    flags = "-time", "date,p", "-period", "30m", "-timezone", zone.key
+    for cut in (1, 51, 97):
+        parts = (read_text(tmp_path, "date,p,v\n" + "".join(part), *flags)[0] for part in (rows[:cut], rows[cut:]))
+        assert [one for part in parts for one in times(part)] == moments
+
+
+@pytest.mark.parametrize(
+    ("cells", "message"),
+    [("2025-10-26,49", "-timezone"), ("2025-10-26,0", "number from 1"), ("2025-10-26 10:00,1", "needs a date")],
+)
+def test_periods_must_fit_their_day(tmp_path, cells, message):
+    assert message in error_of(tmp_path, f"date,p,v\n{cells},1\n", "-time", "date,p", "-period", "30m")
+
+
+def test_hours_up_to_24_get_a_note(tmp_path):
+    text = "date,hour,v\n2020-01-27,1,5\n2020-01-27,24,6\n"
+    assert "use -period 1h" in read_text(tmp_path, text)[2]
+    assert times(read_text(tmp_path, text, "-period", "1h")[0]) == every(2, hours=23)
+
+
+@pytest.mark.parametrize(
+    ("header", "form", "moments"), [("date,time", "%F,%R", every(20, hours=5)), ("year,month", "%Y,%b", MONTHS)]
+)
+def test_a_date_applies_to_the_rows_below_it(tmp_path, header, form, moments):
+    text, seen = "", set()
+    for line in table(header, form, moments).splitlines(keepends=True):
+        date = line.partition(",")[0]
+        text += line.removeprefix(date) if date in seen else line
+        seen.add(date)
+    assert read_text(tmp_path, text)[:2] == read_text(tmp_path, table(header, form, moments))[:2]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_omitted_dates_match_a_loop_for_any_block_size(seed):
+    generator = random.Random(seed)
+    rows = [(generator.choice(["", "", f"2020-01-{day}"]), f"{generator.randint(10, 13)}:00") for day in range(10, 31)]
+    expected, current, latest = [], "", ""
+    for date, clock in rows:
+        current, latest = date or (current if clock >= latest else ""), clock
+        expected.append(current and datetime.fromisoformat(f"{current} {clock}Z").timestamp())
+    dates, found = OmittedDates(TimeColumns(((0, "date"), (1, "clock")))), []
+    for start in range(0, len(rows), seed + 1):
+        columns = [pa.array(cells) for cells in zip(*rows[start : start + seed + 1], strict=True)]
+        time_ns, is_valid, _ = dates.times(columns, TimeStrings(TableOptions()).convert)
+        found += [one // 10**9 if valid else "" for one, valid in zip(time_ns, is_valid, strict=True)]
+    assert found == expected
