@@ -123,6 +123,7 @@ class TimeColumnFinder:
             for sparse in rest[: rest.index(date)] if date in rest else ():
                 if self._date_share(sparse) > 0.9 and self._is_sparse(sparse):
                     raise self._doubt(sparse, {"it is the time": [sparse], "it is a field": [date]})
+            self._reject_other_date(date, named)
             self._reject_reading(date)
             self._reject_download_time(date)
             parts = [(date, "date")]
@@ -181,6 +182,12 @@ class TimeColumnFinder:
             f'{self._place}: the column {self._names[position]}, with cells such as "{self._sample[position][-1]}", '
             f"is ambiguous. Use {', or '.join(flags)}."
         )
+
+    def _reject_other_date(self, date: int, named: Sequence[int]) -> None:
+        """Raise SourceError if a column such as "published" has dates, while the column "date" has years or months."""
+        for other in named[: named.index(date)] if date in named else named:
+            if not CLOCK_WORD.search(self._words[other]) and self._has_years(other):
+                raise self._doubt(other, {"it is the time": [other], "it is a field": [date]})
 
     def _reject_reading(self, date: int) -> None:
         """Raise SourceError if an unnamed column of large numbers rises and falls, while another advances evenly."""

@@ -62,6 +62,7 @@ def error_of(directory, text, *flags):
         ("year,a", "%Y,%-j", every(400, days=1)),
         ("year,c,b,a", "%Y,%-H,%-d,%-m", every(1000, hours=1)),
         ("date,a", "%Y-%m,%-d", every(70, days=1)),
+        ("date,published", "%Y,%Y-12-30", MONTHS[::12]),
         ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
         ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
         ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
