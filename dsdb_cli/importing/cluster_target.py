@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -30,12 +31,16 @@ _FIELD_TYPES = {"double": "float", "int64": "integer", "bool": "boolean"}
 
 def policy_duration_ns(client: Client, options: SourceOptions, column: str) -> int:
     """Return the ``duration`` or ``shardGroupDuration`` of the target retention policy, or 0 if it is unknown."""
+    return duration_ns(str(_policy(client, options).get(column, "0s")))
+
+
+def _policy(client: Client, options: SourceOptions) -> dict[str, Any]:
     response = client.query(f"SHOW RETENTION POLICIES ON {quote_identifier(options.database)}")
     for series in (series for result in response.results for series in result.series):
         for row in (dict(zip(series.columns, values, strict=True)) for values in series.values):
             if row["name"] == options.retention_policy or (row["default"] and not options.retention_policy):
-                return duration_ns(str(row[column]))
-    return 0
+                return row
+    return {}
 
 
 class ClusterTarget:
@@ -129,7 +134,11 @@ class ClusterTarget:
     def _saved_readings(self) -> SavedReadings:
         client, options = self._connect(), self._options
         hosts = sorted(endpoint.url for endpoint in client.endpoints) if client else []
-        return SavedReadings(state_directory(), (*hosts, options.database, options.retention_policy))
+        policy = options.retention_policy
+        with suppress(ShellError):
+            if client and policy and _policy(client, options).get("default"):
+                policy = ""
+        return SavedReadings(state_directory(), (*hosts, options.database, policy))
 
     def convertible_policies(self, measurement: str, key: str) -> list[str]:
         """See ``Target``."""

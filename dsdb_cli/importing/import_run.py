@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -50,9 +51,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     metrics = replace(options.metrics, retention_ns=functools.partial(policy_duration_ns, client, options, "duration"))
     source = open_source(location, replace(options, now_ns=start.started_ns, metrics=metrics))
     with Ledger() as ledger:
-        is_complete = _Run(client, name, source, saved, ledger).run(start, copy)
-    target.save_readings()
-    return is_complete
+        return _Run(client, name, source, saved, ledger).run(start, copy, target.save_readings)
 
 
 class _Run:
@@ -70,8 +69,11 @@ class _Run:
         self._ledger = ledger
         self._report = Report()
 
-    def run(self, start: Progress, options: CopyOptions) -> bool:
-        """Copy and verify the source. Return True if all of its points are stored."""
+    def run(self, start: Progress, options: CopyOptions, after_writes: Callable[[], None]) -> bool:
+        """Copy and verify the source. Return True if all of its points are stored.
+
+        ``after_writes`` is called if points may have been written, also when the import is interrupted.
+        """
         ledger = None if isinstance(self._source, Countable) else self._ledger
         copier = Copier(self._client, options, self._saved, self._report, ledger)
         start = self._check_resume(start)
@@ -81,11 +83,13 @@ class _Run:
             self._report.finish()
             if not copier.progress.accepted and not (copier.unconfirmed and _may_have_written(error)):
                 raise
+            after_writes()
             self._report_stop(error, copier)
             if isinstance(error, ShellError):
                 return False
             raise
         self._report.finish()
+        after_writes()
         progress = copier.progress
         try:
             is_verified = self._verify(progress)

@@ -73,6 +73,8 @@ def open_source(location: str, options: SourceOptions) -> Source:
         return opener(found, options)
     if b"\0" in found.head or not found.head.strip():
         cause = "it is empty, or its binary format is not supported"
+    elif found.head.lstrip().startswith(b"<") and location.lower().endswith(".xls"):
+        cause = "it is HTML or XML, despite its name; save it as xlsx in a spreadsheet program"
     else:
         cause = "it is neither line protocol nor a table with a time column; for a table, use -delimiter or -header"
     raise SourceError(f"{location} cannot be imported: {cause}. Run 'dsdb import -help' to list the supported sources.")

@@ -69,6 +69,7 @@ def test_the_unit_of_a_field_is_remembered_until_it_is_dropped(node, tmp_path):
     assert "warning" not in load(node, tmp_path, 5, {"t": "21 °C"})
     load(node, tmp_path, 6, {"t": "70 °F"}, "-units", "t=°F", "-dry-run")
     assert "-units 't=°C'" in load(node, tmp_path, 6, {"t": "70 °F"}, status=1)
+    assert "-units 't=°C'" in load(node, tmp_path, 6, {"t": "70 °F"}, "-policy", "autogen", status=1)
     node.rows("DROP MEASUREMENT m", db=tmp_path.name)
     load(node, tmp_path, 6, {"t": "70 °F"})
     (record,) = tmp_path.glob(".dsdb_imports/*.fields")

@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
+from dsdb_cli.importing.tables.arrays import first_of
 from dsdb_cli.importing.tables.cells.review import NumberReview
 from dsdb_cli.importing.tables.cells.units import PLAIN, declared_scale, is_currency, is_multiplier
 from dsdb_cli.importing.tables.cells.values import EXAMPLE_CHARS, NUMERIC, ColumnValues
@@ -311,12 +313,18 @@ class Fields:
 
     def _place(self, field: _Field, example: str) -> str:
         """Return the location of the first cell that equals an example, or else the name of the table."""
-        for block in self._reread() if example else ():
-            if block.field == field:
-                index = pc.utf8_slice_codeunits(block.cells, 0, EXAMPLE_CHARS).index(example).as_py()
-                if index >= 0:
-                    return f"{block.prefix}{block.numbers[index]}"
-        return self._name
+
+        def are_equal(block: FieldCells) -> Bools:
+            return np.asarray(pc.equal(pc.utf8_slice_codeunits(block.cells, 0, EXAMPLE_CHARS), example))
+
+        return found[0] if example and (found := self.find_cell(field, are_equal)) else self._name
+
+    def find_cell(self, field: _Field, select: Callable[[FieldCells], Bools]) -> tuple[str, str] | None:
+        """Return the location and the text of the first cell of a field that ``select`` marks, or None."""
+        for block in self._reread():
+            if block.field == field and (chosen := select(block)).any():
+                return f"{block.prefix}{block.numbers[chosen.argmax()]}", first_of(block.cells, chosen)
+        return None
 
     def _common_separator(self, delimiter: str, *, is_american: bool) -> str:
         """Return the decimal separator to use for columns in which it cannot be inferred from the values."""

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import pyarrow.compute as pc
 
+from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.plan import are_periods, plain_names, unique_names
@@ -22,12 +23,12 @@ _SAMPLE_CELLS = 200
 _CALENDAR_WORDS = {word for part in ("year", "quarter", "month", "day") for word in PART_NAMES[part] if len(word) > 2}
 
 
-def separated(reader: CellReader, time: str) -> CellReader:
+def separated(reader: CellReader, options: SourceOptions) -> CellReader:
     """Return a reader with separate blocks for each table, or ``reader`` if each row has only one time.
 
-    If ``time``, the value of -time, names a column that some table lacks, that column applies to the whole row.
+    A row also has one time if -time names a column that some table lacks, or if a further time is an existing field.
     """
-    layout = reader.layout
+    layout, time, target = reader.layout, options.table.time, options.table.target
     if not layout.header_rows:
         return reader
     header = plain_names([*layout.header_rows[0], *[""] * len(layout.names)][: len(layout.names)])
@@ -41,6 +42,8 @@ def separated(reader: CellReader, time: str) -> CellReader:
     clocks = [[at for at in span if at == key or _is_plain_time(header[at])] for key, span in tables.items()]
     blocks = (block for block in reader.blocks() if block.names == layout.names)
     if len(tables) < 2 or not any(_differ(block, clocks[0], own) for block in blocks for own in clocks[1:]):
+        return reader
+    if target and any(target.types(options.measurement or reader.measurement, header[key]) for key in tables):
         return reader
     names = unique_names(plain_names(layout.names))
     for at in (at for own in clocks for at in own):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -13,14 +13,14 @@ import pyarrow.compute as pc
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, InputProblem, NoTimeSeries, Skipped, SourceError
-from dsdb_cli.importing.tables.arrays import first_of, matches
+from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.side_by_side import separated
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
-from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
+from dsdb_cli.importing.tables.names import EXISTING_TAG, flag_value, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.times.completion import Completion
 from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
@@ -48,7 +48,7 @@ class CellTable:
         self._own_tags = own_tags
         self._name = reader.name
         self._options = options
-        self._reader = separated(reader, options.table.time)
+        self._reader = separated(reader, options)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
         self._omitted: dict[tuple[str, ...], OmittedDates] = {}
@@ -146,13 +146,6 @@ class CellTable:
             return "is a field of the stored points, which took their time from another column. Select one with -time"
         return ""
 
-    def _find_cell(self, field: tuple[str, str], select: Callable[[FieldCells], Bools]) -> tuple[str, str] | None:
-        """Return the location and the text of the first cell of a field that ``select`` marks, or None."""
-        for block in self._reread():
-            if block.field == field and (chosen := select(block)).any():
-                return f"{block.prefix}{block.numbers[chosen.argmax()]}", first_of(block.cells, chosen)
-        return None
-
     def can_be_tag(self, field: str) -> bool:
         """Return True if a field corresponds to a column of the file, so that -tags can select it."""
         return any(field in plan.fields and field in plan.names for plan in self._plans.values())
@@ -248,6 +241,9 @@ def _untimed_rows(
         alone = np.flatnonzero(rest & (sum(filled) == 1))
         is_text[alone] |= are_dates(block.columns[first].take(alone))
         causes[f"{cause}, because {plan.time_names[0]} is empty"] = ~filled[first]
+    elif (is_empty := matches(times, "^$")).mean() > 0.5 and first + 1 < len(plan.names):
+        pair = plan.names[first : first + 2]
+        causes[f"{cause} (if {pair[1]} is the month or the time of day, use -time {flag_value(pair)})"] = is_empty
     elif first in block.typed:
         causes[f"{cause} (for spreadsheet day numbers, use -time-format excel)"] = matches(times, _DAY_NUMBER)
     if is_text.any():

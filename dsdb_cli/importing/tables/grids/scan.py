@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import NamedTuple
@@ -20,6 +20,7 @@ from dsdb_cli.importing.tables.grids.times import Parts
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, name_word
 
 _EXAMINED_ROWS = 50
+_CLOSE_YEARS = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,11 +87,7 @@ def data_rows(source: GridSource, options: SourceOptions) -> Iterator[DataRow]:
         elif row.number <= (header.below or header.row).number or (not is_timed and _is_above_header(grid, row, ahead)):
             continue
         elif is_timed or not _is_heading(header, row, is_apart=is_apart):
-            if (
-                not is_timed
-                and options.table.header is None
-                and _may_be_years(row.cells[header.start :], is_apart=is_apart)
-            ):
+            if not is_timed and options.table.header is None and _may_be_years(header, row, is_apart=is_apart):
                 raise SourceError(
                     f"{source.prefix}{row.number}: this row may have values or the years of another table. Use -header "
                     f'{source.header.row.number} if they are values, and otherwise label the row "Year".'
@@ -143,14 +140,16 @@ def _is_heading(header: Header, row: GridRow, *, is_apart: bool) -> bool:
     is_labelled = any(name_word(cell) in PART_NAMES["year"] for cell in row.cells[:start])
     if periods == header.periods or is_labelled or (any(row.cells[:start]) and is_same):
         return True
-    return steps in ({1}, {-1}) and (is_apart or is_same or len(numbers) > 3)
+    return steps in ({1}, {-1}) and (is_apart or is_same)
 
 
-def _may_be_years(cells: Sequence[str], *, is_apart: bool) -> bool:
-    """Return whether cells are years in order, which are either evenly spaced or set apart from the previous row."""
+def _may_be_years(header: Header, row: GridRow, *, is_apart: bool) -> bool:
+    """Return whether a row has years in order that are evenly spaced, set apart, or close to the headings."""
+    cells = row.cells[header.start :]
     if not all(period(cell).kind == "year" for cell in cells if cell):
         return False
     years = [period(cell).number for cell in cells if cell]
     steps = {later - one for one, later in pairwise(years)}
     is_sorted = bool(steps) and min(steps) * max(steps) > 0
-    return is_sorted and (is_apart or (len(years) > 2 and len(steps) == 1))
+    is_close = all(abs(year - header.periods[header.start].number) < _CLOSE_YEARS for year in years)
+    return is_sorted and (is_apart or (len(years) > 2 and (len(steps) == 1 or is_close)))

@@ -35,7 +35,7 @@ class JsonTable(CellTable):
         for field, column in self._fields.columns.items():
             if "long" not in column.examples or column.kind != "string" or column.wanted or existing.kind(*field):
                 continue
-            if found := self._find_cell(
+            if found := self._fields.find_cell(
                 field, lambda one: are_too_long(one.cells) & (one.typed is not None and one.typed)
             ):
                 raise SourceError(f"{found[0]}: the value {found[1]} {existing.overflow(field[1])}")

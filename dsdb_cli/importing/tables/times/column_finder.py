@@ -26,6 +26,7 @@ from dsdb_cli.importing.tables.times.column_names import (
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, ZONED_MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.epochs import NUMBER
 from dsdb_cli.importing.tables.times.format_search import format_choices
+from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
 from dsdb_cli.importing.tables.times.strings import examined
 from dsdbd.model.columns import Int64s
 
@@ -117,8 +118,8 @@ class TimeColumnFinder:
             if date is None:
                 date = next((position for position in [*named, *rest] if self._has_years(position)), None)
             if date is None:
-                if len(named) > 1 and not has_format:
-                    self._reject_unknown_pair(sorted(named[:2]))
+                if named and not has_format:
+                    self._reject_unknown_pair(named)
                 return TimeColumns(((named[0], "date"),)) if named else None
             for sparse in rest[: rest.index(date)] if date in rest else ():
                 if self._date_share(sparse) > 0.9 and self._is_sparse(sparse):
@@ -159,18 +160,32 @@ class TimeColumnFinder:
         """Return flags for the columns whose cells could be times, although they were not recognized."""
         found = []
         for position, cells in enumerate(self._sample[:_SEARCHED_COLUMNS]):
-            if self._share(position, NUMBER) < 0.5 or is_time_name(self._names[position]):
+            if self._is_sparse(position):
+                pair = [position, position + 1]
+                if self._date_share(position) > 0.9 and pair[1] < len(self._names):
+                    is_clock = self._share(pair[1], f"{patterns.CLOCK_ONLY}|{_SMALL_INTEGER}") > 0.8
+                    joined, flag = TimeColumns.as_text(pair), self._time_flag(pair)
+                    found.append(
+                        flag if is_clock else format_choices(OmittedDates(joined).cells(self._columns), f"{flag} ")
+                    )
+            elif self._share(position, NUMBER) < 0.5 or is_time_name(self._names[position]):
                 found.append(format_choices(cells, f"{self._time_flag([position])} "))
         for position in range(len(self._names)):
             flags = [more for pattern, more in _POSSIBLE_TIMES.items() if self._share(position, pattern) > 0.9]
             found += [f"{self._time_flag([position])}{more}" for more in flags[:1]]
         return list(filter(None, found))
 
-    def _reject_unknown_pair(self, positions: Sequence[int]) -> None:
-        """Raise SourceError if two columns that are named like times have an unrecognized format together."""
-        cells = TimeColumns.as_text(positions).cells(self._columns)
-        if choices := format_choices(cells, f"{self._time_flag(positions)} "):
-            raise SourceError(f"{self._place}: the format of the date and time is not recognized. Use {choices}.")
+    def _reject_unknown_pair(self, named: Sequence[int]) -> None:
+        """Raise SourceError if the first of the ``named`` columns forms a time only together with another column."""
+        first = named[0]
+        is_clock = self._share(first, f"{patterns.CLOCK_ONLY}|{_CLOCK_NUMBER}") > 0.9
+        for other in [*named[1:2], *range(first)[-1:]] if is_clock else named[1:2]:
+            pair = sorted((first, other))
+            flags = self._time_flag(pair)
+            if not (is_clock and self._share(other, r"^(?:19|20)\d\d[01]\d[0-3]\d$") > 0.9):
+                flags = format_choices(TimeColumns.as_text(pair).cells(self._columns), f"{flags} ")
+            if flags:
+                raise SourceError(f"{self._place}: the date and time are not recognized. Use {flags}.")
 
     def _time_flag(self, positions: Iterable[int]) -> str:
         return f"-time {flag_value(self._names[position] for position in positions)}"

@@ -66,6 +66,8 @@ class TimeColumns:
                 raise SourceError(self.doubt)
             if role in PART_NAMES:
                 cells = pc.replace_substring_regex(cells, r"\.0+$", "")
+            if role == "hour":  # A letter marks the hour that repeats when the clocks go back.
+                cells = pc.replace_substring_regex(cells, r"^(0?2)[AaBb]$", r"\1")
             if role == "year":
                 cells = pc.replace_substring_regex(cells, r"^([5-9]\d)$", r"19\1")
                 cells = pc.replace_substring_regex(cells, r"^(\d\d)$", r"20\1")

@@ -89,6 +89,7 @@ _CLOCKS = {
     "%H:%M-%H:%M": r"(?P<hour>\d{1,2}):(?P<minute>\d{1,2}) ?-\d{1,2}:\d\d",
     "%H%M-%H%M": r"(?P<hour>\d\d)(?P<minute>\d\d)-\d{4}",
     "%H-%H": r"(?P<hour>\d{1,2}) ?- ?\d{1,2}",
+    "%Hh-%Hh": r"(?P<hour>\d{1,2})h ?- ?\d{1,2}h",
     " %H%M": r" +(?P<hour>\d{0,2}?)(?P<minute>\d{1,2})",
     " %H%M%S": r" +(?P<hour>\d{0,2}?)(?P<minute>\d{0,2}?)(?P<second>\d{1,2})",
 }

@@ -47,9 +47,12 @@ class Periods:
         counts = (self._midnights(dates.time_ns + _DAY_NS) - self._midnights(dates.time_ns)) // self._period_ns
         for (date, last), count, is_valid in zip(self._last.items(), counts, dates.is_valid, strict=True):
             if is_valid and last > count:
+                advice = "give the file's time zone, as in -timezone Europe/London"
+                if isinstance(self._zone, ZoneInfo):
+                    advice = "omit it if the numbers are hours on the clock. For days of equal length, use a UTC offset"
                 return (
                     f"has period {last} on {date}, but that day has {count} periods in {self._zone}. Check -period, "
-                    "and give the file's time zone, as in -timezone Europe/London, or its fixed UTC offset"
+                    f"and {advice}"
                 )
         return ""
 

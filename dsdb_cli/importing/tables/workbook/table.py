@@ -63,7 +63,7 @@ class SheetTable(CellTable):
         return "%" if is_large or self._matching(field, _TWO_OR_MORE) else PLAIN
 
     def _matching(self, field: _Field, pattern: str) -> tuple[str, str] | None:
-        return self._find_cell(field, lambda one: matches(one.cells, pattern))
+        return self._fields.find_cell(field, lambda one: matches(one.cells, pattern))
 
     def _flag(self, entries: Iterable[str]) -> str:
         return f"-units {flag_value([*self._fields.given_units(), *entries])}"

@@ -283,6 +283,8 @@ def test_a_long_grid_keeps_its_line_numbers_and_stops_at_a_stray_quote(tmp_path)
         ("k,2020,2021\na,1,2\n\nname,low,high\nb,3,4\n", "csv:4: a different kind of table"),
         ("Date,11:00,12:00,1:00\n2024-01-01,1,2,3\n", "csv:1: .* AM and PM"),
         ("k,2020,2021,2020\na,1,2,3\n", "csv:1: the heading 2020 occurs twice"),
+        ("k,2020,2021,2022,2023\na,1,2,3,4\nb,1990,2000,2005,2019\nc,1,2,3,4\n", "csv:3: this row may have values"),
+        ("k,2020,2021,2022,2023\na,1,2,3,4\nb,1801,1802,1803,1804\nc,1,2,3,4\n", "csv:3: this row may have values"),
         ("k,2020,2021,k,2022,2023\na,1,2,b,3,4\n", "csv:1: tables are side by side"),
     ],
 )

@@ -63,6 +63,9 @@ def error_of(directory, text, *flags):
         ("year,c,b,a", "%Y,%-H,%-d,%-m", every(1000, hours=1)),
         ("date,a", "%Y-%m,%-d", every(70, days=1)),
         ("date,published", "%Y,%Y-12-30", MONTHS[::12]),
+        ("Data,Time", "%Y%m%d,%-H", every(48, hours=1)),
+        ("a,Time", "%d%m%Y,%R", every(48, hours=1)),
+        ("date,a", "%F,%Hh-23h", every(48, hours=1)),
         ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
         ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
         ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
@@ -156,6 +159,11 @@ def test_a_date_applies_to_the_rows_below_it(tmp_path, header, form, moments):
     assert read_text(tmp_path, text)[:2] == read_text(tmp_path, table(header, form, moments))[:2]
 
 
+def test_a_date_that_is_written_once_gets_advice_under_any_name(tmp_path):
+    assert "use -time a,b." in error_of(tmp_path, "a,b,v\n2020-01-27,08:00,1\n,09:00,2\n,10:00,3\n")
+    assert "use -time year,b)" in read_text(tmp_path, "year,b,v\n2020,Jan,1\n,Feb,2\n,Mar,3\n")[1][0]
+
+
 @pytest.mark.parametrize("seed", range(10))
 def test_omitted_dates_match_a_loop_for_any_block_size(seed):
     generator = random.Random(seed)
@@ -170,3 +178,14 @@ def test_omitted_dates_match_a_loop_for_any_block_size(seed):
         time_ns, is_valid, _ = dates.times(columns, TimeStrings(TableOptions()).convert)
         found += [one // 10**9 if valid else "" for one, valid in zip(time_ns, is_valid, strict=True)]
     assert found == expected
+
+
+def test_a_marked_hour_is_the_repeated_hour(tmp_path):
+    text = "date,hour,v\n" + "".join(f"2025-10-26,{hour},1\n" for hour in (1, 2, "2A", *range(3, 24)))
+    lines = read_text(tmp_path, text, "-timezone", "Europe/Warsaw")[0]
+    assert times(lines) == every(24, datetime(2025, 10, 25, 23, tzinfo=UTC), hours=1)
+
+
+def test_the_months_of_a_grid_of_days_can_have_any_name(tmp_path):
+    text = f"a,b,{','.join(map(str, range(1, 32)))}\n" + "".join(f"{one:%Y,%-m},0.5{',' * 30}\n" for one in MONTHS)
+    assert times(read_text(tmp_path, text, "-unpivot", "v")[0]) == MONTHS
