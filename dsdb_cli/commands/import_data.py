@@ -81,6 +81,7 @@ Flags for tables; each one overrides what is detected:
   -types 'a=float,b=string'   field types: float, integer, string or boolean
   -units 'power=W,cpu=1'      units in which cells such as 1.2 kW and 250m are stored; 1 for plain numbers
   -missing '-999,ERR'         additional cell contents that mean "no value"
+  -fill-down 'Date,room'      columns in which an empty cell repeats the cell above it
   -header 'line'              line of the header, or lines such as 1-3; 0 or a list of column names if there is none
   -delimiter 'character'      column delimiter; also tab or space
   -encoding 'name'            encoding of a file that is not Unicode (default cp1252)

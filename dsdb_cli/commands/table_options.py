@@ -31,6 +31,7 @@ _TEXT_FLAGS = (
     "header",
     "delimiter",
     "missing",
+    "fill-down",
     "file-tag",
     "sheet",
     "sheet-tag",
@@ -94,6 +95,7 @@ def table_options(parsed: Parsed) -> TableOptions:
         names=names,
         delimiter=delimiter,
         time_format=_time_format(parsed.text("time-format")),
+        fill_down=tuple(filter(None, parsed.text("fill-down").split(","))),
         missing=tuple(filter(None, map(str.strip, parsed.text("missing").split(",")))),
     )
 

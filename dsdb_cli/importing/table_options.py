@@ -34,6 +34,7 @@ class TableOptions:
         names: The column names of a file that has no header.
         delimiter: The column delimiter. A space stands for any run of spaces and tabs.
         time_format: A format for ``strptime``, or ``excel``.
+        fill_down: The columns whose empty cells repeat the cell above them.
         missing: Additional cell contents that mean "no value".
         units: The unit in which each column is stored, or several unrelated units.
         target: The fields that the table continues.
@@ -62,6 +63,7 @@ class TableOptions:
     names: tuple[str, ...] = ()
     delimiter: str = ""
     time_format: str = ""
+    fill_down: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     units: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     target: Target | None = field(default=None, repr=False)

@@ -32,7 +32,7 @@ def separated(reader: CellReader, options: SourceOptions) -> CellReader:
     if not layout.header_rows:
         return reader
     header = plain_names([*layout.header_rows[0], *[""] * len(layout.names)][: len(layout.names)])
-    stems = list(map(_stem, header))
+    stems = _stems(header)
     if all(header[2:-1]) and not any(stems.count(stem) > 1 for stem in stems[layout.key :][:1]):
         return reader
     first = next(reader.blocks(), None)
@@ -97,10 +97,10 @@ def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[i
         if at not in times and not _is_plain_time(header[at]) and matches(cells, r"^\W{0,2}\d[^:]*$").any()
     ]
     gaps = [at for at, cells in enumerate(samples) if not header[at] and not len(cells)]
-    starts = dict.fromkeys(times[:1], 0)
+    starts, stems = dict.fromkeys(times[:1], 0), _stems(header)
     for at in times[1:]:
         first, value = times[0], next((one for one in numbers if one > max(starts)), at)
-        is_twin = _stem(header[at]) == _stem(header[first])
+        is_twin = stems[at] == stems[first]
         has_same_labels = is_twin and at - first > value and header[at - first : at] == header[:first]
         start = at - first if has_same_labels else at
         rows = _filled(block, [at])
@@ -126,6 +126,13 @@ def _are_times(name: str, cells: Any) -> bool:
 def _stem(name: str) -> str:
     """Remove the number from a name such as "Date 2" or "Date.1"."""
     return re.sub(r"(?<=[^\W\d_])[ ._]?\d{1,3}$", "", name)
+
+
+def _stems(header: Sequence[str]) -> list[str]:
+    """Return the names without numbers, and without the name of the next column, as in "Gold Date, Gold"."""
+    rests = [name.replace(later, "").strip(" _.-") for name, later in zip(header, [*header[1:], ""], strict=False)]
+    are_named = [rest != name and _is_plain_time(rest) for name, rest in zip(header, rests, strict=True)]
+    return [f"* {rests[at]}" if are_named[at] else _stem(name) for at, name in enumerate(header)]
 
 
 def _is_plain_time(name: str) -> bool:

@@ -16,6 +16,7 @@ from dsdb_cli.importing.source import EmptyTable, InputProblem, NoTimeSeries, Sk
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
+from dsdb_cli.importing.tables.cells.fill_down import FilledDown
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.side_by_side import separated
@@ -23,7 +24,6 @@ from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, flag_value, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.times.completion import Completion
-from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
 from dsdb_cli.importing.tables.times.patterns import are_dates
 from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
 from dsdb_cli.importing.tables.times.strings import TimeStrings
@@ -49,9 +49,11 @@ class CellTable:
         self._name = reader.name
         self._options = options
         self._reader = separated(reader, options)
+        if options.table.fill_down:
+            self._reader = FilledDown(self._reader, options.table)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
-        self._omitted: dict[tuple[str, ...], OmittedDates] = {}
+        self._undated_rows, self._fill_advice = 0, ""
         self._counts_hours = False
         self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"
         self._existing = ExistingFields(self, options)
@@ -82,21 +84,30 @@ class CellTable:
         if block.names not in self._plans:
             self._plans[block.names] = HeaderPlan(self._reader, block, self._options, self._own_tags)
         plan = self._plans[block.names]
-        cells = self._omitted.setdefault(block.names, OmittedDates(plan.time)).cells(block.columns)
+        cells = plan.time.cells(block.columns)
+        if len(undated := block.lines[_are_undated(block, plan)]):
+            self._undated_rows += len(undated)
+            self._fill_advice = self._fill_advice or (
+                f"{self._reader.prefix}{undated[0]}: many rows have no {plan.time_names[0]}. Use "
+                f"{self._fill_flag(block, plan)} if they belong to the row above. With -time "
+                f"{flag_value(plan.time_names)}, they are rejected instead."
+            )
         self._time_strings(plan).add(cells)
         if [role for _, role in plan.time.parts] == ["date", "hour"]:
             self._counts_hours |= bool(matches(cells, " 24$").any())
         for column in self._field_cells(block, cells):
             self._fields.add(column)
 
-    def _new_pass(self) -> dict[tuple[str, ...], OmittedDates]:
-        return {names: OmittedDates(plan.time) for names, plan in self._plans.items()}
+    def _fill_flag(self, block: Block, plan: HeaderPlan) -> str:
+        """Return -fill-down with the time columns that are empty in many rows."""
+        first, *others = plan.time.positions
+        sparse = [first, *(at for at in others[:-1] if matches(block.columns[at], "^$").mean() > 0.3)]
+        return f"-fill-down {flag_value([*self._options.table.fill_down, *(plan.names[at] for at in sparse)])}"
 
     def _reread(self) -> Iterator[FieldCells]:
-        dates = self._new_pass()
         for block in self._reader.blocks():
             if len(block.lines):
-                yield from self._field_cells(block, dates[block.names].cells(block.columns))
+                yield from self._field_cells(block, self._plans[block.names].time.cells(block.columns))
 
     def _field_cells(self, block: Block, time_cells: Any) -> Iterator[FieldCells]:
         plan = self._plans[block.names]
@@ -127,6 +138,8 @@ class CellTable:
         if not self._rows:
             error = NoTimeSeries if self._reader.layout.skipped_lines > 1 else EmptyTable
             raise error(f"{self._name} has a header, but no row has a timestamp.")
+        if self._undated_rows > max(1, self._rows // 3) and not self._options.table.time:
+            raise SourceError(self._fill_advice)
         names = list(dict.fromkeys(name for plan in self._plans.values() for name in plan.names))
         require_tags(self._name, names, self._options.tags, self._options.table)
         for columns, times in self._times.items():
@@ -162,11 +175,6 @@ class CellTable:
         lines += self._fields.describe({key: name for plan in plans for key, name in plan.renamed.items()})
         yield "\n".join(lines)
         yield from (f"{self._name}: warning: {times.warning}" for times in self._times.values() if times.warning)
-        if omitted := sum(dates.count for dates in self._omitted.values()):
-            yield (
-                f"{self._name}: found {counted(omitted, 'row')} without a date. Such a row takes the date above it, "
-                "unless the time would then go backward."
-            )
         if self._counts_hours:
             yield f"{self._name}: hour 1 is read as 01:00. If it is the hour that starts at midnight, use -period 1h."
         if self._short_rows:
@@ -191,15 +199,16 @@ class CellTable:
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Yield the rows that have a valid time, and reject the other rows."""
-        prefix, dates = self._reader.prefix, self._new_pass()
+        prefix = self._reader.prefix
         for block in self._reader.blocks():
             yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue
             plan, columns, lines = self._plans[block.names], block.columns, block.lines
-            time_ns, is_valid, is_local = dates[block.names].times(columns, self._time_strings(plan).convert)
+            cells = plan.time.cells(columns)
+            time_ns, is_valid, is_local = self._time_strings(plan).convert(cells)
             if not is_valid.all():
-                yield from _untimed_rows(prefix, block, plan, plan.time.cells(columns), ~is_valid)
+                yield from _untimed_rows(prefix, block, plan, cells, ~is_valid, self._fill_flag(block, plan))
                 columns = [one.filter(is_valid) for one in columns]
                 time_ns, is_local, lines = time_ns[is_valid], is_local[is_valid], lines[is_valid]
             for measurement, rows in plan.measurements(columns):
@@ -226,24 +235,32 @@ class CellTable:
                 )
 
 
+def _are_undated(block: Block, plan: HeaderPlan) -> Bools:
+    """Return a mask of the rows that lack the date, but have the rest of the time or a label in the next column."""
+    first, *others = plan.time.positions
+    found: Bools = np.asarray(pc.equal(block.columns[first], ""))
+    if not found.any() or not block.header_line or (not others and first + 2 >= len(block.columns)):
+        return found & False
+    return found & matches(block.columns[others[-1] if others else first + 1], "." if others else r"\pL|^\d\d?$|:")
+
+
 def _time_advice(plan: HeaderPlan, measurement: str, columns: Sequence[Any]) -> str:
     return Completion(plan.names, columns, plan.time, list(plan.fields_of(measurement).values())).advice()
 
 
 def _untimed_rows(
-    prefix: str, block: Block, plan: HeaderPlan, times: Any, rest: Bools
+    prefix: str, block: Block, plan: HeaderPlan, times: Any, rest: Bools, fill_flag: str
 ) -> Iterator[InputProblem | Skipped]:
     """Skip the prose and the headings of days among the rows ``rest``, and reject the others with their cause."""
     first, cause = plan.time.positions[0], "the row has no valid timestamp"
-    is_text, causes = _are_text(block.columns, rest), {}
+    is_text = _are_text(block.columns, rest)
+    empty = f"{cause}, because {plan.time_names[0]} is empty"
+    causes = {f"{empty} (if the row above has it, use {fill_flag})": _are_undated(block, plan)}
     if len(plan.time_names) > 1:
         filled = [np.asarray(pc.not_equal(cells, "")) for cells in block.columns]
         alone = np.flatnonzero(rest & (sum(filled) == 1))
         is_text[alone] |= are_dates(block.columns[first].take(alone))
-        causes[f"{cause}, because {plan.time_names[0]} is empty"] = ~filled[first]
-    elif (is_empty := matches(times, "^$")).mean() > 0.5 and first + 1 < len(plan.names):
-        pair = plan.names[first : first + 2]
-        causes[f"{cause} (if {pair[1]} is the month or the time of day, use -time {flag_value(pair)})"] = is_empty
+        causes[empty] = ~filled[first]
     elif first in block.typed:
         causes[f"{cause} (for spreadsheet day numbers, use -time-format excel)"] = matches(times, _DAY_NUMBER)
     if is_text.any():

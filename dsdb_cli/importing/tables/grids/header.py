@@ -202,7 +202,11 @@ def _time_labels(header: Header, options: TableOptions) -> dict[str, list[int]]:
             kind = "year"
         elif kind == "number":
             kind = next((part for part in ("month", "quarter", "day", "hour") if word in PART_NAMES[part]), "")
-            if not kind and position - 1 in labels.get("year", ()) and set(cells) == set(map(str, range(1, 13))):
+            if (
+                not kind
+                and position - 1 in labels.get("year", ())
+                and {period(cell).number for cell in cells} == set(range(1, 13))
+            ):
                 kind = "month" if header.kind == "number" and len(header.periods) == 31 else ""
             kind = kind or (
                 "day" if not word and header.kind == "month" and "31" in cells and "32" not in cells else ""

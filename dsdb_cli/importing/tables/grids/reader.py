@@ -41,6 +41,7 @@ class GridReader:
     Attributes:
         tags: The columns that are tags.
         summaries: The fields that are stored with the first point of each row.
+        incomplete_labels: The tags that are empty in a row that has a later label.
         skipped: The number of cells in the rows and columns of totals, by their label.
         days: The format of the dates to which times of day are added, if there are any.
     """
@@ -53,6 +54,7 @@ class GridReader:
         self.preamble = [" ".join(row.cells) for row in takewhile(lambda row: row.number <= line, source.rows())]
         self.tags: dict[str, None] = {}
         self.summaries: dict[str, None] = {}
+        self.incomplete_labels: dict[str, None] = {}
         self.skipped: Counter[str] = Counter()
         self.days: TimeStrings | None = None
         self._missing = {"", *PLACEHOLDERS, *map(str.lower, options.table.missing)}
@@ -76,6 +78,10 @@ class GridReader:
         unseen = set(range(grid.width)) - self._filled
         self._filled.update(at for at in unseen if grid.header.name(at) or any(one.row.cell(at) for one in rows))
         self.tags |= dict.fromkeys(grid.tags)
+        for name, at in grid.labels.items():
+            has_gaps = any(not one.row.cell(at) and any(one.row.cells[at : grid.header.start]) for one in rows)
+            if has_gaps and name in grid.tags and rows[0].row.cell(at):
+                self.incomplete_labels[name] = None
         first = grid.values[grid.header.start].fields
         self.summaries |= {name: None for name in grid.summaries if first[name] in self._filled}
         for one in rows:

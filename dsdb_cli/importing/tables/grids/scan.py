@@ -11,12 +11,14 @@ from typing import NamedTuple
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
+from dsdb_cli.importing.tables.cells.fill_down import nothing_above
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
 from dsdb_cli.importing.tables.grids.columns import Grid
 from dsdb_cli.importing.tables.grids.header import GridRow, Header, divides_years, header_of, headings
 from dsdb_cli.importing.tables.grids.periods import period
 from dsdb_cli.importing.tables.grids.times import Parts
+from dsdb_cli.importing.tables.names import find_columns
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, name_word
 
 _EXAMINED_ROWS = 50
@@ -64,7 +66,7 @@ def first_header(rows: Iterable[GridRow], options: TableOptions) -> Header | Non
 
 def data_rows(source: GridSource, options: SourceOptions) -> Iterator[DataRow]:
     """Yield the rows that have values. Raises SourceError if the times of a grid are ambiguous."""
-    grid, rows = Grid(source.header, options, source.prefix), source.rows()
+    grid, rows = Grid(source.header, options, source.prefix), _filled_rows(source, options.table)
     ahead = deque(islice(rows, _EXAMINED_ROWS))
     previous: GridRow | None = None
     title, text, year, last_data = "", "", 0, 0
@@ -103,6 +105,21 @@ def data_rows(source: GridSource, options: SourceOptions) -> Iterator[DataRow]:
                     f"{source.prefix}{row.number}: a different kind of table starts here. Move it to its own sheet or "
                     "file."
                 )
+
+
+def _filled_rows(source: GridSource, options: TableOptions) -> Iterator[GridRow]:
+    """Yield the rows with -fill-down applied to those that have a later label, unlike headers and totals."""
+    header = source.header
+    names = [header.name(at) or f"column{at + 1}" for at in range(header.start)]
+    above = dict.fromkeys(find_columns(names, options.fill_down)[0], "")
+    for row in source.rows():
+        for at in above if row.number > (header.below or header.row).number else ():
+            above[at] = row.cell(at) or above[at]
+            if any(row.cells[at + 1 : header.start]):
+                if not above[at]:
+                    raise nothing_above(f"{source.prefix}{row.number}", names[at])
+                row = row._replace(cells=[*row.cells[:at], above[at], *row.cells[at + 1 :]])
+        yield row
 
 
 def _is_title(row: GridRow, header: Header) -> bool:

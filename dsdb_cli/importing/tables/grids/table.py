@@ -11,6 +11,7 @@ from dsdb_cli.importing.source import InputProblem, Skipped, SourceError
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.grids.reader import GridReader, heading_name
 from dsdb_cli.importing.tables.grids.scan import GridSource
+from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows
 from dsdb_cli.output.table import counted
 
@@ -30,7 +31,7 @@ class GridTable(CellTable):
         )
         table = replace(table, zone=table.zone or source.zone)
         self._grids = reader = GridReader(source, replace(options, table=table))
-        table = replace(table, time="time", time_format="" if reader.days else table.time_format)
+        table = replace(table, time="time", fill_down=(), time_format="" if reader.days else table.time_format)
         super().__init__(reader, replace(options, table=table), [tag for tag in reader.tags if tag not in options.tags])
 
     def _check(self) -> None:
@@ -43,6 +44,11 @@ class GridTable(CellTable):
         yield from super().notes()
         if names := self._grids.summaries:
             yield f"{self._name}: these columns are stored with the first time of each row: {', '.join(names)}."
+        if labels := self._grids.incomplete_labels:
+            yield (
+                f"{self._name}: warning: some rows have no {' or '.join(labels)}. If they belong to the row above, use "
+                f"-fill-down {flag_value(labels)}."
+            )
         if skipped := self._grids.skipped:
             yield (
                 f"{self._name}: warning: skipping {counted(skipped.total(), 'cell')} in rows or columns that summarize "

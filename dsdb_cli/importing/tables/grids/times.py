@@ -220,7 +220,7 @@ class GridTimes:
         if used_s > max(day_s, DAY_S):
             raise SourceError(
                 f"{self._prefix}{row.number}: this row has more than 24 hours. Give the time zone in which the clocks "
-                "go back on its day, as in -timezone Europe/Berlin."
+                "go back on its day, as in -timezone Europe/Berlin. If they do not go back, empty the surplus cells."
             )
         # Intervals count elapsed time, unless the row has the usual 24 hours of the wall clock.
         if DAY_S in (day_s, used_s):

@@ -26,7 +26,6 @@ from dsdb_cli.importing.tables.times.column_names import (
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, ZONED_MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.epochs import NUMBER
 from dsdb_cli.importing.tables.times.format_search import format_choices
-from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
 from dsdb_cli.importing.tables.times.strings import examined
 from dsdbd.model.columns import Int64s
 
@@ -161,13 +160,8 @@ class TimeColumnFinder:
         found = []
         for position, cells in enumerate(self._sample[:_SEARCHED_COLUMNS]):
             if self._is_sparse(position):
-                pair = [position, position + 1]
-                if self._date_share(position) > 0.9 and pair[1] < len(self._names):
-                    is_clock = self._share(pair[1], f"{patterns.CLOCK_ONLY}|{_SMALL_INTEGER}") > 0.8
-                    joined, flag = TimeColumns.as_text(pair), self._time_flag(pair)
-                    found.append(
-                        flag if is_clock else format_choices(OmittedDates(joined).cells(self._columns), f"{flag} ")
-                    )
+                if self._date_share(position) > 0.9 or self._share(position, patterns.YEAR_OR_MONTH) > 0.9:
+                    found.append(f"-fill-down {flag_value([self._names[position]])}")
             elif self._share(position, NUMBER) < 0.5 or is_time_name(self._names[position]):
                 found.append(format_choices(cells, f"{self._time_flag([position])} "))
         for position in range(len(self._names)):

@@ -5,7 +5,7 @@ from itertools import zip_longest
 
 import pytest
 
-from tests.cli.importing.tables.reading import read
+from tests.cli.importing.tables.reading import read, read_text
 from tests.cli.importing.tables.test_workbooks import workbook
 
 
@@ -68,3 +68,8 @@ def test_further_times_that_are_fields(points, header, row, flags):
 def test_dates_in_the_margin_are_not_a_table(points):
     rows = ["2026-03-01,1.5,,2026-01-07,", "2026-03-02,2.5,,,16", "2026-03-03,3.5,,,17"]
     assert len(points(["Date,a,,,", *rows])) == 3
+
+
+def test_dates_that_are_named_after_their_values(tmp_path):
+    lines = read_text(tmp_path, "Gold Date,Gold,Oil Date,Oil\n2024-01-15,1.5,2023-01-16,2.5\n")[0]
+    assert lines == ["t Gold=1.5 2024-01-15T00:00:00Z", "t Oil=2.5 2023-01-16T00:00:00Z"]

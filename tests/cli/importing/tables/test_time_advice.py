@@ -6,14 +6,9 @@ import shlex
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
-import pyarrow as pa
 import pytest
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.times.columns import TimeColumns
-from dsdb_cli.importing.tables.times.omitted_dates import OmittedDates
-from dsdb_cli.importing.tables.times.strings import TimeStrings
 from tests.cli.importing.tables.reading import read_text
 
 START = datetime(2020, 1, 27, tzinfo=UTC)
@@ -147,39 +142,6 @@ def test_hours_up_to_24_get_a_note(tmp_path):
     assert times(read_text(tmp_path, text, "-period", "1h")[0]) == every(2, hours=23)
 
 
-@pytest.mark.parametrize(
-    ("header", "form", "moments"), [("date,time", "%F,%R", every(20, hours=5)), ("year,month", "%Y,%b", MONTHS)]
-)
-def test_a_date_applies_to_the_rows_below_it(tmp_path, header, form, moments):
-    text, seen = "", set()
-    for line in table(header, form, moments).splitlines(keepends=True):
-        date = line.partition(",")[0]
-        text += line.removeprefix(date) if date in seen else line
-        seen.add(date)
-    assert read_text(tmp_path, text)[:2] == read_text(tmp_path, table(header, form, moments))[:2]
-
-
-def test_a_date_that_is_written_once_gets_advice_under_any_name(tmp_path):
-    assert "use -time a,b." in error_of(tmp_path, "a,b,v\n2020-01-27,08:00,1\n,09:00,2\n,10:00,3\n")
-    assert "use -time year,b)" in read_text(tmp_path, "year,b,v\n2020,Jan,1\n,Feb,2\n,Mar,3\n")[1][0]
-
-
-@pytest.mark.parametrize("seed", range(10))
-def test_omitted_dates_match_a_loop_for_any_block_size(seed):
-    generator = random.Random(seed)
-    rows = [(generator.choice(["", "", f"2020-01-{day}"]), f"{generator.randint(10, 13)}:00") for day in range(10, 31)]
-    expected, current, latest = [], "", ""
-    for date, clock in rows:
-        current, latest = date or (current if clock >= latest else ""), clock
-        expected.append(current and datetime.fromisoformat(f"{current} {clock}Z").timestamp())
-    dates, found = OmittedDates(TimeColumns(((0, "date"), (1, "clock")))), []
-    for start in range(0, len(rows), seed + 1):
-        columns = [pa.array(cells) for cells in zip(*rows[start : start + seed + 1], strict=True)]
-        time_ns, is_valid, _ = dates.times(columns, TimeStrings(TableOptions()).convert)
-        found += [one // 10**9 if valid else "" for one, valid in zip(time_ns, is_valid, strict=True)]
-    assert found == expected
-
-
 def test_a_marked_hour_is_the_repeated_hour(tmp_path):
     text = "date,hour,v\n" + "".join(f"2025-10-26,{hour},1\n" for hour in (1, 2, "2A", *range(3, 24)))
     lines = read_text(tmp_path, text, "-timezone", "Europe/Warsaw")[0]
@@ -187,5 +149,5 @@ def test_a_marked_hour_is_the_repeated_hour(tmp_path):
 
 
 def test_the_months_of_a_grid_of_days_can_have_any_name(tmp_path):
-    text = f"a,b,{','.join(map(str, range(1, 32)))}\n" + "".join(f"{one:%Y,%-m},0.5{',' * 30}\n" for one in MONTHS)
+    text = f"a,b,{','.join(map(str, range(1, 32)))}\n" + "".join(f"{one:%Y,%m},0.5{',' * 30}\n" for one in MONTHS)
     assert times(read_text(tmp_path, text, "-unpivot", "v")[0]) == MONTHS
