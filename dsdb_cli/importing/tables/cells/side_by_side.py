@@ -11,12 +11,13 @@ import numpy as np
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.plan import are_periods, plain_names, unique_names
-from dsdb_cli.importing.tables.names import find_columns
+from dsdb_cli.importing.tables.names import existing_tags, find_columns, flag_value
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word, named_time_columns
-from dsdb_cli.importing.tables.times.patterns import are_dates
+from dsdb_cli.importing.tables.times.patterns import UNIX_TIME, are_dates
 from dsdbd.model.columns import Bools
 
 _SAMPLE_CELLS = 200
@@ -38,26 +39,46 @@ def separated(reader: CellReader, options: SourceOptions) -> CellReader:
     first = next(reader.blocks(), None)
     if first is None or first.names != layout.names:
         return reader
-    tables = _find_tables(first, header, is_csv=bool(layout.delimiter))
+    tables, doubtful = _find_tables(first, header, is_csv=bool(layout.delimiter))
     clocks = [[at for at in span if at == key or _is_plain_time(header[at])] for key, span in tables.items()]
     blocks = (block for block in reader.blocks() if block.names == layout.names)
     if len(tables) < 2 or not any(_differ(block, clocks[0], own) for block in blocks for own in clocks[1:]):
         return reader
-    if target and any(target.types(options.measurement or reader.measurement, header[key]) for key in tables):
+    measurement = options.measurement or reader.measurement
+    if target and any(target.types(measurement, header[key]) for key in tables):
         return reader
     names = unique_names(plain_names(layout.names))
     for at in (at for own in clocks for at in own):
         names[at] = _stem(header[at]) if _is_plain_time(header[at]) else header[at] or names[at]
-    spans = {span: tuple(names[at] for at in span) for span in tables.values()}
-    if time and any(find_columns(own, time.split(","))[1] for own in spans.values()):
+    spans = _named_spans(tables, names, header, [*options.tags, *existing_tags(measurement, header, options)])
+    if time and any(find_columns([*own.values()], time.split(","))[1] for own in spans.values()):
         return reader
+    if doubtful and not time:
+        own = unique_names(plain_names(layout.names))
+        raise SourceError(
+            f"{reader.prefix}{layout.header_line}: {doubtful} follows an empty column, and may be the time of a second "
+            f'table. If it is a field, use -time {flag_value(own[at] for at in clocks[0])}. Otherwise, name it "Date".'
+        )
     return _SideBySide(reader, spans)
+
+
+def _named_spans(
+    tables: dict[int, range], names: Sequence[str], header: Sequence[str], tags: Sequence[str]
+) -> dict[range, dict[int, str]]:
+    """Name the columns of each table. A tag before the first time also applies to the tables that lack it."""
+    keys = {header[at] for at in find_columns(header, tags)[0]}
+    shared = {at: header[at] for at in range(min(tables)) if header[at] in keys}
+    return {
+        span: {at: header[at] if header[at] in keys else names[at] for at in span}
+        | {at: key for at, key in shared.items() if key not in header[span.start : span.stop]}
+        for span in tables.values()
+    }
 
 
 class _SideBySide:
     """Divides the blocks of another reader. ``spans`` has the columns of each table and their names."""
 
-    def __init__(self, reader: CellReader, spans: dict[range, tuple[str, ...]]) -> None:
+    def __init__(self, reader: CellReader, spans: dict[range, dict[int, str]]) -> None:
         self.name, self.prefix, self.measurement = reader.name, reader.prefix, reader.measurement
         self.layout, self.preamble = reader.layout, reader.preamble
         self._reader, self._spans = reader, spans
@@ -74,8 +95,8 @@ class _SideBySide:
                 rows = _filled(block, span)
                 yield replace(
                     block,
-                    names=names,
-                    columns=[block.columns[at].filter(rows) for at in span],
+                    names=tuple(names.values()),
+                    columns=[block.columns[at].filter(rows) for at in names],
                     lines=block.lines[rows],
                     typed={at - span.start: mask[rows] for at, mask in block.typed.items() if at in span},
                     short_rows=0 if span.start else block.short_rows,
@@ -83,8 +104,8 @@ class _SideBySide:
                 )
 
 
-def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[int, range]:
-    """Return the time column and all columns of each table.
+def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> tuple[dict[int, range], str]:
+    """Return the time column and all columns of each table, and the name of any such column that may be a field.
 
     A further time can also be a value, such as a due date. It starts a table if it has the name of the first time
     column, or if it follows an empty column and has a generic name or rows of its own.
@@ -97,10 +118,15 @@ def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[i
         if at not in times and not _is_plain_time(header[at]) and matches(cells, r"^\W{0,2}\d[^:]*$").any()
     ]
     gaps = [at for at, cells in enumerate(samples) if not header[at] and not len(cells)]
-    starts, stems = dict.fromkeys(times[:1], 0), _stems(header)
+    starts, stems, doubtful = dict.fromkeys(times[:1], 0), _stems(header), ""
     for at in times[1:]:
         first, value = times[0], next((one for one in numbers if one > max(starts)), at)
-        is_twin = stems[at] == stems[first]
+        # "date1, quantity, date2, price" is one table, unlike "date1, temp1, date2, temp2".
+        is_numbered = re.search(r"[^.\d]\d+$", header[at]) and not re.search(r"\d$", "".join(header[at + 1 : at + 2]))
+        is_twin = stems[at] == stems[first] and not (is_numbered and is_csv)
+        if is_twin and first and at - first - 1 in gaps and at - 1 in numbers and first - 1 in numbers:
+            starts[at] = at - first
+            continue
         has_same_labels = is_twin and at - first > value and header[at - first : at] == header[:first]
         start = at - first if has_same_labels else at
         rows = _filled(block, [at])
@@ -109,18 +135,20 @@ def _find_tables(block: Block, header: Sequence[str], *, is_csv: bool) -> dict[i
             continue
         has_own_rows = (rows & ~_filled(block, range(start))).any()
         is_apart = start - 1 in gaps and (not header[at] or _is_plain_time(header[at]) or has_own_rows)
-        if (is_twin or is_apart) and at < numbers[-1]:
+        if (is_twin or start - 1 in gaps) and at < numbers[-1]:
             starts[at] = start
+            doubtful = doubtful if is_twin or is_apart else header[at]
         elif is_twin and start - 1 not in gaps:
-            return {}  # The times follow their values, as in "Date, Max, Date, Min, Date".
+            return {}, ""  # The times follow their values, as in "Date, Max, Date, Min, Date".
     spans = list(map(range, starts.values(), [*list(starts.values())[1:], len(header)]))
     if is_csv and not gaps and len(set(map(len, spans))) > 1:
-        return {}  # Version 0.3.0 stores a repeated date in an irregular header as a field, which can be correct.
-    return dict(zip(starts, spans, strict=True))
+        return {}, ""  # Version 0.3.0 stores a repeated date in an irregular header as a field, which can be correct.
+    return dict(zip(starts, spans, strict=True)), doubtful
 
 
 def _are_times(name: str, cells: Any) -> bool:
-    return bool(len(cells) and (are_periods if is_time_name(name) else are_dates)(cells).mean() > 0.5)
+    found = are_periods(cells) | matches(cells, UNIX_TIME) if is_time_name(name) else are_dates(cells)
+    return bool(len(cells) and found.mean() > 0.5)
 
 
 def _stem(name: str) -> str:

@@ -23,7 +23,7 @@ from dsdb_cli.importing.tables.cells.side_by_side import separated
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, flag_value, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
-from dsdb_cli.importing.tables.times.completion import Completion
+from dsdb_cli.importing.tables.times.completion import Completion, is_named_part
 from dsdb_cli.importing.tables.times.patterns import are_dates
 from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
 from dsdb_cli.importing.tables.times.strings import TimeStrings
@@ -83,6 +83,7 @@ class CellTable:
             return
         if block.names not in self._plans:
             self._plans[block.names] = HeaderPlan(self._reader, block, self._options, self._own_tags)
+            self._reject_unread_part(block, self._plans[block.names])
         plan = self._plans[block.names]
         cells = plan.time.cells(block.columns)
         if len(undated := block.lines[_are_undated(block, plan)]):
@@ -97,6 +98,20 @@ class CellTable:
             self._counts_hours |= bool(matches(cells, " 24$").any())
         for column in self._field_cells(block, cells):
             self._fields.add(column)
+
+    def _reject_unread_part(self, block: Block, plan: HeaderPlan) -> None:
+        """Raise SourceError for a new field such as the week of a year, because later files would overwrite the row."""
+        if self._options.table.time or plan.is_influx or not any(map(is_named_part, plan.fields)):
+            return
+        if _are_undated(block, plan).mean() > 0.5:
+            return  # -fill-down is needed first.
+        measurement = self._options.measurement or self._reader.measurement
+        new = [at for key, at in plan.fields_of(measurement).items() if not self._existing.kind(measurement, key)]
+        if advice := Completion(plan.names, block.columns, plan.time, new).named_advice():
+            raise SourceError(
+                f"{self._reader.prefix}{block.lines[0]}: the time may be incomplete. {advice} Otherwise, use -time "
+                f"{flag_value(plan.time_names)}."
+            )
 
     def _fill_flag(self, block: Block, plan: HeaderPlan) -> str:
         """Return -fill-down with the time columns that are empty in many rows."""

@@ -47,6 +47,8 @@ class _PlainTable(CellTable):
         yield from super().notes()
         if self._grid:
             yield f"{unpivot_advice(self._grid)} Without it, each column is a field."
+        elif self._options.table.unpivot:
+            yield f"{self._name}: warning: this table is not unpivoted, because its headings are not recognized."
 
 
 def _open_table(path: Path, options: SourceOptions) -> CellTable:

@@ -25,8 +25,9 @@ from dsdb_cli.importing.tables.names import find_columns
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word
 from dsdb_cli.importing.tables.times.patterns import are_dates
 
-SLOT_S = {24: 3_600, 25: 3_600, 48: 1_800, 50: 1_800, 96: 900, 100: 900, 144: 600, 288: 300}
-"""The interval for each number of numbered columns. Some tables have room for a day of 25 hours."""
+_SHORT_DAYS = {23: 3_600, 46: 1_800, 92: 900}
+SLOT_S = _SHORT_DAYS | {24: 3_600, 25: 3_600, 48: 1_800, 50: 1_800, 96: 900, 100: 900, 144: 600, 288: 300}
+"""The interval for each number of numbered columns. A day has 23 or 25 hours when the clocks change."""
 ROMAN = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
 
 
@@ -245,8 +246,9 @@ def _is_plausible(header: Header, following: Sequence[GridRow], options: TableOp
     if kind == "number" or 3 * sum(period(cell).kind == "date" for cell in cells) > len(cells):
         return False
     if kind in ("clock", "slot"):
+        is_usual = count > 2 and (kind == "clock" or count not in _SHORT_DAYS)
         has_date = "date" in parts or parts >= {"year", "month", "day"}
-        return has_date and not parts & {"clock", "hour"} and (count > 2 or bool(options.unpivot))
+        return has_date and not parts & {"clock", "hour"} and (is_usual or bool(options.unpivot))
     if kind in ("month", "quarter"):
         return not parts & {"date", "month", "quarter"} and (count > 3 or bool(options.unpivot or header.years))
     if kind == "day":

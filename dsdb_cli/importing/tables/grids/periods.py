@@ -28,7 +28,7 @@ _MONTHS = (
     "november novembre noviembre novembro listopad marraskuu noiembrie ноябрь",
     "december dezember decembre diciembre dicembre dezembro desember grudzien prosinec joulukuu decembrie декабрь",
 )
-_MARKS = r"(?:[ ,]*(?:\(?[\da-z]\)|[*†]|\[[\w ]+\]|\(?(?:[efpr]|est|prov|prel)\.?\)?))*"
+_MARKS = r"(?:[ ,]*(?:\(?[\da-z]\)|[*†]|\[[\w ]+\]|\(?(?:[aefpr]|est|prov|prel)\.?\)?))*"
 """Matches footnote marks. Superscripts lose their formatting in a workbook, as in "20171)"."""
 _YEAR = r"(1[6-9]\d\d|2[01]\d\d)"
 _QUARTER = r"(?:q|t|k|qtr|quarter|quartal|trim|trimestre|kw|kwartaal|kvartal|triwulan)\.?"

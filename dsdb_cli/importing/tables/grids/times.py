@@ -217,13 +217,19 @@ class GridTimes:
         start = midnight + timedelta(seconds=start_s)
         day_s = (start + timedelta(days=1)).timestamp() - start.timestamp()
         used_s = columns[filled[-1]].clock - first_s + SLOT_S[len(columns)]
+        width_s = len(columns) * SLOT_S[len(columns)]
         if used_s > max(day_s, DAY_S):
             raise SourceError(
                 f"{self._prefix}{row.number}: this row has more than 24 hours. Give the time zone in which the clocks "
                 "go back on its day, as in -timezone Europe/Berlin. If they do not go back, empty the surplus cells."
             )
-        # Intervals count elapsed time, unless the row has the usual 24 hours of the wall clock.
-        if DAY_S in (day_s, used_s):
+        if day_s < DAY_S:
+            clocks = (midnight + timedelta(seconds=columns[at].clock - first_s + start_s) for at in filled)
+            skips_hour = all(one.utcoffset() == one.replace(fold=1).utcoffset() for one in clocks)
+            is_wall_clock = width_s > day_s and (skips_hour or used_s == DAY_S)
+        else:
+            is_wall_clock = DAY_S in (day_s, width_s)
+        if is_wall_clock:
             return {}
         return {
             at: (start.astimezone(UTC) + timedelta(seconds=columns[at].clock - start_s)).isoformat() for at in filled

@@ -17,7 +17,14 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.tables.arrays import integers, matches
 from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.times import patterns
-from dsdb_cli.importing.tables.times.column_names import CLOCK_WORD, IDENTIFIER, MEASURED_TIME_WORD, name_word
+from dsdb_cli.importing.tables.times.column_names import (
+    CLOCK_WORD,
+    IDENTIFIER,
+    MEASURED_TIME_WORD,
+    PART_NAMES,
+    is_time_name,
+    name_word,
+)
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, ZONED_MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.format_search import format_choices
 from dsdb_cli.importing.tables.times.strings import examined
@@ -37,7 +44,18 @@ _DIRECTIVES = {
 }  # fmt: skip
 _NEED_FORMAT = {"quarter", "week", "day of the year"}
 _NAMED_PERIOD = rf"(?i)^(?:{'|'.join(patterns.MONTHS)})[a-zäéû.]{{0,7}}$|^M[01]?\d$|^Q[1-4]$"
-_EPOCH = r"^1\d{9}(?:\d{3}){0,3}(?:\.\d+)?$"
+_NAMED_PARTS = {
+    **dict.fromkeys(PART_NAMES["quarter"], ("year", "quarter", r"^Q?[1-4]$")),
+    "month": ("year", "month", _NAMED_PERIOD),
+    **dict.fromkeys(("week", "weeknumber", "woche", "semaine", "semana"), ("year", "week", r"^[0-5]?\d$")),
+    **dict.fromkeys(("settlementperiod", "tradingperiod"), ("day", "30m", r"^[1-4]?\d$|^50$")),
+}
+"""For the names that show a component even in a single row: the component before it, its role, and its cells."""
+
+
+def is_named_part(name: str) -> bool:
+    """Return whether ``Completion.named_advice`` can apply to a column."""
+    return name_word(name) in _NAMED_PARTS
 
 
 class Completion:
@@ -49,27 +67,34 @@ class Completion:
         self._time = time
         self._cells = time.cells(self._columns)
         self._fields = sorted(
-            (one for one in fields if not IDENTIFIER.search(names[one])), key=lambda one: abs(one - time.positions[-1])
+            (one for one in fields if is_time_name(names[one]) or not IDENTIFIER.search(names[one])),
+            key=lambda one: abs(one - time.positions[-1]),
         )
 
     def advice(self) -> str:
         """Return a sentence with the flags that give most rows a time of their own, or an empty string."""
         return next(self._choices(), "")
 
+    def named_advice(self) -> str:
+        """Return such a sentence if the name of a column shows that it is a part of the time, or an empty string."""
+        for one in self._fields:
+            unit, role, pattern = _NAMED_PARTS.get(name_word(self._names[one]), ("", "", ""))
+            if role and unit == self._resolution() and matches(self._columns[one], pattern).mean() > 0.9:
+                return self._sentence(unit, self._components(role, {one: role}))
+        return ""
+
     def _choices(self) -> Iterator[str]:
         own, unit = self._time.positions, self._resolution()
         enough = 1.9 * self._count(own)
         for one in self._fields:
-            is_time = (patterns.are_dates(self._columns[one]) | matches(self._columns[one], _EPOCH)).mean() > 0.9
+            is_time = (
+                patterns.are_dates(self._columns[one]) | matches(self._columns[one], patterns.UNIX_TIME)
+            ).mean() > 0.9
             if is_time and self._count([one]) > (self._count(own) if _are_regular(self._columns[one]) else enough):
                 yield f"If {self._names[one]} is the time of each row, use {self._flag([one])}."
         added = self._components(unit, {})
         if added and self._count([*own, *added]) > enough:
-            meanings = (
-                f"{self._names[one]} is the {role if role in _DIRECTIVES else 'number of a period'}"
-                for one, role in added.items()
-            )
-            yield f"If {' and '.join(meanings)}, use {self._flag([*own, *added])}{self._other_flags(unit, added)}."
+            yield self._sentence(unit, added)
         for one in self._fields:
             if unit == "day" and CLOCK_WORD.fullmatch(name_word(self._names[one]).removeprefix("uhr")):
                 yield f"If {self._names[one]} is the time of day, use {self._flag([*own, one])}."
@@ -77,6 +102,14 @@ class Completion:
             is_label = matches(self._columns[one], r"(?i)^(?:[qtk]|[kc]?w|week|quarter) ?\d\d?$|^\d\d? ?[h時时시]")
             if is_label.all() and (choices := format_choices(self._joined([*own, one]), f"{self._flag([*own, one])} ")):
                 yield f"Use {choices}."
+
+    def _sentence(self, unit: str, added: dict[int, str]) -> str:
+        meanings = (
+            f"{self._names[one]} is the {role if role in _DIRECTIVES else 'number of a period'}"
+            for one, role in added.items()
+        )
+        flags = self._flag([*self._time.positions, *added]) + self._other_flags(unit, added)
+        return f"If {' and '.join(meanings)}, use {flags}."
 
     def _resolution(self) -> str:
         """Return the smallest component that the times have, or an empty string if they have a time of day."""

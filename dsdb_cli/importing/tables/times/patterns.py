@@ -64,6 +64,7 @@ FORMATS = (
     r"^(?P<year>\d{4})[ -]?[Qq](?P<quarter>[1-4])$",
     rf"^(?P<year>\d{{4}})-(?P<day_of_year>\d{{3}}){_CLOCK}{_END}",
 )
+UNIX_TIME = r"^1\d{9}(?:\d{3}){0,3}(?:\.\d+)?$"
 CLOCK_ONLY = rf"^\d{{1,2}}:\d{{1,2}}(?::\d{{1,2}}(?:[.,:]\d+)?)? ?(?:{_HALF}|[Uu]hr)? ?(?:{ZONE})?(?: ?[-–] ?\d.*)?$"
 HOUR_RANGE = "^(?:{}|23 ?[-–] ?00?) ?h?$".format("|".join(f"0?{hour} ?[-–] ?0?{hour + 1}" for hour in range(24)))
 _INTERVAL_END = r"(?:(?: +[-–] +\d|/\d{4}-).*:\d\d.*|/P[\dYMWDTHS.]+)"

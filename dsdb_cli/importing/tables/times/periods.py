@@ -29,6 +29,7 @@ class Periods:
         self._zone = ZoneInfo(zone) if offset_s is None else timezone(timedelta(seconds=offset_s))
         self._last: dict[str, int] = {}
         self._has_zero = False
+        self._has_zone = bool(zone)
 
     def add(self, cells: Any) -> Any:
         """Note the numbers in a block of cells, and return the dates."""
@@ -53,6 +54,12 @@ class Periods:
                 return (
                     f"has period {last} on {date}, but that day has {count} periods in {self._zone}. Check -period, "
                     f"and {advice}"
+                )
+        for date, last in () if self._has_zone else list(self._last.items())[1:-1]:
+            if 24 * last * self._period_ns == 23 * _DAY_NS:
+                return (
+                    f"has only 23 hours on {date}. If the clocks changed, give the time zone, as in -timezone "
+                    "Europe/London. Otherwise, use -timezone UTC"
                 )
         return ""
 

@@ -92,8 +92,8 @@ def test_the_time_column_depends_on_neither_the_order_of_keys_nor_empty_cells(tm
 
 
 def test_a_second_date_that_is_an_existing_field_does_not_start_a_table(tmp_path):
-    (path := tmp_path / "t.csv").write_text("date1,a,date2,b\n2026-01-01,1.5,2026-02-01,2.5\n")
-    target = Keys(fields="a,b")
+    (path := tmp_path / "t.csv").write_text("date1,a1,date2,a2\n2026-01-01,1.5,2026-02-01,2.5\n")
+    target = Keys(fields="a1,a2")
     assert len(read(path, target=target)[0]) == 2
     target.points["date2", 0] = "2025-12-01"
     assert len(read(path, target=target)[0]) == 1

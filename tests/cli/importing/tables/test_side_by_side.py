@@ -6,6 +6,7 @@ from itertools import zip_longest
 import pytest
 
 from tests.cli.importing.tables.reading import read, read_text
+from tests.cli.importing.tables.test_time_advice import error_of
 from tests.cli.importing.tables.test_workbooks import workbook
 
 
@@ -55,7 +56,7 @@ def test_titles_distinguish_equal_names(points, flags):
     ("header", "row", "flags"),
     [
         ("Date,a,,Date,b", "1.5,,2026-03-01,2.5", ()),
-        ("Date,a,,Due date,b", "1.5,,2026-03-09,2.5", ()),
+        ("Date,a,,Due date,b", "1.5,,2026-03-09,2.5", ("-time", "Date")),
         ("Date,Max,Date,Min,Date", "2.5,2026-03-09,1.5,2026-03-11", ()),
         ("Date,a,,Timestamp,b", "1.5,,2026-03-09,2.5", ("-time", "Date")),
     ],
@@ -73,3 +74,27 @@ def test_dates_in_the_margin_are_not_a_table(points):
 def test_dates_that_are_named_after_their_values(tmp_path):
     lines = read_text(tmp_path, "Gold Date,Gold,Oil Date,Oil\n2024-01-15,1.5,2023-01-16,2.5\n")[0]
     assert lines == ["t Gold=1.5 2024-01-15T00:00:00Z", "t Oil=2.5 2023-01-16T00:00:00Z"]
+
+
+def test_numbered_dates_of_one_record_stay_together(tmp_path):
+    assert len(read_text(tmp_path, "date1,qty,date2,price\n2024-01-15,1.5,2024-01-16,2.5\n")[0]) == 1
+
+
+def test_a_date_after_an_empty_column_is_not_guessed(tmp_path):
+    text = "Date,Gold,,Settled,Oil\n2024-01-15,1.5,,2024-01-16,2.5\n"
+    assert "If it is a field, use -time Date." in error_of(tmp_path, text)
+
+
+@pytest.mark.parametrize(
+    ("header", "row", "tags"),
+    [
+        ("time,a,,time,b", "1772323200,1.5,,1772409600,2.5", ","),
+        ("a,Date,,b,Date", "1.5,2026-03-01,,2.5,2026-03-02", ","),
+        ("Date,room,a,,Date,room,b", "2026-03-01,x,1.5,,2026-03-02,y,2.5", "x,y"),
+        ("room,Date,a,,Date,b", "x,2026-03-01,1.5,,2026-03-02,2.5", "x,x"),
+    ],
+)
+def test_other_arrangements(points, header, row, tags):
+    left, right = tags.split(",")
+    expected = points(["Date,room,a,b", f"2026-03-01,{left},1.5,", f"2026-03-02,{right},,2.5"], "-tags", "room")
+    assert points([header, row], *(("-tags", "room") if left else ())) == expected

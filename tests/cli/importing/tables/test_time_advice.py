@@ -61,6 +61,10 @@ def error_of(directory, text, *flags):
         ("Data,Time", "%Y%m%d,%-H", every(48, hours=1)),
         ("a,Time", "%d%m%Y,%R", every(48, hours=1)),
         ("date,a", "%F,%Hh-23h", every(48, hours=1)),
+        ("date,time_code", "%F,{p}", every(100, minutes=30)),
+        ("date,Settlement Period", "%F,{p}", every(9, minutes=30)[8:]),
+        ("year,quarter", "%Y,Q{q}", MONTHS[6:7]),
+        ("year,week", "%G,%-V", [START]),
         ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
         ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
         ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
@@ -130,7 +134,12 @@ def test_periods_count_from_local_midnight(tmp_path, day):
 
 @pytest.mark.parametrize(
     ("cells", "message"),
-    [("2025-10-26,49", "-timezone"), ("2025-10-26,0", "number from 1"), ("2025-10-26 10:00,1", "needs a date")],
+    [
+        ("2025-03-29,48,1\n2025-03-30,46,1\n2025-03-31,1", "only 23 hours"),
+        ("2025-10-26,49", "-timezone"),
+        ("2025-10-26,0", "number from 1"),
+        ("2025-10-26 10:00,1", "needs a date"),
+    ],
 )
 def test_periods_must_fit_their_day(tmp_path, cells, message):
     assert message in error_of(tmp_path, f"date,p,v\n{cells},1\n", "-time", "date,p", "-period", "30m")
@@ -151,3 +160,30 @@ def test_a_marked_hour_is_the_repeated_hour(tmp_path):
 def test_the_months_of_a_grid_of_days_can_have_any_name(tmp_path):
     text = f"a,b,{','.join(map(str, range(1, 32)))}\n" + "".join(f"{one:%Y,%m},0.5{',' * 30}\n" for one in MONTHS)
     assert times(read_text(tmp_path, text, "-unpivot", "v")[0]) == MONTHS
+
+
+def test_a_grid_for_a_day_of_23_hours(tmp_path):
+    text = f"date,{','.join(map(str, range(1, 47)))}\n2024-03-31{',0.5' * 46}\n"
+    lines = read_text(tmp_path, text, "-unpivot", "v", "-unpivot-start", "00:00", "-timezone", "Europe/London")[0]
+    assert times(lines) == every(46, datetime(2024, 3, 31, tzinfo=UTC), minutes=30)
+
+
+@pytest.mark.parametrize(
+    ("day", "cells"),
+    [
+        ("03-31", "11 " + "1" * 21),
+        ("03-31", "1" * 23 + " "),
+        ("10-27", "1" * 24),
+        ("10-27", "1" * 25),
+        ("10-27", "1" * 24 + " "),
+    ],
+)
+def test_an_unfinished_row_has_the_same_times_when_the_clocks_change(tmp_path, day, cells):
+    header = f"date,{','.join(f'H{hour + 1}' for hour in range(len(cells)))}"
+    flags = "-unpivot", "v", "-unpivot-start", "00:00", "-timezone", "Europe/Berlin"
+    whole, part = (
+        read_text(tmp_path, f"{header}\n2024-{day},{','.join(own)}\n", *flags)[0]
+        for own in (cells, cells[:12].ljust(len(cells)))
+    )
+    assert len(part) > 10
+    assert part == whole[: len(part)]
