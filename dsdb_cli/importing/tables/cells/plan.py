@@ -150,6 +150,7 @@ class HeaderPlan:
             positions = require_columns(reader.name, "-time", names, wanted)
             return finder.given(positions, has_format=table.has_time_format)
         found = finder.find(has_format=table.has_time_format or bool(self._options.precision))
+        found = found or finder.with_format(table.time_format)
         if found is None and (flags := finder.suggestions()):
             raise NoTimeSeries(
                 f"{place}: no column is recognized as the time, but some cells look like times. If they are, use "

@@ -59,7 +59,9 @@ class GridTable(CellTable):
         """Yield the cells that have a valid time, and count the totals."""
         if self._grids.skipped:
             yield Skipped("with totals", self._grids.skipped.total())
-        yield from super().rows(with_fields=with_fields)
+        for item in super().rows(with_fields=with_fields):
+            # -time cannot extend the generated time column.
+            yield replace(item, time_columns=(), time_advice=str) if isinstance(item, Rows) else item
 
 
 def unpivot_advice(source: GridSource) -> str:

@@ -21,6 +21,8 @@ class JsonTable(CellTable):
     """The table of a JSON file."""
 
     def __init__(self, path: Path, options: SourceOptions) -> None:
+        if options.table.unpivot and options.table.columns is None:
+            raise SourceError(f"{path}: -unpivot applies only to CSV files and workbooks. Omit it for JSON.")
         self._json = JsonReader(path, options)
         groups = sorted(self._json.records.tags - set(options.tags))
         super().__init__(self._json, options, groups)

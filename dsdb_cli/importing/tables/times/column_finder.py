@@ -155,6 +155,13 @@ class TimeColumnFinder:
     def _names_seconds(self, position: int) -> bool:
         return "hhmmss" in self._names[position].lower()
 
+    def with_format(self, time_format: str) -> TimeColumns | None:
+        """Return the first column that matches the directives of -time-format, or None."""
+        for position in range(len(self._names)) if "%" in time_format else ():
+            if self._share(position, patterns.format_pattern(time_format)) > 0.9 and not self._is_sparse(position):
+                return TimeColumns.as_text([position]) if self._share(position, NUMBER) < 0.5 else None
+        return None
+
     def suggestions(self) -> list[str]:
         """Return flags for the columns whose cells could be times, although they were not recognized."""
         found = []

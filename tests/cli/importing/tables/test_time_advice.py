@@ -187,3 +187,7 @@ def test_an_unfinished_row_has_the_same_times_when_the_clocks_change(tmp_path, d
     )
     assert len(part) > 10
     assert part == whole[: len(part)]
+
+
+def test_a_format_finds_its_column(tmp_path):
+    assert times(read_text(tmp_path, table("a", "%Y%b", MONTHS), "-time-format", "%Y%b")[0]) == MONTHS
