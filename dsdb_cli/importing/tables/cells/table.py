@@ -288,8 +288,10 @@ def _untimed_rows(
 
 def _are_text(columns: Sequence[Any], has_no_time: Bools) -> Bools:
     """Return a mask of the rows that look like prose, such as a legend: mostly empty, with no timestamp or values."""
-    found = np.zeros(len(has_no_time), np.bool_)
-    for index in np.flatnonzero(has_no_time)[:_MAX_TEXT_ROWS].tolist():
+    found: Bools = has_no_time & matches(columns[0], r"^\D+$")
+    for column in columns[1:] if found.any() else ():
+        found &= np.asarray(pc.equal(column, ""))
+    for index in np.flatnonzero(has_no_time & ~found)[:_MAX_TEXT_ROWS].tolist():
         cells = [cell for column in columns if (cell := str(column[index]))]
         is_prose = bool(str(columns[0][index])) and not cells[0][0].isdigit() and not any(map(is_value, cells))
         is_footnote = len(cells) == 1 and bool(_FOOTNOTE.match(str(columns[0][index])))

@@ -191,3 +191,9 @@ def test_an_unfinished_row_has_the_same_times_when_the_clocks_change(tmp_path, d
 
 def test_a_format_finds_its_column(tmp_path):
     assert times(read_text(tmp_path, table("a", "%Y%b", MONTHS), "-time-format", "%Y%b")[0]) == MONTHS
+
+
+def test_any_number_of_rows_with_one_word_are_skipped(tmp_path):
+    moments = every(300, days=1)
+    lines, problems, _ = read_text(tmp_path, table("date,a", "%A,,\n%F,1", moments), "-header", "1")
+    assert (times(lines), problems) == (moments, [])
