@@ -143,7 +143,7 @@ def column_names(rows: Sequence[Cells], main: int, key: int) -> list[str]:
     if below and not any(map(is_time_name, rows[main][: key + 1])) and _has_names(below[0], key):
         names[key + 1 :] = joined_names([rows[main], below[0]], key)[key + 1 :]
     # The title of each of several tables side by side is above its time column.
-    before = -1 if names[key] and names.count(names[key]) > 1 else key
+    before = -1 if (names[key] and names.count(names[key]) > 1) or not any(names[key + 1 :]) else key
     return distinguished(names, [_spread(row, before) for row in rows[:main]], below, key)
 
 

@@ -20,12 +20,20 @@ from dsdb_cli.importing.tables.cells.fill_down import FilledDown
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.side_by_side import separated
+from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, flag_value, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.times.completion import Completion, is_named_part
 from dsdb_cli.importing.tables.times.patterns import are_dates
-from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
+from dsdb_cli.importing.tables.times.stated_zone import (
+    UTC_CELL,
+    is_zone_name,
+    names_utc,
+    zone_in_names,
+    zone_question,
+    zone_warning,
+)
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.output.table import counted
 from dsdbd.model.columns import Bools
@@ -55,6 +63,8 @@ class CellTable:
         self._times: dict[tuple[str, ...], TimeStrings] = {}
         self._undated_rows, self._fill_advice = 0, ""
         self._counts_hours = False
+        self._zone_cells: dict[str, set[str]] = {}
+        self._zone_warning = ""
         self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"
         self._existing = ExistingFields(self, options)
         self._fields = Fields(reader.name, options.table, self._existing, self._reread)
@@ -73,6 +83,30 @@ class CellTable:
         self._fields.decide(
             self._reader.layout.delimiter, indexes, is_american=is_american, has_integers=self._has_integers
         )
+        self._check_zones()
+
+    def _check_zones(self) -> None:
+        """Raise SourceError if a column states a zone for the times of day. Only warn if the target has the column."""
+        for key, cells in self._zone_cells.items():
+            zones = {
+                "UTC" if UTC_CELL.fullmatch(cell) else cell
+                for cell in cells
+                if cell and cell.lower() not in PLACEHOLDERS
+            }
+            question, target = self._zone_question(zones), self._options.table.target
+            names = self._fields.measurements()
+            if question and not (
+                target and any(target.types(one, key) or key in target.tag_keys(one) for one in names)
+            ):
+                raise SourceError(question)
+            self._zone_warning = self._zone_warning or question
+
+    def _zone_question(self, zones: set[str]) -> str:
+        """Return a message if one of the ``zones`` may apply to the timestamps, and otherwise an empty string."""
+        for rows in self.rows(with_fields=False) if zones - {"UTC"} and not self.zone else ():
+            if isinstance(rows, Rows) and rows.is_local.any() and not names_utc(rows.time_columns):
+                return f"{rows.prefix}{rows.numbers[rows.is_local.argmax()]}: {zone_question(sorted(zones))}"
+        return ""
 
     def _examine(self, block: Block) -> None:
         self._rows += len(block.lines)
@@ -96,6 +130,9 @@ class CellTable:
         self._time_strings(plan).add(cells)
         if [role for _, role in plan.time.parts] == ["date", "hour"]:
             self._counts_hours |= bool(matches(cells, " 24$").any())
+        for key, position in (plan.fields | plan.tags).items():
+            if is_zone_name(key) and matches(cells, r"\d[:T ]\d").any():
+                self._zone_cells.setdefault(key, set()).update(pc.unique(block.columns[position])[:5].to_pylist())
         for column in self._field_cells(block, cells):
             self._fields.add(column)
 
@@ -197,7 +234,9 @@ class CellTable:
             yield (
                 f"{self._name}: found {rows} with fewer cells than the header; the missing cells are treated as empty."
             )
-        if not self.zone and any(times.has_local_times for times in self._times.values()):
+        if self._zone_warning:
+            yield f"warning: {self._zone_warning}"
+        elif not self.zone and any(times.has_local_times for times in self._times.values()):
             names = [name for columns in self._times for name in columns]
             if warning := zone_warning(names, self._reader.preamble):
                 yield f"{self._name}: warning: {warning}"

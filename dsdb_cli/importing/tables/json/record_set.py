@@ -8,7 +8,8 @@ from dsdb_cli.importing.tables.json.columns import Record, ShapeError, cells_of,
 from dsdb_cli.importing.tables.json.points import is_point
 from dsdb_cli.importing.tables.json.records import Part
 from dsdb_cli.importing.tables.json.spool import Columns, Spool
-from dsdb_cli.importing.tables.json.time_keys import is_time, is_zone_name, stated_zone, time_keys
+from dsdb_cli.importing.tables.json.time_keys import is_time, stated_zone, time_keys
+from dsdb_cli.importing.tables.times.stated_zone import is_zone_name
 from dsdbd.model.columns import Int64s
 
 _BLOCK_ROWS = 20_000

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import zoneinfo
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,9 +11,7 @@ from dsdb_cli.importing.tables.cells.numbers import are_too_long
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.json.reader import JsonReader
-from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows
-from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 
 
 class JsonTable(CellTable):
@@ -30,7 +27,6 @@ class JsonTable(CellTable):
         # The files of a folder are checked for collisions instead.
         for field in self._fields.columns if options.table.columns is None and not self.tags else ():
             self._json.compare(self._existing.reading(*field))
-        self._check_zones(sorted(self._json.records.zones), options.table.zone)
 
     def _check_integers(self, existing: ExistingFields) -> None:
         """Raise SourceError if a number, as opposed to a string of digits, would make a new field a string field."""
@@ -42,27 +38,9 @@ class JsonTable(CellTable):
             ):
                 raise SourceError(f"{found[0]}: the value {found[1]} {existing.overflow(field[1])}")
 
-    def _check_zones(self, zones: list[str], given: str) -> None:
-        """Raise SourceError if the file states a time zone that may apply to the timestamps.
-
-        The zone is not applied automatically, because many services state a station's zone beside times in UTC.
-        """
-        if given or zones in ([], ["UTC"]):
-            return
-        rows = (item for item in self.rows(with_fields=False) if isinstance(item, Rows))
-        if (local := next((some for some in rows if some.is_local.any()), None)) is None:
-            return
-        if len(zones) > 1:
-            advice = "import the records of each zone from a separate file"
-        elif fixed_offset_s(zones[0]) is not None or zones[0] in zoneinfo.available_timezones():
-            advice = f"use -timezone {flag_value(zones)}"
-        else:
-            advice = "pass the zone's IANA name or UTC offset to -timezone"
-        raise SourceError(
-            f"{local.prefix}{local.numbers[local.is_local.argmax()]}: the timestamp has no UTC offset, and the file "
-            f"states the time zone {' and '.join(zones[:3])}. If the times are local, {advice}. Otherwise, use "
-            "-timezone UTC."
-        )
+    def _check_zones(self) -> None:
+        if question := self._zone_question(self._json.records.zones):
+            raise SourceError(question)
 
     def notes(self) -> Iterator[str]:
         """Yield messages that describe the columns and everything that is not imported."""

@@ -16,14 +16,13 @@ from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.json.columns import DOTNET_DATE, Record, joined_time, leaves, text_of
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word, named_time_columns
 from dsdb_cli.importing.tables.times.patterns import format_pattern
+from dsdb_cli.importing.tables.times.stated_zone import UTC_CELL, is_zone_name
 
 _NUMBER = re.compile(r"[+\-−]?\d*[.,]?\d*(?:[eE][+-]?\d+)?")
 _EPOCH = re.compile(r"-?\d{9,19}(?:\.\d+)?|\d\.\d+[eE]\+?(?:0?9|1\d)|(?:1[89]|20)\d\d[01]\d[0-3]\d")
 _YEAR_OR_MONTH = re.compile(r"(?:1[7-9]|2[01])\d\d(?:[01]\d)?")
 _NO_DATE = re.compile(r"\d+:|\d+\.\d+\.\d(?!\d)|(?:\d+\.){3}\d+$|[-+\d.]*,[\d.,]*$|\d{8}(?!\d*[T _-]\d{2}[\d:.Z+-]*$)")
 """Matches times of day, versions, IP addresses, grouped numbers and identifiers, which start like dates."""
-_ZONE_KEY = re.compile(r"(?:timezone(?:name|id)?|^tz(?:id|name)?|(?:utc|gmt|tz|timezone)offset(?:seconds)?)$")
-_UTC = re.compile(r"(?i)(?:etc/)?(?:utc|gmt|z)?[+-]?[0:.]*")
 _WORD = r"(?:^|(?<=[\W_])|(?<=[a-z])(?=[A-Z]))(?i:(?:{})(?:time|date)?)(?![a-z])"
 START = re.compile(_WORD.format("start(?:ed|s)?|beg(?:in)?|from"))
 END = re.compile(_WORD.format("end(?:ed|s)?|stop|until|till|to|last$"))
@@ -89,12 +88,6 @@ def time_keys(record: Record) -> list[str]:
     return named + sorted((name for name in names if name not in named), key=lambda name: not name_rank(name))
 
 
-@lru_cache(maxsize=4_096)
-def is_zone_name(name: str) -> bool:
-    """Return True if a member is named like a time zone or a UTC offset."""
-    return bool(_ZONE_KEY.search(name_word(name.rpartition(".")[2])))
-
-
 def stated_zone(members: Record) -> str:
     """Return the time zone that the members of an object state, or an empty string."""
     zones = []
@@ -103,5 +96,5 @@ def stated_zone(members: Record) -> str:
             if type(value) is int and 1_800 <= abs(value) < 86_400:
                 # A fixed offset takes precedence: Open-Meteo applies it to all rows, also across a clock change.
                 return f"{'-' if value < 0 else '+'}{abs(value) // 3_600:02}:{abs(value) // 60 % 60:02}"
-            zones.append("UTC" if _UTC.fullmatch(text) else text)
+            zones.append("UTC" if UTC_CELL.fullmatch(text) else text)
     return max(zones, key=lambda zone: ("/" in zone, zone != "UTC"), default="")

@@ -38,6 +38,10 @@ _CYCLES = {
     "minute": {"second": (30, 59)},
 }
 """For each component of a time, the components that can follow it and the range of their largest value."""
+_PAIRS = {
+    "year": (("month", range(1, 13)), ("day", range(3, 32))),
+    "day": (("hour", range(25)), ("minute", range(30, 60))),
+}
 _DIRECTIVES = {
     "quarter": "%q", "month": "%m", "week": "%V", "day of the year": "%j", "day": "%d", "hour": "%H", "minute": "%M",
     "second": "%S", "time of day": "%H%M",
@@ -123,15 +127,33 @@ class Completion:
         """Extend ``found``, whose smallest component is ``unit``, with the position and role of smaller components."""
         unit = "day" if unit == "day of the year" else unit
         free = [one for one in self._fields if one not in found] if unit in _CYCLES else []
+        # Rows can skip values, or cover only a few months. Two neighbouring columns then show their roles together.
+        for one in free[:4] if unit in _PAIRS else ():
+            (role, largest), (next_role, next_largest) = _PAIRS[unit]
+            for other in (
+                (one + 1, one - 1)
+                if self._largest(one) in largest and (unit == "year" or self._count([one]) > 1)
+                else ()
+            ):
+                if other in free and self._largest(other) in next_largest and self._are_sorted([*found, one, other]):
+                    return self._components(next_role, found | {one: role, other: next_role})
         for one in free:
             if role := self._role(one, unit):
                 return self._components(role, found | {one: role})
-        # The first rows may cover only a few months. The days then show that the column has months.
-        for one in free[:4] if unit == "year" else ():
-            are_months = matches(self._columns[one], r"^(?:0?[1-9]|1[0-2])$").all()
-            if are_months and len(longer := self._components("month", {one: "month"})) > 1:
-                return longer
         return found
+
+    def _largest(self, position: int) -> int:
+        """Return the largest number of a column of small integers, or -1 for any other column."""
+        cells = self._columns[position]
+        return int(integers(cells).max()) if matches(cells, r"^\d\d?$").all() else -1
+
+    def _are_sorted(self, positions: Sequence[int]) -> bool:
+        """Return whether the last two of the columns mostly advance in one direction while the time is unchanged."""
+        *larger, first, second = positions
+        times = self._joined([*self._time.positions, *larger]).dictionary_encode().indices
+        steps = np.sign(np.diff(100 * integers(self._columns[first]) + integers(self._columns[second])))
+        steps = steps[(np.diff(times) == 0) & (steps != 0)]
+        return len(steps) > 2 and bool(abs(steps.mean()) > 0.7)
 
     def _role(self, position: int, unit: str) -> str:
         cells = self._columns[position]

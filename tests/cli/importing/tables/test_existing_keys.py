@@ -97,3 +97,18 @@ def test_a_second_date_that_is_an_existing_field_does_not_start_a_table(tmp_path
     assert len(read(path, target=target)[0]) == 2
     target.points["date2", 0] = "2025-12-01"
     assert len(read(path, target=target)[0]) == 1
+
+
+def test_a_column_of_zones_stops_only_a_new_import(tmp_path):
+    (path := tmp_path / "t.csv").write_text("time,Time Zone,v\n2026-01-01 10:00,Eastern Time (US & Canada),1.5\n")
+    with pytest.raises(SourceError, match=r"t\.csv:2: .* use -timezone America/New_York"):
+        read(path)
+    assert read(path, "-timezone", "America/New_York")[0][0].endswith(" 1767279600000000000")
+    target = Keys()
+    target.points["Time Zone", 0] = "Eastern Time (US & Canada)"
+    assert "use -timezone America/New_York" in read(path, target=target)[2]
+
+
+def test_group_headings_before_the_time_apply_to_all_their_columns(tmp_path):
+    (path := tmp_path / "t.csv").write_text(",in,,out,,\nid,a,b,a,b,date\nx,1,2,3,4,2026-01-01\n")
+    assert r"out\ b=4i" in read(path)[0][0]

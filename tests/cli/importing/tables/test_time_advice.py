@@ -65,6 +65,8 @@ def error_of(directory, text, *flags):
         ("date,Settlement Period", "%F,{p}", every(9, minutes=30)[8:]),
         ("year,quarter", "%Y,Q{q}", MONTHS[6:7]),
         ("year,week", "%G,%-V", [START]),
+        ("year,a,b", "%Y,%-m,%-d", sorted(random.Random(1).sample(every(700, days=1), 90), reverse=True)),
+        ("date,a,b", "%F,%-H,%-M", sorted(random.Random(1).sample(every(4_000, minutes=1), 90))),
         ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
         ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
         ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
