@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, InputProblem, NoTimeSeries, Skipped, SourceError
@@ -17,30 +15,22 @@ from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.cells.fill_down import FilledDown
-from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.side_by_side import separated
-from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
+from dsdb_cli.importing.tables.cells.time_doubts import TimeDoubts
+from dsdb_cli.importing.tables.cells.untimed_rows import untimed_rows
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
-from dsdb_cli.importing.tables.names import EXISTING_TAG, flag_value, require_tags
+from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
-from dsdb_cli.importing.tables.times.completion import Completion, is_named_part
-from dsdb_cli.importing.tables.times.patterns import are_dates
+from dsdb_cli.importing.tables.times.completion import Completion
 from dsdb_cli.importing.tables.times.stated_zone import (
-    UTC_CELL,
-    is_zone_name,
-    names_utc,
     zone_in_names,
-    zone_question,
     zone_warning,
 )
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.output.table import counted
 from dsdbd.model.columns import Bools
 
-_MAX_TEXT_ROWS = 200
-_FOOTNOTE = re.compile(r"\d\d?[.)/]? +[^\W\d]\D{10}")
-_DAY_NUMBER = r"^[2-5]\d{4}(?:\.\d+)?$"
 _TIME_START = r"^[^0-9:=]{0,24}[0-9]"
 
 
@@ -61,10 +51,7 @@ class CellTable:
             self._reader = FilledDown(self._reader, options.table)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
-        self._undated_rows, self._fill_advice = 0, ""
-        self._counts_hours = False
-        self._zone_cells: dict[str, set[str]] = {}
-        self._zone_warning = ""
+        self._doubts = TimeDoubts(reader, options)
         self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"
         self._existing = ExistingFields(self, options)
         self._fields = Fields(reader.name, options.table, self._existing, self._reread)
@@ -86,27 +73,7 @@ class CellTable:
         self._check_zones()
 
     def _check_zones(self) -> None:
-        """Raise SourceError if a column states a zone for the times of day. Only warn if the target has the column."""
-        for key, cells in self._zone_cells.items():
-            zones = {
-                "UTC" if UTC_CELL.fullmatch(cell) else cell
-                for cell in cells
-                if cell and cell.lower() not in PLACEHOLDERS
-            }
-            question, target = self._zone_question(zones), self._options.table.target
-            names = self._fields.measurements()
-            if question and not (
-                target and any(target.types(one, key) or key in target.tag_keys(one) for one in names)
-            ):
-                raise SourceError(question)
-            self._zone_warning = self._zone_warning or question
-
-    def _zone_question(self, zones: set[str]) -> str:
-        """Return a message if one of the ``zones`` may apply to the timestamps, and otherwise an empty string."""
-        for rows in self.rows(with_fields=False) if zones - {"UTC"} and not self.zone else ():
-            if isinstance(rows, Rows) and rows.is_local.any() and not names_utc(rows.time_columns):
-                return f"{rows.prefix}{rows.numbers[rows.is_local.argmax()]}: {zone_question(sorted(zones))}"
-        return ""
+        self._doubts.check_zones(self, self._fields.measurements())
 
     def _examine(self, block: Block) -> None:
         self._rows += len(block.lines)
@@ -117,44 +84,13 @@ class CellTable:
             return
         if block.names not in self._plans:
             self._plans[block.names] = HeaderPlan(self._reader, block, self._options, self._own_tags)
-            self._reject_unread_part(block, self._plans[block.names])
+            self._doubts.reject_unread_part(block, self._plans[block.names], self._existing)
         plan = self._plans[block.names]
         cells = plan.time.cells(block.columns)
-        if len(undated := block.lines[_are_undated(block, plan)]):
-            self._undated_rows += len(undated)
-            self._fill_advice = self._fill_advice or (
-                f"{self._reader.prefix}{undated[0]}: many rows have no {plan.time_names[0]}. Use "
-                f"{self._fill_flag(block, plan)} if they belong to the row above. With -time "
-                f"{flag_value(plan.time_names)}, they are rejected instead."
-            )
         self._time_strings(plan).add(cells)
-        if [role for _, role in plan.time.parts] == ["date", "hour"]:
-            self._counts_hours |= bool(matches(cells, " 24$").any())
-        for key, position in (plan.fields | plan.tags).items():
-            if is_zone_name(key) and matches(cells, r"\d[:T ]\d").any():
-                self._zone_cells.setdefault(key, set()).update(pc.unique(block.columns[position])[:5].to_pylist())
+        self._doubts.add(block, plan, cells)
         for column in self._field_cells(block, cells):
             self._fields.add(column)
-
-    def _reject_unread_part(self, block: Block, plan: HeaderPlan) -> None:
-        """Raise SourceError for a new field such as the week of a year, because later files would overwrite the row."""
-        if self._options.table.time or plan.is_influx or not any(map(is_named_part, plan.fields)):
-            return
-        if _are_undated(block, plan).mean() > 0.5:
-            return  # -fill-down is needed first.
-        measurement = self._options.measurement or self._reader.measurement
-        new = [at for key, at in plan.fields_of(measurement).items() if not self._existing.kind(measurement, key)]
-        if advice := Completion(plan.names, block.columns, plan.time, new).named_advice():
-            raise SourceError(
-                f"{self._reader.prefix}{block.lines[0]}: the time may be incomplete. {advice} Otherwise, use -time "
-                f"{flag_value(plan.time_names)}."
-            )
-
-    def _fill_flag(self, block: Block, plan: HeaderPlan) -> str:
-        """Return -fill-down with the time columns that are empty in many rows."""
-        first, *others = plan.time.positions
-        sparse = [first, *(at for at in others[:-1] if matches(block.columns[at], "^$").mean() > 0.3)]
-        return f"-fill-down {flag_value([*self._options.table.fill_down, *(plan.names[at] for at in sparse)])}"
 
     def _reread(self) -> Iterator[FieldCells]:
         for block in self._reader.blocks():
@@ -190,8 +126,7 @@ class CellTable:
         if not self._rows:
             error = NoTimeSeries if self._reader.layout.skipped_lines > 1 else EmptyTable
             raise error(f"{self._name} has a header, but no row has a timestamp.")
-        if self._undated_rows > max(1, self._rows // 3) and not self._options.table.time:
-            raise SourceError(self._fill_advice)
+        self._doubts.check_dates(self._rows)
         names = list(dict.fromkeys(name for plan in self._plans.values() for name in plan.names))
         require_tags(self._name, names, self._options.tags, self._options.table)
         for columns, times in self._times.items():
@@ -227,15 +162,15 @@ class CellTable:
         lines += self._fields.describe({key: name for plan in plans for key, name in plan.renamed.items()})
         yield "\n".join(lines)
         yield from (f"{self._name}: warning: {times.warning}" for times in self._times.values() if times.warning)
-        if self._counts_hours:
+        if self._doubts.counts_hours:
             yield f"{self._name}: hour 1 is read as 01:00. If it is the hour that starts at midnight, use -period 1h."
         if self._short_rows:
             rows = counted(self._short_rows, "row")
             yield (
                 f"{self._name}: found {rows} with fewer cells than the header; the missing cells are treated as empty."
             )
-        if self._zone_warning:
-            yield f"warning: {self._zone_warning}"
+        if self._doubts.zone_warning:
+            yield f"warning: {self._doubts.zone_warning}"
         elif not self.zone and any(times.has_local_times for times in self._times.values()):
             names = [name for columns in self._times for name in columns]
             if warning := zone_warning(names, self._reader.preamble):
@@ -262,7 +197,7 @@ class CellTable:
             cells = plan.time.cells(columns)
             time_ns, is_valid, is_local = self._time_strings(plan).convert(cells)
             if not is_valid.all():
-                yield from _untimed_rows(prefix, block, plan, cells, ~is_valid, self._fill_flag(block, plan))
+                yield from untimed_rows(prefix, block, plan, cells, ~is_valid, self._options.table.fill_down)
                 columns = [one.filter(is_valid) for one in columns]
                 time_ns, is_local, lines = time_ns[is_valid], is_local[is_valid], lines[is_valid]
             for measurement, rows in plan.measurements(columns):
@@ -289,53 +224,8 @@ class CellTable:
                 )
 
 
-def _are_undated(block: Block, plan: HeaderPlan) -> Bools:
-    """Return a mask of the rows that lack the date, but have the rest of the time or a label in the next column."""
-    first, *others = plan.time.positions
-    found: Bools = np.asarray(pc.equal(block.columns[first], ""))
-    if not found.any() or not block.header_line or (not others and first + 2 >= len(block.columns)):
-        return found & False
-    return found & matches(block.columns[others[-1] if others else first + 1], "." if others else r"\pL|^\d\d?$|:")
-
-
 def _time_advice(plan: HeaderPlan, measurement: str, columns: Sequence[Any]) -> str:
     return Completion(plan.names, columns, plan.time, list(plan.fields_of(measurement).values())).advice()
-
-
-def _untimed_rows(
-    prefix: str, block: Block, plan: HeaderPlan, times: Any, rest: Bools, fill_flag: str
-) -> Iterator[InputProblem | Skipped]:
-    """Skip the prose and the headings of days among the rows ``rest``, and reject the others with their cause."""
-    first, cause = plan.time.positions[0], "the row has no valid timestamp"
-    is_text = _are_text(block.columns, rest)
-    empty = f"{cause}, because {plan.time_names[0]} is empty"
-    causes = {f"{empty} (if the row above has it, use {fill_flag})": _are_undated(block, plan)}
-    if len(plan.time_names) > 1:
-        filled = [np.asarray(pc.not_equal(cells, "")) for cells in block.columns]
-        alone = np.flatnonzero(rest & (sum(filled) == 1))
-        is_text[alone] |= are_dates(block.columns[first].take(alone))
-        causes[empty] = ~filled[first]
-    elif first in block.typed:
-        causes[f"{cause} (for spreadsheet day numbers, use -time-format excel)"] = matches(times, _DAY_NUMBER)
-    if is_text.any():
-        yield Skipped("with only text", int(is_text.sum()))
-    rest = rest & ~is_text
-    for text, applies in (*causes.items(), (cause, rest)):
-        yield from rejected_rows(prefix, block.lines[rest & applies], text, times.filter(rest & applies))
-        rest = rest & ~applies
-
-
-def _are_text(columns: Sequence[Any], has_no_time: Bools) -> Bools:
-    """Return a mask of the rows that look like prose, such as a legend: mostly empty, with no timestamp or values."""
-    found: Bools = has_no_time & matches(columns[0], r"^\D+$")
-    for column in columns[1:] if found.any() else ():
-        found &= np.asarray(pc.equal(column, ""))
-    for index in np.flatnonzero(has_no_time & ~found)[:_MAX_TEXT_ROWS].tolist():
-        cells = [cell for column in columns if (cell := str(column[index]))]
-        is_prose = bool(str(columns[0][index])) and not cells[0][0].isdigit() and not any(map(is_value, cells))
-        is_footnote = len(cells) == 1 and bool(_FOOTNOTE.match(str(columns[0][index])))
-        found[index] = is_footnote or (is_prose and (len(cells) == 1 or 2 * len(cells) <= len(columns)))
-    return found
 
 
 def _take(cells: Any, rows: Any) -> Any:

@@ -9,6 +9,7 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import InputProblem, Skipped, SourceError
 from dsdb_cli.importing.tables.cells.numbers import are_too_long
 from dsdb_cli.importing.tables.cells.table import CellTable
+from dsdb_cli.importing.tables.cells.time_doubts import stated_zone_problem
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.json.reader import JsonReader
 from dsdb_cli.importing.tables.rows import Rows
@@ -39,7 +40,7 @@ class JsonTable(CellTable):
                 raise SourceError(f"{found[0]}: the value {found[1]} {existing.overflow(field[1])}")
 
     def _check_zones(self) -> None:
-        if question := self._zone_question(self._json.records.zones):
+        if question := stated_zone_problem(self, self._json.records.zones):
             raise SourceError(question)
 
     def notes(self) -> Iterator[str]:
