@@ -40,15 +40,14 @@ class CsvText:
     def __init__(self, path: Path, options: TableOptions) -> None:
         self.path = path
         self.name, self.prefix, self.measurement = str(path), f"{path}:", default_measurement(path)
-        self._options = options
         self.encoding = options.encoding or _encoding(path)
+        self.is_encoding_guessed = self.encoding == WINDOWS and not options.encoding
         self._is_wrapped = False
         self._is_wrapped = _has_wrapped_rows(self.head())
 
     def encoding_notes(self) -> list[str]:
         """Return a phrase that names the encoding, if it is a guess."""
-        is_guessed = self.encoding == WINDOWS and not self._options.encoding
-        return ["not UTF-8 and read as cp1252 (change this with -encoding)"] if is_guessed else []
+        return ["not UTF-8 and read as cp1252 (change this with -encoding)"] if self.is_encoding_guessed else []
 
     def head(self) -> bytes:
         """Return the first complete lines."""

@@ -9,8 +9,10 @@ from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
+from dsdb_cli.importing.tables.cells.plan import unique_names
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.csv.delimiters import find_layout
+from dsdb_cli.importing.tables.csv.encodings import reject_other_script
 from dsdb_cli.importing.tables.csv.grid import find_grid
 from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
 from dsdb_cli.importing.tables.grids.table import GridTable, no_grid, unpivot_advice
@@ -40,6 +42,10 @@ class _PlainTable(CellTable):
 
     def __init__(self, text: CsvText, options: SourceOptions) -> None:
         reader = CsvReader(text, options.table)
+        # An import that began with garbled names or tags must continue them.
+        target, measurement = options.table.target, options.measurement or text.measurement
+        if not (target and any(target.types(measurement, name) for name in unique_names(reader.layout.names))):
+            reject_other_script(text, reader.layout.header_line or reader.layout.skipped_lines + 1)
         super().__init__(reader, options)
         self._grid = find_grid(text, options.table, reader.layout.delimiter)
 
@@ -55,6 +61,7 @@ def _open_table(path: Path, options: SourceOptions) -> CellTable:
     text = CsvText(path, options.table)
     if options.table.unpivot:
         if grid := find_grid(text, options.table):
+            reject_other_script(text, grid.header.row.number)
             return GridTable(grid, options)
         if options.table.columns is None:  # A folder can also have ordinary tables.
             raise no_grid(path)

@@ -289,7 +289,7 @@ class TimeColumnFinder:
 
     def _has_years(self, position: int) -> bool:
         is_named = is_time_name(self._names[position]) or self._words[position] in PART_NAMES["month"]
-        if self._words[position].startswith(("annual", "year")):
+        if self._words[position].startswith(("annual", "year")) or (not position and self._words[0].endswith("year")):
             is_named |= set(self._steps(position)) in ({1}, {-1})
         years = self._share(position, patterns.YEAR_OR_MONTH)
         # Headings and footnotes share the first column with the years.

@@ -135,7 +135,8 @@ class Completion:
                 if self._largest(one) in largest and (unit == "year" or self._count([one]) > 1)
                 else ()
             ):
-                if other in free and self._largest(other) in next_largest and self._are_sorted([*found, one, other]):
+                is_free = other in free and (unit != "year" or not matches(self._columns[other], "^0+$").any())
+                if is_free and self._largest(other) in next_largest and self._are_sorted([*found, one, other]):
                     return self._components(next_role, found | {one: role, other: next_role})
         for one in free:
             if role := self._role(one, unit):

@@ -61,6 +61,11 @@ class WorkbookTable(ChainedTable):
         if errors:
             others = flag_value(name for name, _ in parts)
             advice = f"\nThe other sheets can be imported separately with -sheet {others}." if parts else ""
+            if parts and len(errors) > 1:
+                unread = [
+                    one.name for one in sheets if one.batches and one.name not in {*dict(parts), *self._skipped, *empty}
+                ]
+                advice = f"\nThese sheets cannot be read with the given flags: {', '.join(unread)}.{advice}"
             has_series = parts or not all(isinstance(one, NoTimeSeries) for one in errors)
             raise (SourceError if has_series else NoTimeSeries)(f"{errors[0]}{advice}")
         if not parts:

@@ -112,3 +112,12 @@ def test_a_column_of_zones_stops_only_a_new_import(tmp_path):
 def test_group_headings_before_the_time_apply_to_all_their_columns(tmp_path):
     (path := tmp_path / "t.csv").write_text(",in,,out,,\nid,a,b,a,b,date\nx,1,2,3,4,2026-01-01\n")
     assert r"out\ b=4i" in read(path)[0][0]
+
+
+@pytest.mark.parametrize(("word", "encoding"), [("Дача", "cp1251"), ("北京市", "gb18030"), ("東京都", "cp932")])
+def test_another_script_stops_only_a_new_import(tmp_path, word, encoding):
+    (path := tmp_path / "t.csv").write_text(f"time,place,v\n2026-01-01,{word},1.5\n", encoding)
+    with pytest.raises(SourceError, match=f't.csv:2: .*-encoding {encoding} for "{word}"'):
+        read(path)
+    assert word in read(path, "-encoding", encoding)[0][0]
+    assert read(path, target=Keys(fields="v"))[0] == read(path, "-encoding", "cp1252")[0]

@@ -199,3 +199,7 @@ def test_any_number_of_rows_with_one_word_are_skipped(tmp_path):
     moments = every(300, days=1)
     lines, problems, _ = read_text(tmp_path, table("date,a", "%A,,\n%F,1", moments), "-header", "1")
     assert (times(lines), problems) == (moments, [])
+
+
+def test_years_below_a_group_heading_are_the_time(tmp_path):
+    assert times(read_text(tmp_path, table("Industry Year", "%Y", MONTHS[::12]))[0]) == MONTHS[::12]
