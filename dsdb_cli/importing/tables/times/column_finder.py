@@ -173,7 +173,7 @@ class TimeColumnFinder:
                 found.append(format_choices(cells, f"{self._time_flag([position])} "))
         for position in range(len(self._names)):
             flags = [more for pattern, more in _POSSIBLE_TIMES.items() if self._share(position, pattern) > 0.9]
-            found += [f"{self._time_flag([position])}{more}" for more in flags[:1]]
+            found += [f"{self._time_flag(self._prefixed_date(position) or [position])}{more}" for more in flags[:1]]
         return list(filter(None, found))
 
     def _reject_unknown_pair(self, named: Sequence[int]) -> None:
@@ -339,7 +339,11 @@ class TimeColumnFinder:
                 continue
             is_near = abs(position - last) == 1 or position + 1 == min(taken)
             is_named = position in named or bool(CLOCK_WORD.search(word)) or (is_near and is_unnamed)
-            choices = {"it is the time of day": [*taken, position], "it is a field": [*taken]}
+            own = self._prefixed_date(position)
+            choices = {
+                f"it is the {'year' if own else 'time of day'}": own or [*taken, position],
+                "it is a field": [*taken],
+            }
             if self._share(position, patterns.CLOCK_ONLY) > 0.8 and (is_named or is_near):
                 if repeats or position in named or (is_named and is_near):
                     return [(position, "clock")]
@@ -363,6 +367,17 @@ class TimeColumnFinder:
                 break
             parts += found
         return parts
+
+    def _prefixed_date(self, year: int) -> list[int]:
+        """Return a column such as "Start Year" with its month and day, as far as every row has them, or else []."""
+        if not self._words[year].endswith("year"):
+            return []
+        found = [year]
+        for word in (self._words[year].removesuffix("year") + part for part in ("month", "day")):
+            if word not in self._words or len(self._sample[self._words.index(word)]) < len(self._sample[year]):
+                break
+            found.append(self._words.index(word))
+        return found
 
     def _count_dates(self, date: dict[int, str]) -> int:
         return len(pc.unique(TimeColumns(tuple(date.items())).cells(self._columns)))

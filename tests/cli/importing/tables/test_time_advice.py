@@ -67,6 +67,8 @@ def error_of(directory, text, *flags):
         ("year,week", "%G,%-V", [START]),
         ("year,a,b", "%Y,%-m,%-d", sorted(random.Random(1).sample(every(700, days=1), 90), reverse=True)),
         ("date,a,b", "%F,%-H,%-M", sorted(random.Random(1).sample(every(4_000, minutes=1), 90))),
+        ("Start Year,Start Month,Start Day,Entry Date", "%Y,%-m,,2024-01-01", MONTHS[::5]),
+        ("Start Year,Start Month,Start Day", "%Y,%-m,%-d", every(4, days=99)),
         ("time,valid", "2020-01-01 06:00,%F %R", every(9, hours=1)),
         ("time", "%H:%M %d/%m/%Y", every(9, hours=7)),
         ("time", "%I:%M%p on %m/%d/%Y", every(9, hours=7)),
