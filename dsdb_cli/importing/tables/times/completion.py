@@ -70,6 +70,7 @@ class Completion:
         self._columns = [cells.slice(0, _SAMPLE_ROWS) for cells in columns]
         self._time = time
         self._cells = time.cells(self._columns)
+        self._time_count = self._count(time.positions)
         self._fields = sorted(
             (one for one in fields if is_time_name(names[one]) or not IDENTIFIER.search(names[one])),
             key=lambda one: abs(one - time.positions[-1]),
@@ -89,12 +90,12 @@ class Completion:
 
     def _choices(self) -> Iterator[str]:
         own, unit = self._time.positions, self._resolution()
-        enough = 1.9 * self._count(own)
+        enough = 1.9 * self._time_count
         for one in self._fields:
             is_time = (
                 patterns.are_dates(self._columns[one]) | matches(self._columns[one], patterns.UNIX_TIME)
             ).mean() > 0.9
-            if is_time and self._count([one]) > (self._count(own) if _are_regular(self._columns[one]) else enough):
+            if is_time and self._count([one]) > (self._time_count if _are_regular(self._columns[one]) else enough):
                 yield f"If {self._names[one]} is the time of each row, use {self._flag([one])}."
         added = self._components(unit, {})
         if added and self._count([*own, *added]) > enough:
@@ -130,11 +131,9 @@ class Completion:
         # Rows can skip values, or cover only a few months. Two neighbouring columns then show their roles together.
         for one in free[:4] if unit in _PAIRS else ():
             (role, largest), (next_role, next_largest) = _PAIRS[unit]
-            for other in (
-                (one + 1, one - 1)
-                if self._largest(one) in largest and (unit == "year" or self._count([one]) > 1)
-                else ()
-            ):
+            if self._largest(one) not in largest or (unit != "year" and self._count([one]) <= 1):
+                continue
+            for other in (one + 1, one - 1):
                 is_free = other in free and (unit != "year" or not matches(self._columns[other], "^0+$").any())
                 if is_free and self._largest(other) in next_largest and self._are_sorted([*found, one, other]):
                     return self._components(next_role, found | {one: role, other: next_role})
@@ -166,7 +165,7 @@ class Completion:
             return "time of day"
         is_number = matches(cells, r"^\d{1,4}(?:\.0+)?$")
         own = self._time.positions
-        is_row_number = self._count(own) > 1 and self._count([*own, position]) == self._count([position])
+        is_row_number = self._time_count > 1 and self._count([*own, position]) == self._count([position])
         if is_number.mean() <= 0.9 or is_row_number:
             return ""
         numbers = integers(pc.replace_substring_regex(cells.filter(is_number), r"\..*", ""))
