@@ -77,6 +77,7 @@ nav:
       - reference/http.md
       - reference/influxql.md
       - reference/sql.md
+      - reference/system-tables.md
       - reference/metrics.md
       - reference/statistics.md
       - reference/log.md

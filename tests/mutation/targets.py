@@ -43,7 +43,8 @@ TARGETS = {
         "meta/state/lookups.py has_admin has_privilege",
         "pgsql/access.py",
         "pgsql/login.py",
-        "sql/system_tables.py table may_read _may_see",
+        "sql/system_tables/__init__.py table may_read",
+        "sql/system_tables/cluster.py _shards _may_see",
     ),
     "retention": (
         "services/retention.py",

@@ -15,7 +15,8 @@ from dsdbd.meta.state import BackupRun, DataNode, IncomingCopy, MetaState, Shard
 from dsdbd.replication.transfer.messages import SizesResponse
 from dsdbd.replication.transfer.operations import StoredShards
 from dsdbd.sql.interface import SqlSession
-from dsdbd.sql.system_tables import SCHEMAS, SystemTables, backup_rows, replica_rows, shard_rows
+from dsdbd.sql.system_tables import SCHEMAS, SystemTables
+from dsdbd.sql.system_tables.cluster import backup_rows, replica_rows, shard_rows
 from tests.helpers.lone_node import UUID, lone_node, services_of, state_of
 
 SECOND_NS = 10**9

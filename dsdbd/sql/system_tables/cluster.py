@@ -1,23 +1,23 @@
-"""The tables of the ``system`` schema, which show the state of the cluster to operators.
+"""The system tables that show the current state of nodes, shards, queries, backups and settings.
 
 Columns have the same names as the corresponding values in ``/cluster/status``, SHOW SHARDS and SHOW QUERIES.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 import pyarrow as pa
 
 from dsdbd.config import shown_settings
 from dsdbd.coordinator.statements.visibility import may_see_query
-from dsdbd.errors import Forbidden
 from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.operations import ShardOperations
+from dsdbd.sql.system_tables.definition import FLAG, NS_PER_US, NUMBER, REAL, TEXT, TIME, Row, SystemTable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator
 
     from dsdbd.cluster.membership.messages import QueryActivity
     from dsdbd.coordinator.services import Services
@@ -25,143 +25,128 @@ if TYPE_CHECKING:
     from dsdbd.replication.transfer.operations import StoredShards
     from dsdbd.sql.interface import SqlSession
 
-    Row = dict[str, Any]
-
-_NS_PER_US = 1_000
-_TIME, _TEXT, _NUMBER, _REAL, _FLAG = pa.timestamp("us", "UTC"), pa.string(), pa.int64(), pa.float64(), pa.bool_()
 _NODES = {
-    "tcp_addr": _TEXT,
-    "http_addr": _TEXT,
-    "roles": pa.list_(_TEXT),
-    "meta_id": _NUMBER,
-    "data_id": _NUMBER,
-    "query_id": _NUMBER,
-    "zone": _TEXT,
-    "state": _TEXT,
-    "message": _TEXT,
-    "version": _TEXT,
-    "is_leader": _FLAG,
-    "votes": _FLAG,
-    "lag": _NUMBER,
-    "last_contact": _TIME,
-    "paused_until": _TIME,
-    "started": _TIME,
-    "clock_ahead_s": _REAL,
-    "encrypts": _FLAG,
-    "kept_bytes": _NUMBER,
-    "waiting_bytes": _NUMBER,
-    "points": _REAL,
-    "writes": _REAL,
-    "queries": _REAL,
-    "running": _NUMBER,
-    "processor": _REAL,
-    "processors": _NUMBER,
-    "memory_bytes": _NUMBER,
-    "memory_total_bytes": _NUMBER,
-    "disk_free_bytes": _NUMBER,
-    "disk_total_bytes": _NUMBER,
+    "tcp_addr": TEXT,
+    "http_addr": TEXT,
+    "roles": pa.list_(TEXT),
+    "meta_id": NUMBER,
+    "data_id": NUMBER,
+    "query_id": NUMBER,
+    "zone": TEXT,
+    "state": TEXT,
+    "message": TEXT,
+    "version": TEXT,
+    "is_leader": FLAG,
+    "votes": FLAG,
+    "lag": NUMBER,
+    "last_contact": TIME,
+    "paused_until": TIME,
+    "started": TIME,
+    "clock_ahead_s": REAL,
+    "encrypts": FLAG,
+    "kept_bytes": NUMBER,
+    "waiting_bytes": NUMBER,
+    "points": REAL,
+    "writes": REAL,
+    "queries": REAL,
+    "running": NUMBER,
+    "processor": REAL,
+    "processors": NUMBER,
+    "memory_bytes": NUMBER,
+    "memory_total_bytes": NUMBER,
+    "disk_free_bytes": NUMBER,
+    "disk_total_bytes": NUMBER,
 }
 _QUERIES = {
-    "qid": _NUMBER,
-    "tcp_addr": _TEXT,
-    "query": _TEXT,
-    "database": _TEXT,
-    "user_name": _TEXT,
-    "address": _TEXT,
-    "started": _TIME,
-    "duration_s": _REAL,
-    "status": _TEXT,
+    "qid": NUMBER,
+    "tcp_addr": TEXT,
+    "query": TEXT,
+    "database": TEXT,
+    "user_name": TEXT,
+    "address": TEXT,
+    "started": TIME,
+    "duration_s": REAL,
+    "status": TEXT,
 }
 _SHARDS = {
-    "shard_id": _NUMBER,
-    "database": _TEXT,
-    "retention_policy": _TEXT,
-    "shard_group": _NUMBER,
-    "start_time": _TIME,
-    "end_time": _TIME,
-    "expiry_time": _TIME,
-    "owners": pa.list_(_NUMBER),
-    "http_addrs": pa.list_(_TEXT),
-    "partition_tag": _TEXT,
-    "spread_values": pa.list_(_TEXT),
+    "shard_id": NUMBER,
+    "database": TEXT,
+    "retention_policy": TEXT,
+    "shard_group": NUMBER,
+    "start_time": TIME,
+    "end_time": TIME,
+    "expiry_time": TIME,
+    "owners": pa.list_(NUMBER),
+    "http_addrs": pa.list_(TEXT),
+    "partition_tag": TEXT,
+    "spread_values": pa.list_(TEXT),
 }
 _REPLICAS = {
-    "shard_id": _NUMBER,
-    "database": _TEXT,
-    "retention_policy": _TEXT,
-    "data_id": _NUMBER,
-    "tcp_addr": _TEXT,
-    "state": _TEXT,
-    "bytes": _NUMBER,
+    "shard_id": NUMBER,
+    "database": TEXT,
+    "retention_policy": TEXT,
+    "data_id": NUMBER,
+    "tcp_addr": TEXT,
+    "state": TEXT,
+    "bytes": NUMBER,
 }
 _BACKUPS = {
-    "destination": _TEXT,
-    "tcp_addr": _TEXT,
-    "state": _TEXT,
-    "problem": _TEXT,
-    "started": _TIME,
-    "ended": _TIME,
-    "last_good": _TIME,
-    "last_read_back": _TIME,
+    "destination": TEXT,
+    "tcp_addr": TEXT,
+    "state": TEXT,
+    "problem": TEXT,
+    "started": TIME,
+    "ended": TIME,
+    "last_good": TIME,
+    "last_read_back": TIME,
 }
 _SETTINGS = {
-    "section": _TEXT,
-    "name": _TEXT,
-    "value": _TEXT,
-    "default_value": _TEXT,
-    "origin": _TEXT,
-    "needs_restart": _FLAG,
-    "help": _TEXT,
+    "section": TEXT,
+    "name": TEXT,
+    "value": TEXT,
+    "default_value": TEXT,
+    "origin": TEXT,
+    "needs_restart": FLAG,
+    "help": TEXT,
 }
-SCHEMAS: Mapping[str, Any] = {
-    name: pa.schema(list(columns.items()))
-    for name, columns in {
-        "nodes": _NODES,
-        "shards": _SHARDS,
-        "replicas": _REPLICAS,
-        "queries": _QUERIES,
-        "backups": _BACKUPS,
-        "settings": _SETTINGS,
-    }.items()
+
+
+async def _nodes(services: Services, _: SqlSession) -> Iterable[Row]:
+    now_ns = services.node.clock.now_ns()
+    return node_rows(await services.status.whole(with_activity=True), now_ns)
+
+
+async def _shards(services: Services, session: SqlSession) -> Iterable[Row]:
+    return (row for row in shard_rows(services.node.metadata.state) if session.may_read(row["database"]))
+
+
+async def _replicas(services: Services, _: SqlSession) -> Iterable[Row]:
+    operations = ShardOperations(services.node, services.detector, services.membership)
+    return replica_rows(services.node.metadata.state, await operations.stored_shards())
+
+
+async def _queries(services: Services, session: SqlSession) -> Iterable[Row]:
+    state, now_ns = services.node.metadata.state, services.node.clock.now_ns()
+    status = await services.status.whole(with_activity=True)
+    return query_rows(status, now_ns, lambda query: _may_see(state, session, query))
+
+
+async def _backups(services: Services, _: SqlSession) -> Iterable[Row]:
+    return backup_rows(services.node.metadata.state)
+
+
+async def _settings(services: Services, _: SqlSession) -> Iterable[Row]:
+    return map(msgspec.structs.asdict, shown_settings(services.node.config))
+
+
+TABLES = {
+    "nodes": SystemTable(_NODES, _nodes),
+    "shards": SystemTable(_SHARDS, _shards, is_public=True),
+    "replicas": SystemTable(_REPLICAS, _replicas),
+    "queries": SystemTable(_QUERIES, _queries, is_public=True),
+    "backups": SystemTable(_BACKUPS, _backups),
+    "settings": SystemTable(_SETTINGS, _settings),
 }
-"""The Arrow schema of each system table, by name."""
-
-
-class SystemTables:
-    """Builds system tables on demand, when a statement references them."""
-
-    def __init__(self, services: Services) -> None:
-        self._node = services.node
-        self._status = services.status
-        self._operations = ShardOperations(services.node, services.detector, services.membership)
-
-    async def table(self, name: str, session: SqlSession) -> Any:
-        """Return the current contents of a system table, querying other nodes if necessary. Raises Forbidden."""
-        if not may_read(name, session):
-            raise Forbidden(f"system.{name} requires administrator privileges")
-        return pa.Table.from_pylist(list(await self._rows(name, session)), SCHEMAS[name])
-
-    async def _rows(self, name: str, session: SqlSession) -> Iterable[Row]:
-        state, now_ns = self._node.metadata.state, self._node.clock.now_ns()
-        match name:
-            case "nodes":
-                return node_rows(await self._status.whole(with_activity=True), now_ns)
-            case "queries":
-                status = await self._status.whole(with_activity=True)
-                return query_rows(status, now_ns, lambda query: _may_see(state, session, query))
-            case "shards":
-                return (row for row in shard_rows(state) if session.may_read(row["database"]))
-            case "replicas":
-                return replica_rows(state, await self._operations.stored_shards())
-            case "backups":
-                return backup_rows(state)
-            case _:
-                return map(msgspec.structs.asdict, shown_settings(self._node.config))
-
-
-def may_read(name: str, session: SqlSession) -> bool:
-    """Return True if the user may read a system table. Non-admins can read only ``queries`` and ``shards``."""
-    return session.is_admin or name in ("queries", "shards")
 
 
 def _may_see(state: MetaState, session: SqlSession, query: QueryActivity) -> bool:
@@ -216,9 +201,9 @@ def shard_rows(state: MetaState) -> Iterator[Row]:
             "database": database.name,
             "retention_policy": policy.name,
             "shard_group": group.id,
-            "start_time": group.start_ns // _NS_PER_US,
-            "end_time": group.end_ns // _NS_PER_US,
-            "expiry_time": (group.end_ns + policy.duration_ns) // _NS_PER_US if policy.duration_ns else None,
+            "start_time": group.start_ns // NS_PER_US,
+            "end_time": group.end_ns // NS_PER_US,
+            "expiry_time": (group.end_ns + policy.duration_ns) // NS_PER_US if policy.duration_ns else None,
             "owners": shard.owners,
             "http_addrs": [addresses[owner] for owner in shard.owners if owner in addresses],
             "partition_tag": None if group.partition is None else group.partition.tag,
@@ -252,13 +237,13 @@ def backup_rows(state: MetaState) -> Iterator[Row]:
             "tcp_addr": next((node.tcp_addr for node in state.nodes if node.uuid == run.node), None),
             "state": "running" if not run.ended_ns else "failed" if run.problem else "complete",
             "problem": run.problem or None,
-            "started": run.begun_ns // _NS_PER_US,
-            "ended": run.ended_ns // _NS_PER_US or None,
-            "last_good": run.good_ns // _NS_PER_US or None,
-            "last_read_back": run.read_ns // _NS_PER_US or None,
+            "started": run.begun_ns // NS_PER_US,
+            "ended": run.ended_ns // NS_PER_US or None,
+            "last_good": run.good_ns // NS_PER_US or None,
+            "last_read_back": run.read_ns // NS_PER_US or None,
         }
 
 
 def _ago(now_ns: int, age_s: float) -> int:
     """Return the timestamp ``age_s`` seconds before ``now_ns``, in microseconds since 1970."""
-    return now_ns // _NS_PER_US - round(age_s * 1e6)
+    return now_ns // NS_PER_US - round(age_s * 1e6)
