@@ -1,5 +1,7 @@
 /** Formats numbers, sizes, durations and timestamps for display. */
 
+import {wallClock} from "./zone.js";
+
 const BINARY = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const SHORT = [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]];
 const SPANS = [[31_536_000, "y"], [86_400, "d"], [3600, "h"], [60, "min"], [1, "s"]];
@@ -50,14 +52,10 @@ export function duration(seconds) {
   return parts.join(" ");
 }
 
-/** Formats a timestamp in the browser's time zone, such as 2026-12-24 13:05:07.250. Zero milliseconds are omitted. */
+/** Formats a timestamp in the selected time zone, such as 2026-12-24 13:05:07.250. Zero milliseconds are omitted. */
 export function timeText(ms) {
-  const date = new Date(ms);
-  if (Number.isNaN(date.getTime())) return String(ms);
-  const part = (value, length = 2) => String(value).padStart(length, "0");
-  const day = `${part(date.getFullYear(), 4)}-${part(date.getMonth() + 1)}-${part(date.getDate())}`;
-  const time = `${part(date.getHours())}:${part(date.getMinutes())}:${part(date.getSeconds())}`;
-  return `${day} ${time}${date.getMilliseconds() ? `.${part(date.getMilliseconds(), 3)}` : ""}`;
+  const date = wallClock(ms);
+  return Number.isNaN(date.getTime()) ? String(ms) : date.toISOString().replace("T", " ").replace(/(?:\.000)?Z/, "");
 }
 
 /** Formats a count with a singular or plural noun, such as "1 node" or "3 nodes". */

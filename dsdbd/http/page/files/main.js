@@ -5,6 +5,7 @@ import {h, notice, put} from "./dom.js";
 import {logOut, userName} from "./login.js";
 import {repeat} from "./repeat.js";
 import {getHealth, ServerError} from "./server.js";
+import {zoneSelector} from "./zone.js";
 
 const VIEWS = {
   "": {title: "Start", load: () => import("./home/home.js")},
@@ -73,6 +74,7 @@ addEventListener("hashchange", () => {
   root.focus();
   show();
 });
+document.getElementById("node").before(zoneSelector());
 show();
 const refresh = repeat(new AbortController().signal, HEALTH_S, showNode);
 for (const event of ["login", "unreachable"]) document.addEventListener(event, refresh);

@@ -2,7 +2,8 @@
 
 /**
  * Calls `work` now, and again `seconds` after each call finishes, until `signal` is aborted. Polling is suspended while
- * the page is hidden, so a forgotten tab adds no load. Returns a function that calls `work` immediately.
+ * the page is hidden, so a forgotten tab adds no load. A change of the time zone also calls `work`.
+ * Returns a function that calls `work` immediately.
  */
 export function repeat(signal, seconds, work) {
   let timer = 0;
@@ -19,6 +20,7 @@ export function repeat(signal, seconds, work) {
     }
   };
   document.addEventListener("visibilitychange", () => { if (!document.hidden) run(); }, {signal});
+  document.addEventListener("timezone", run, {signal});
   signal.addEventListener("abort", () => clearTimeout(timer));
   run();
   return run;

@@ -120,6 +120,7 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
     legend.make(curves);
     paint();
   }, {signal});
+  document.addEventListener("timezone", paint, {signal});
   signal?.addEventListener("abort", () => observer.disconnect());
 
   return {

@@ -1,5 +1,7 @@
 /** Chooses round positions and labels for axis ticks. Has no side effects. */
 
+import {instantOf, offsetAt, wallClock} from "../zone.js";
+
 const SECOND = 1000;
 const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
@@ -25,7 +27,7 @@ export function valueTicks(least, most, count) {
 }
 
 /**
- * Returns at most `count` round times in a range, as `{ms, label}`. Days start at midnight in the browser's time zone.
+ * Returns at most `count` round times in a range, as `{ms, label}`. Days start at midnight in the selected time zone.
  */
 export function timeTicks(from, to, count) {
   const rough = (to - from) / Math.max(count, 1);
@@ -34,37 +36,35 @@ export function timeTicks(from, to, count) {
 }
 
 function evenTicks(from, to, step) {
-  const offset = (ms) => new Date(ms).getTimezoneOffset() * MINUTE;
   const ticks = [];
-  const first = Math.ceil((from - offset(from)) / step) * step;
-  for (let local = first; ; local += step) {
-    // Compute the UTC offset for each tick, because daylight saving time can change between two ticks.
-    const ms = local + offset(local + offset(from));
-    if (ms > to) return ticks;
-    if (ms >= from) ticks.push({ms, label: tickLabel(new Date(ms), step)});
+  // Daylight saving time can change between two ticks. Long steps follow the wall clock, and short steps stay even.
+  const offset = offsetAt(from);
+  for (let wall = Math.ceil((from + offset) / step) * step; ; wall += step) {
+    const ms = step > HOUR ? instantOf(wall) : wall - offset;
+    if (!(ms <= to)) return ticks;
+    if (ms >= from) ticks.push({ms, label: tickLabel(wallClock(ms), step)});
   }
 }
 
 function monthTicks(from, to, roughMonths) {
   const step = MONTH_STEPS.find((one) => one >= roughMonths) ?? MONTH_STEPS.at(-1);
-  const start = new Date(from);
+  const start = wallClock(from);
   const ticks = [];
-  for (let month = Math.ceil((start.getFullYear() * 12 + start.getMonth()) / step) * step; ; month += step) {
-    const date = new Date(2000, 0, 1);
-    date.setFullYear(Math.floor(month / 12), month % 12, 1);
-    if (!(date.getTime() <= to)) return ticks;
-    const label = step >= 12 ? `${date.getFullYear()}` : `${date.getFullYear()}-${two(date.getMonth() + 1)}`;
-    if (date.getTime() >= from) ticks.push({ms: date.getTime(), label});
+  for (let month = Math.ceil((start.getUTCFullYear() * 12 + start.getUTCMonth()) / step) * step; ; month += step) {
+    const year = Math.floor(month / 12);
+    const ms = instantOf(new Date(0).setUTCFullYear(year, month % 12, 1));
+    if (!(ms <= to)) return ticks;
+    if (ms >= from) ticks.push({ms, label: step >= 12 ? `${year}` : `${year}-${two(month % 12 + 1)}`});
   }
 }
 
 function tickLabel(date, step) {
-  const day = `${two(date.getMonth() + 1)}-${two(date.getDate())}`;
+  const day = `${two(date.getUTCMonth() + 1)}-${two(date.getUTCDate())}`;
   if (step >= DAY) return day;
-  const minutes = `${two(date.getHours())}:${two(date.getMinutes())}`;
+  const minutes = `${two(date.getUTCHours())}:${two(date.getUTCMinutes())}`;
   if (step >= MINUTE) return minutes === "00:00" ? day : minutes;
-  const seconds = `${minutes}:${two(date.getSeconds())}`;
-  return step >= SECOND ? seconds : `${seconds}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+  const seconds = `${minutes}:${two(date.getUTCSeconds())}`;
+  return step >= SECOND ? seconds : `${seconds}.${String(date.getUTCMilliseconds()).padStart(3, "0")}`;
 }
 
 function two(number) {

@@ -1,6 +1,7 @@
 /** Formats node names and dates. */
 
 import {h} from "../dom.js";
+import {wallClock} from "../zone.js";
 
 /** Returns a link to the node's own web UI, labelled with its address. */
 export function nodeLink(node) {
@@ -14,9 +15,9 @@ export function nodeName(status, id) {
   return node ? `node ${id} (${node.tcp_addr})` : `node ${id}`;
 }
 
-/** Formats a date, plus the time unless it is midnight. Uses UTC, because shard groups are aligned to UTC. */
+/** Formats a date in the selected time zone, plus the time unless it is midnight. */
 export function dayText(time) {
-  const date = new Date(time);
+  const date = wallClock(new Date(time).getTime());
   const day = date.toLocaleDateString("en-GB", {day: "numeric", month: "short", year: "numeric", timeZone: "UTC"});
   const clock = date.toISOString().slice(11, 16);
   return clock === "00:00" ? day : `${day} ${clock}`;

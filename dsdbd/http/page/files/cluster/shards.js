@@ -111,5 +111,5 @@ function legend() {
     h("span", {class: "copy whole"}, "n"), " complete · ",
     h("span", {class: "copy moving"}, "n: 40 %"), " being copied · ",
     h("span", {class: "copy down"}, "n"), " on a node that is down ",
-    "· n: number of shards. Times are in UTC.");
+    "· n: number of shards.");
 }
