@@ -74,8 +74,14 @@ nav:
       - reference/cli.md
       - reference/import-times.md
       - reference/import-grids.md
-      - reference/http.md
+      - HTTP API:
+          - reference/http.md
+          - reference/http-write.md
+          - reference/http-query.md
+          - reference/http-prometheus.md
+          - reference/http-cluster.md
       - reference/influxql.md
+      - reference/influxdb-differences.md
       - reference/sql.md
       - reference/system-tables.md
       - reference/metrics.md
@@ -92,6 +98,8 @@ nav:
   - Development:
       - development/README.md
       - development/architecture.md
+      - development/internal-routes.md
+      - development/measurements.md
       - development/in-process-cluster.md
       - development/fault-campaign.md
       - development/mutation.md

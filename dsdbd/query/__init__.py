@@ -15,7 +15,7 @@ different node.
 Every aggregate is implemented as partial, merge and finish steps, so the result does not depend on the number of nodes.
 The engine performs no network I/O and is unaware of the cluster: ``coordinator/reads`` chooses the nodes and calls
 these functions. Messages, JSON and status codes match InfluxDB 1.6.7. Intentional differences are listed in
-``docs/reference/influxql.md``, and tests compare against a real InfluxDB if it is installed.
+``docs/reference/influxdb-differences.md``, and tests compare against a real InfluxDB if it is installed.
 """
 
 from __future__ import annotations

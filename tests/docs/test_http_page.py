@@ -1,4 +1,4 @@
-"""Tests that docs/reference/http.md has every route, and every error code with its status."""
+"""Tests that the HTTP reference has every route, and every error code with its status."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from dsdbd.errors import DSDBError, StartError
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "reference" / "http.md").read_text()
+ROUTE_PAGES = ("reference/http.md", "reference/http-cluster.md", "development/internal-routes.md")
 ROUTE = re.compile(r'web\.(get|post|options)\(\s*"([^"]+)"')
 
 
@@ -39,11 +40,12 @@ def test_page_names_code_and_status(kind: type[DSDBError]) -> None:
 
 
 def test_page_names_every_route() -> None:
+    listed = "".join((ROOT / "docs" / name).read_text() for name in ROUTE_PAGES)
     found = 0
     for path in (ROOT / "dsdbd" / "http").rglob("*.py"):
         for method, route in ROUTE.findall(path.read_text()):
             found += 1
             named = re.sub(r":[^{}]*(\{[^}]*\})?", "", route)
             pattern = rf"`[^`]*\b{method.upper()}\b[^|]*{re.escape(named)}`"
-            assert re.search(pattern, PAGE), f"{method.upper()} {route} of {path.name}"
+            assert re.search(pattern, listed), f"{method.upper()} {route} of {path.name}"
     assert found > 20

@@ -44,7 +44,7 @@ def _known_routes() -> str:
 
 def _require_route(route: str) -> None:
     is_known = route in ("", RAFT) or route.rstrip("0123456789") in _known_routes()
-    assert is_known, f"no route contains {route}; see the routes between nodes in docs/reference/http.md"
+    assert is_known, f"no route contains {route}; see docs/development/internal-routes.md"
 
 
 class Effect(enum.Enum):

@@ -1,6 +1,6 @@
 """HTTP responses have the same status, headers and body as in InfluxDB, in every response format.
 
-The requests here avoid the intended differences, which are listed in docs/reference/http.md.
+The requests here avoid the intended differences, which are listed in docs/reference/influxdb-differences.md.
 """
 
 from __future__ import annotations

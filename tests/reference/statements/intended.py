@@ -1,4 +1,4 @@
-"""Intended differences from InfluxDB 1.6.7, as documented in ``docs/reference/influxql.md``.
+"""Intended differences from InfluxDB 1.6.7, as documented in ``docs/reference/influxdb-differences.md``.
 
 Every entry quotes the first cell of its row in the documentation. A difference is intended if an entry's pattern
 matches the statement and its check accepts both responses. ``example`` is a statement whose responses actually differ.
@@ -17,8 +17,8 @@ from tests.live.daemons import Answer
 from tests.reference.servers.compare import documents, same
 from tests.reference.servers.wording import with_their_errors
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "influxql.md"
-HEADING = "## Differences from InfluxDB"
+DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "influxdb-differences.md"
+HEADING = "## InfluxQL"
 Check = Callable[[Answer, Answer], bool]
 
 
