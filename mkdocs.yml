@@ -72,6 +72,8 @@ nav:
       - reference/config.md
       - reference/daemon.md
       - reference/cli.md
+      - reference/backup.md
+      - reference/import.md
       - reference/import-times.md
       - reference/import-grids.md
       - HTTP API:
@@ -83,6 +85,9 @@ nav:
       - reference/influxql.md
       - reference/influxdb-differences.md
       - reference/sql.md
+      - reference/promql.md
+      - reference/downsampling.md
+      - reference/continuous-queries.md
       - reference/system-tables.md
       - reference/metrics.md
       - reference/statistics.md

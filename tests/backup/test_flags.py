@@ -172,7 +172,7 @@ def test_every_flag_is_in_the_help(flags: dict[str, object], usage: str) -> None
 
 @pytest.mark.parametrize(("word", "flags"), [("backup", BACKUP_FLAGS), ("restore", RESTORE_FLAGS)])
 def test_every_flag_is_in_the_documentation(word: str, flags: dict[str, object]) -> None:
-    text = (REPOSITORY / "docs" / "guides" / "back-up-and-restore.md").read_text(encoding="utf-8")
+    text = (REPOSITORY / "docs" / "reference" / "backup.md").read_text(encoding="utf-8")
     table = text.split(f"| Flag of `dsdb {word}` | Description |")[1].split("\n\n")[0]
     cells = " ".join(line.split("|")[1] for line in table.splitlines() if line.startswith("| `"))
     assert set(re.findall(r"`-(\w+)`", cells)) == set(flags) - {"h", "help"}

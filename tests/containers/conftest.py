@@ -25,7 +25,7 @@ _OTHER_PROGRAMS = ("docker-compose", "etcd", "helm", "kube-apiserver", "kube-con
 def image() -> Image:
     assert os.geteuid() == 0, "the container tests need root"
     missing = [name for name in _DEBIAN_PROGRAMS + _OTHER_PROGRAMS if not shutil.which(name)]
-    assert not missing, f"not in PATH: {', '.join(missing)}; see docs/guides/containers.md"
+    assert not missing, f"not in PATH: {', '.join(missing)}; see docs/development/README.md"
     return build()
 
 

@@ -75,7 +75,7 @@ def random_statement(chance: random.Random, tables: Sequence[Table]) -> Statemen
     }
     text = chance.choices(list(forms), list(forms.values()))[0]()
     if "<Twins>" in text and _OTHER_CASE.search(text):
-        return random_statement(chance, tables)  # docs/guides/sql.md lists this as an error
+        return random_statement(chance, tables)  # docs/reference/sql.md lists this as an error
     zone = chance.choice(ZONES) if chance.random() < 0.35 else "UTC"
     return Statement(text, zone, generator.parameters, generator.ordered)
 
