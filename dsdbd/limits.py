@@ -251,6 +251,10 @@ MAX_SHOWN_QUERY_CHARS = 4_096
 """Maximum length of a query in SHOW QUERIES and in the slow query log, which may list thousands of queries."""
 MAX_SLOW_QUERIES = 50
 """Maximum slow queries that a node reports for the last hour, and that it stores per ten-minute period."""
+MAX_QUERY_SHAPES = 1_000
+"""Maximum rows of ``system.query_stats``, on each node and for the cluster. The cheapest shapes share one row."""
+MAX_SHAPE_CHARS = 2_000
+"""Maximum length of a statement shape in ``system.query_stats``."""
 MAX_EXPRESSION_DEPTH = 200
 """Maximum depth of an expression tree, to prevent stack overflows. Each operator in a chain adds one level."""
 MAX_SELECT_FIELDS = 5_000

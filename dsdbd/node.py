@@ -61,6 +61,7 @@ from dsdbd.model.literal_lists import (
     LONG_PATTERNS,
 )
 from dsdbd.pgsql.listener import PgsqlListener
+from dsdbd.query_tracking.query_stats import QueryStats
 from dsdbd.query_tracking.running_queries import RunningQueries
 from dsdbd.replication.handoff.service import HintedHandoff
 from dsdbd.replication.repair.scrub import Scrub
@@ -192,6 +193,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         schema_changes=SchemaChanges(node, detector, handoff, repair, reader, replicas, writer, deleter, field_types),
         reader=reader,
         queries=queries,
+        query_stats=QueryStats(node.clock.monotonic_s),
         health=health,
         activity=activity,
         status=ClusterStatus(node, detector, handoff, transfer, health, activity, repair),

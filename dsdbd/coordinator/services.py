@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.schema_changes.service import SchemaChanges
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.query_tracking.query_stats import QueryStats
     from dsdbd.query_tracking.running_queries import RunningQueries
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
@@ -60,6 +61,7 @@ class Services(msgspec.Struct, frozen=True):
     schema_changes: SchemaChanges
     reader: SelectExecutor
     queries: RunningQueries
+    query_stats: QueryStats
     health: HealthChecks
     activity: Activity
     status: ClusterStatus

@@ -93,6 +93,7 @@ class ContinuousQueries(LeaderJob):
         node = services.node
         super().__init__(node, services.detector, node.config.continuous_queries.run_interval_s)
         self._running = services.queries
+        self._query_stats = services.query_stats
         self._monitor = MonitorDatabase(node, services.writer)
         self._into = SelectInto(node, services.reader, services.writer)
         self._corrections = Corrections(services)
@@ -316,9 +317,10 @@ class ContinuousQueries(LeaderJob):
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
         job = node.scheduler.begin(running.tenant)
         try:
-            if step is not None:
-                return await step(cancelled)
-            written = await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
+            with self._query_stats.begin("influxql", due.text, due.database, None):
+                if step is not None:
+                    return await step(cancelled)
+                written = await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
         except StaleRead as error:
             log.warning("continuous query result may be out of date", **_log_fields(due), reason=error.message)
             raise

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.cluster_reader import ScanInterrupted
 from dsdbd.coordinator.reads.pruning.shards import are_partitioned
-from dsdbd.errors import RequestError
+from dsdbd.errors import DSDBError, RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.query_tracking.query_watch import QueryWatch
 from dsdbd.sql import protocol
 from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
+from dsdbd.sql.execution.counting import counted
 from dsdbd.sql.execution.execution import Execution
 from dsdbd.sql.execution.lookup import TableLookup
 from dsdbd.sql.execution.reads import Reads
@@ -54,6 +55,7 @@ class SqlEngine:
         self._node = node = services.node
         self._reader = services.reader
         self._queries = services.queries
+        self._stats = services.query_stats
         self._system = SystemTables(services)
         self._pool = WorkerPool(lambda: node.config, node.memory)
         self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
@@ -67,6 +69,12 @@ class SqlEngine:
 
         Raises SqlError, QueryCancelled, Forbidden, NotFound or Unavailable.
         """
+        call = self._stats.begin("sql", text, session.database, session.user)
+        return await counted(call, self._start(text, session, parameters))
+
+    async def _start(
+        self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object]
+    ) -> SqlResult:
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         try:
             command = protocol.Run(text, self._client(session), encode_value(parameters))
@@ -103,9 +111,13 @@ class SqlEngine:
         """
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         command = protocol.Describe(text, self._client(session))
-        with contextlib.ExitStack() as stack:
-            execution = await self._start_execution(text, session, options, stack, is_lazy=False)
-            described, payload = await execution.start(command)
+        try:
+            with contextlib.ExitStack() as stack:
+                execution = await self._start_execution(text, session, options, stack, is_lazy=False)
+                described, payload = await execution.start(command)
+        except DSDBError:
+            self._stats.reject("sql", text, session.database, session.user)
+            raise
         assert isinstance(described, protocol.Described), "the result of Describe"
         return protocol.decode_description(described, payload)
 

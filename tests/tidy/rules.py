@@ -49,6 +49,8 @@ PURE_MODULES = (
     "dsdbd/replication/repair/schedule.py",
     "dsdbd/replication/repair/progress.py",
     "dsdbd/query_tracking/running_queries.py",
+    "dsdbd/query_tracking/shape_totals.py",
+    "dsdbd/query_tracking/shapes.py",
     "dsdbd/query_tracking/slow_queries.py",
     "dsdbd/sql/catalog/*.py",
     "dsdbd/sql/postgresql/*.py",

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 from aiohttp import web
 
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.coordinator.balancing.survey import serve_survey
 from dsdbd.coordinator.downsampling.owner import serve_step
 from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -41,6 +42,7 @@ class PointHandlers:
         self._deleter = services.deleter
         self._reader = services.reader
         self._queries = services.queries
+        self._query_stats = services.query_stats
         self._versions = services.versions
 
     def begin_write(self, shard_id: int, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
@@ -134,6 +136,10 @@ class PointHandlers:
         return web.Response(
             body=local_queries(self._node, self._queries, checks_databases="databases" in request.query)
         )
+
+    async def query_stats(self, _: web.Request, body: bytes) -> web.StreamResponse:
+        """Return this node's totals by statement shape."""
+        return web.Response(body=encode(self._query_stats.report(decode_request(body, str))))
 
     async def kill_query(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Kill a query that is running on this node."""

@@ -33,6 +33,7 @@ from dsdbd.http.internal.node_connection import NodeConnections, NodeRoute
 from dsdbd.http.internal.points import PointHandlers
 from dsdbd.http.internal.repair import RepairHandlers
 from dsdbd.http.internal.transfer import TransferHandlers
+from dsdbd.query_tracking import query_stats
 from dsdbd.replication.repair.messages import (
     ABSENCE_PATH,
     COMPLETE_PATH,
@@ -105,6 +106,7 @@ class NodeApi:
             web.post("/internal/read/small", signed(points.read_small)),
             web.post(series_admission.PATH, signed(points.check_series)),
             web.get("/internal/queries", signed(points.queries)),
+            web.post(query_stats.PATH, signed(points.query_stats)),
             web.post("/internal/queries/{qid:[0-9]+}/kill", signed(points.kill_query)),
             web.post(late_writes.PATH, signed(self._late_writes)),
             web.post("/internal/files", signed(transfer.list_files)),

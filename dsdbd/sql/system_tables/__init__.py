@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from dsdbd.errors import Forbidden
-from dsdbd.sql.system_tables import cluster
+from dsdbd.sql.system_tables import cluster, query_stats
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _TABLES = {
     **cluster.TABLES,
+    **query_stats.TABLES,
 }
 SCHEMAS: Mapping[str, Any] = {name: pa.schema(list(table.columns.items())) for name, table in _TABLES.items()}
 """The Arrow schema of each system table, by name."""

@@ -14,6 +14,7 @@ TABLES = {
     "d.autogen.m": READERS,
     "other.autogen.hidden": ADMINS,
     "system.queries": USERS,
+    "system.query_stats": USERS,
     "system.shards": USERS,
     "system.nodes": ADMINS,
     "system.replicas": ADMINS,

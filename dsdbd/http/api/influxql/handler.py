@@ -79,6 +79,7 @@ class QueryHandler:
         self._node = services.node
         self._reader = services.reader
         self._track = functools.partial(track, services.node, services.queries)
+        self._stats = services.query_stats
         self._runner = StatementRunner(services, catch_up)
         self._catch_up = catch_up
         self._auth = auth
@@ -97,12 +98,10 @@ class QueryHandler:
         text = form.get("q", "").strip()
         if not text:
             raise RequestError('missing required parameter "q"')
-        statements = await _parse(text, form)
-        client, query = AiohttpClient(request), Query(form, text, statements, user)
-        self.log(client, query)
-        self._authorize(query)
+        client = AiohttpClient(request)
+        query = await self._admit(client, form, text, user)
         audit = None
-        if changes(statements):
+        if changes(query.statements):
             if form.get("read_only", "") not in ("", "false", "0"):
                 raise ReadOnly(
                     "the request has read_only=true but contains a statement that makes changes; no statement "
@@ -120,10 +119,8 @@ class QueryHandler:
         await self._catch_up.catch_up()
         user = await self._login.without_form(request)
         form = await read_v3_request(request, self._node.config.http.max_body_size_bytes)
-        text = form["q"].strip()
-        client, query = AiohttpClient(request), Query(form, text, await _parse(text, form), user, is_v3=True)
-        self.log(client, query)
-        self._authorize(query)
+        client = AiohttpClient(request)
+        query = await self._admit(client, form, form["q"].strip(), user, is_v3=True)
         if len(query.statements) != 1 or changes(query.statements):
             raise RequestError(f"{request.path} runs one read-only statement; send other requests to /query")
         database = form["db"]
@@ -131,6 +128,19 @@ class QueryHandler:
             await self._catch_up.newer()
             lookups.database(self._node.metadata.state, database)
         return await self.answer(client, query)
+
+    async def _admit(
+        self, client: Client[object], form: Mapping[str, str], text: str, user: str | None, *, is_v3: bool = False
+    ) -> Query:
+        """Parse, log and authorize a query. Raises DSDBError."""
+        try:
+            query = Query(form, text, await _parse(text, form), user, is_v3=is_v3)
+            self.log(client, query)
+            self._authorize(query)
+        except DSDBError:
+            self._stats.reject("influxql", text, form.get("db", ""), user)
+            raise
+        return query
 
     def accept(self, form: Mapping[str, str], sender: HasCredentials) -> Query | None:
         """Parse and authorize a read-only query for the fast path, so that it can be passed to ``answer`` immediately.
@@ -190,11 +200,13 @@ class QueryHandler:
         if query.is_v3:
             return await self._answer_v3(client, query, context)
         cancelled, can_tell_errors = context.cancelled, DOCUMENTS[client.content_type].can_tell_errors
-        events = self._runner.run(statements, context, client.method, audit, can_tell_errors=can_tell_errors)
+        call = self._stats.begin("influxql", query.text, context.database, query.user)
+        events = self._runner.run(statements, context, call, client.method, audit, can_tell_errors=can_tell_errors)
         if "max_points" in form and (max_points := parse_max_points(form)):
             events = thin_series(events, max_points, self._reader)
         try:
             with (
+                call,
                 self._track(client, statements, query.text, context.database, cancelled),
                 client.cancel_when_gone(cancelled),
             ):
@@ -219,10 +231,13 @@ class QueryHandler:
         table = V3Table(client, query.form["format"], query.statements[0], context)
         try:
             with (
+                self._stats.begin("influxql", query.text, context.database, query.user) as call,
                 self._track(client, query.statements, query.text, context.database, context.cancelled),
                 client.cancel_when_gone(context.cancelled),
             ):
-                async with contextlib.aclosing(self._runner.run(query.statements, context, "POST", None)) as events:
+                async with contextlib.aclosing(
+                    self._runner.run(query.statements, context, call, "POST", None)
+                ) as events:
                     return await table.send(events, self._reader, self._node.config.http.max_row_limit)
         except QueryCancelled as error:
             raise StatementCancelled(error.message) from error
@@ -247,8 +262,11 @@ class QueryHandler:
 
         async def work() -> None:
             try:
-                with self._track(client, query.statements, query.text, context.database, context.cancelled):
-                    async for event in self._runner.run(query.statements, context, client.method, audit):
+                with (
+                    self._stats.begin("influxql", query.text, context.database, query.user) as call,
+                    self._track(client, query.statements, query.text, context.database, context.cancelled),
+                ):
+                    async for event in self._runner.run(query.statements, context, call, client.method, audit):
                         if isinstance(event, ResultEnd) and event.error is not None and not event.is_skipped:
                             log.warning("async query failed", text=redact(query.text), error=event.error)
             except DSDBError as error:

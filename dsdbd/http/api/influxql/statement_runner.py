@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.services import Services
+    from dsdbd.query_tracking.query_stats import Call
 
 _CHUNKED_BY_ROWS = (
     ast.Select,
@@ -47,6 +48,7 @@ class StatementRunner:
         self,
         statements: tuple[ast.Statement, ...],
         context: StatementContext,
+        call: Call,
         method: str,
         audit: Callable[[ast.Statement, str], None] | None,
         *,
@@ -90,15 +92,17 @@ class StatementRunner:
                     finally:
                         await series.aclose()
             except DSDBError as error:
+                failed = True
                 if (len(statements) == 1 or not can_tell_errors) and error.http_status >= 500:
                     # Report the failure as the HTTP status, so that load balancers and clients notice it.
                     raise
-                failed = True
                 reason = (
                     str(context.cancelled.reason)
                     if isinstance(error, QueryCancelled)
                     else visible_in_json(error.message)
                 )
+            finally:
+                call.end_statement(failed=failed or not begun or context.cancelled())
             if not begun:
                 yield ResultBegin(number)
             yield ResultEnd(number, reason)

@@ -104,6 +104,7 @@ class QueryApi:
         self._node = services.node
         self._reader = services.reader
         self._queries = services.queries
+        self._stats = services.query_stats
         self._auth = auth
         self._login = FormLogin(auth, self._node.memory)
         self._catch_up = catch_up
@@ -178,7 +179,10 @@ class QueryApi:
         text = params.get("query", "") if is_query else _description(request)
         if self._node.config.data.query_log_enabled:
             log_statement(text, database, request.user, client.address or "-", client.request_id)
-        with track_text(self._node, self._queries, client, text, database, cancelled) as watch:
+        with (
+            self._stats.begin("promql", text, database, request.user),
+            track_text(self._node, self._queries, client, text, database, cancelled) as watch,
+        ):
             if timeout_ms := query_parameters.timeout_ms(params):
                 watch.time_out_after(timeout_ms / 1000)
             try:

@@ -126,8 +126,10 @@ class RemoteReadHandler:
         """Pass the rows of a statement to ``add``, which returns their size in a response."""
         cancelled = Cancellation(options)
         reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
+        text = to_text(statement)
         with (
-            track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
+            self._services.query_stats.begin("influxql", text, database, client.user),
+            track(self._node, queries, client, (statement,), text, database, cancelled),
             client.cancel_when_gone(cancelled),
         ):
             answer = await reader.select(
