@@ -97,6 +97,10 @@ REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
 
 The results are stored in 100 chunks, which take about 7 MB unless individual results are larger.
 """
+MAX_EVENTS_PER_KIND = 250
+"""The number of events of each kind that ``system.events`` keeps."""
+MAX_EVENT_CHARACTERS = 500
+"""The maximum length of an event's message."""
 MAX_REMOVED_NODES = 1_000
 """Maximum removed nodes that the metadata remembers, in case one of them is restarted from an old disk."""
 MAX_ZONE_CHARACTERS = 64

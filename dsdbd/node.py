@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import sys
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +38,10 @@ from dsdbd.cluster.secrets.invitations import Invitations
 from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
 from dsdbd.coordinator.continuous.late_writes import LateWrites
+from dsdbd.coordinator.events.commits import record_commit
+from dsdbd.coordinator.events.exchange import EventExchange
+from dsdbd.coordinator.events.journal import EventJournal
+from dsdbd.coordinator.events.observer import ClusterObserver
 from dsdbd.coordinator.health_checks import HealthChecks
 from dsdbd.coordinator.metrics.activity import Activity
 from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
@@ -146,6 +151,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     """
     node.memory.track(Share.CACHES, LONG_PATTERNS.size_bytes)
     node.memory.on_pressure(LONG_PATTERNS.clear)
+    node.metadata.on_commit = partial(record_commit, node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
     versions = VersionClock(node, detector)
@@ -189,6 +195,8 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         keyring=keyring,
         writer=writer,
         late_writes=LateWrites(node),
+        event_exchange=EventExchange(node, detector),
+        event_journal=EventJournal(node),
         deleter=deleter,
         schema_changes=SchemaChanges(node, detector, handoff, repair, reader, replicas, writer, deleter, field_types),
         reader=reader,
@@ -265,6 +273,7 @@ async def serve(
             "loop-lag": node.loop_lag.watch(),
             "activity": services.activity.run(),
             "detector": services.detector.run(),
+            "events": services.event_journal.run(),
             "resigning": resign_while_slow(node, services.detector),
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
@@ -275,6 +284,7 @@ async def serve(
         await _wait_for_shutdown(node, tasks)
     finally:
         _notify_service_manager(service_manager.STOPPING)
+        services.event_journal.record_stop(sys.exception())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_STOP_TIMEOUT_S):
                 await _stop(services, network, inputs, pgsql, subscriptions, tasks)
@@ -363,6 +373,7 @@ async def _run_member(
             "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
         )
     await confirm_move(node, marks)
+    await services.event_journal.open()
     async with asyncio.TaskGroup() as group:
         # Run these concurrently: WAL recovery can be slow, and a failure to open the store must not wait for an
         # election.
@@ -378,6 +389,8 @@ async def _run_member(
             services.cluster_files.run(),
             services.reader.health.metadata.run(),
             services.late_writes.run(),
+            services.event_exchange.run(),
+            ClusterObserver(node, services.detector).run(),
             applications.descriptions.run(),
             services.schema_changes.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),
@@ -463,7 +476,7 @@ async def _stop(
         await supervised.leave(node, node.siblings.link)
     await transfer_leadership_on_shutdown(node)
     node.metadata.stop_waiting()
-    await asyncio.gather(network.stop(), inputs.stop(), pgsql.stop())
+    await asyncio.gather(network.stop(), inputs.stop(), pgsql.stop(), services.event_exchange.hand_over())
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
@@ -478,6 +491,7 @@ async def _stop(
     if store is not None:
         await asyncio.to_thread(store.close, _SHUTDOWN_FLUSH_TIMEOUT_S)
         await asyncio.to_thread(services.late_writes.checkpoint, is_final=True)
+    await services.event_journal.close()
     await node.peers.close()
 
 

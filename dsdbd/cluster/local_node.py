@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.cluster.event_history import EventHistory
 from dsdbd.cluster.health import HealthRegistry
 from dsdbd.cluster.load.query_scheduler import QueryScheduler
 from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
@@ -80,6 +81,7 @@ class LocalNode(msgspec.Struct, dict=True):
         self.started_ns = self.clock.now_ns()
         self._started_s = time.monotonic()
         self._saving_identity = asyncio.Lock()
+        self.events = EventHistory(self.clock)
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.health.register_warnings("memory", self.memory.problems)
         self.scheduler = QueryScheduler(cpu_count(), lambda: len(self.metadata.state.data_nodes) > 1)

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.coordinator.cluster_status import ClusterStatus
     from dsdbd.coordinator.continuous.late_writes import LateWrites
+    from dsdbd.coordinator.events.exchange import EventExchange
+    from dsdbd.coordinator.events.journal import EventJournal
     from dsdbd.coordinator.health_checks import HealthChecks
     from dsdbd.coordinator.metrics.activity import Activity
     from dsdbd.coordinator.metrics.node_metrics import NodeMetrics
@@ -57,6 +59,8 @@ class Services(msgspec.Struct, frozen=True):
     keyring: Keyring
     writer: PointsWriter
     late_writes: LateWrites
+    event_exchange: EventExchange
+    event_journal: EventJournal
     deleter: Deleter
     schema_changes: SchemaChanges
     reader: SelectExecutor

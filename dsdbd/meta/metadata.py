@@ -75,6 +75,8 @@ class Metadata:
     def __init__(self, clock: Clock) -> None:
         self.state = MetaState()
         self.backend: Backend | None = None
+        self.on_commit: Callable[[Command, MetaState], None] = lambda _command, _before: None
+        """Called with each command that this node has proposed successfully, and the state before the proposal."""
         self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._waiters: dict[asyncio.Future[None], int] = {}
@@ -162,11 +164,13 @@ class Metadata:
                 f"the metadata change is {len(encoded)} bytes, which exceeds the limit of "
                 f"{limits.MAX_COMMAND_BYTES}; split the request"
             )
+        before = self.state
         raw = await self.propose_encoded(encoded, timeout_s=timeout_s)
         result = decode_result(raw)
         applied = await self.wait_index(result.index, _CATCH_UP_S)
         if result.error is not None:
             raise MetaRejected(for_display(result.error.message), result.error.code)
+        self.on_commit(command, before)
         if not applied:
             raise OutcomeUnknown(
                 f"the metadata change is committed (index {result.index}), but this node has not applied it yet "

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.membership.bootstrap import check_lone_member
+from dsdbd.coordinator.events.commits import record_join
 from dsdbd.coordinator.open_access import notices
 from dsdbd.errors import DSDBError, NoLeader, OutcomeUnknown
 from dsdbd.meta.commands import CreateDataNode, CreateMetaNode, InitCluster, RaiseFeatureLevel
@@ -43,6 +44,7 @@ async def become_member(
         if identity.meta_id is None and identity.data_id is None:
             await _read_registration(node)
         node.identity = identity
+        record_join(node, node.uuid, node.addresses.tcp)
         if identity.follows:
             await own_vote.give_up(identity.voters, may_return=True)
 

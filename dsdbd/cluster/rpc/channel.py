@@ -59,6 +59,7 @@ _PREFIXES = (
     ("/internal/delete", Lane.DELETE),
     ("/internal/repair/complete", Lane.READ),
     ("/internal/queries", Lane.CONTROL),
+    ("/internal/events", Lane.CONTROL),
     ("/internal/", Lane.BULK),
     ("/cluster/pulse", Lane.PULSE),
 )

@@ -19,7 +19,9 @@ from dsdbd.coordinator.backup.unchanged import UnchangedShards
 from dsdbd.coordinator.writes.consistency import parse_consistency
 from dsdbd.decoding import decode_json
 from dsdbd.errors import RequestError
+from dsdbd.http.auth.request_authorizer import IS_PRIVATE
 from dsdbd.http.server.audit_log import log_operation
+from dsdbd.http.server.order_events import record_order
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.http.server.streaming import stream_body
@@ -62,10 +64,12 @@ class BackupRoutes:
             web.get("/cluster/backup", self._contents, allow_head=False),
             web.post("/cluster/backup", self._completed),
             web.post("/cluster/backup/unchanged", self._find_unchanged),
+            web.post("/cluster/backup/failed", self._failed),
             web.post(shard, self._open),
             web.get(shard + "/files/{index:[0-9]{1,9}}", self._file, allow_head=False),
             web.delete(shard, self._close),
             web.post("/cluster/restore", self._prepare),
+            web.post("/cluster/restore/ended", self._restore_ended),
             web.post("/cluster/restore/points", self._points),
             web.post("/cluster/restore/compare", self._compare),
             web.get("/cluster/restore/digests", self._digests, allow_head=False),
@@ -138,6 +142,19 @@ class BackupRoutes:
         await self._auth.require_admin(request)
         self._counters["completed"] += 1
         self._counters["lastCompleted"] = self._node.clock.now_ns() // 10**9
+        return self._record_outcome(request, "backup", "")
+
+    async def _failed(self, request: web.Request) -> web.StreamResponse:
+        await self._auth.require_admin(request)
+        return self._record_outcome(request, "backup", request.query.get("problem") or "no reason was given")
+
+    def _record_outcome(self, request: web.Request, operation: str, problem: str) -> web.Response:
+        """Record the end of a manual backup or restore as an event. The scheduler reports its own backups."""
+        if not request.app.get(IS_PRIVATE):
+            database, location = request.query.get("database", ""), request.query.get("location", "")
+            place = f" {'to' if operation == 'backup' else 'from'} {location}" if location else ""
+            kind, outcome = (f"{operation}_failure", f"failed: {problem}") if problem else (operation, "completed.")
+            record_order(self._node, request, kind, f"A {operation}{place} {outcome}", database=database)
         return web.Response(status=204)
 
     def _record_scheduled_backup(self, state: MetaState) -> None:
@@ -163,7 +180,15 @@ class BackupRoutes:
                 log_operation(request, "restore", database=wanted.new_database or database.name, name=database.name)
             for user in wanted.users:
                 log_operation(request, "restore user", name=user.name)
-            return json_response(await self._restore.prepare(wanted))
+            prepared = await self._restore.prepare(wanted)
+        names = [wanted.new_database or one.name for one in wanted.databases]
+        message = f"A restore into {', '.join(names) or 'the cluster'} began."
+        record_order(self._node, request, "restore_start", message, database=names[0] if len(names) == 1 else "")
+        return json_response(prepared)
+
+    async def _restore_ended(self, request: web.Request) -> web.StreamResponse:
+        await self._auth.require_admin(request)
+        return self._record_outcome(request, "restore", request.query.get("problem", ""))
 
     async def _points(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import time
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -12,15 +14,18 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.auth.node_signature import is_from_this_host
 from dsdbd.http.server.audit_log import log_operation
+from dsdbd.http.server.order_events import recorded_order
 from dsdbd.http.server.request_body import read_body
-from dsdbd.http.server.responses import json_response
-from dsdbd.replication.transfer.operations import OperationRequest, ShardOperations
+from dsdbd.http.server.responses import USER_NAME, json_response
+from dsdbd.replication.transfer.operations import OPERATIONS, OperationRequest, ShardOperations
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _MAX_BODY_BYTES = 4096
+_REPETITION_S = 3600.0
+"""Clients repeat an operation until it is done. Within this time, a repetition is not another event."""
 
 
 class ClusterAdmin:
@@ -30,6 +35,8 @@ class ClusterAdmin:
         self._services = services
         self._operations = ShardOperations(services.node, services.detector, services.membership)
         self._auth = auth
+        self._unfinished_s: dict[tuple[OperationRequest, str | None, int], float] = {}
+        """When each unfinished operation was last requested, by operation, user and highest node ID."""
 
     def routes(self) -> list[web.RouteDef]:
         """Return the cluster management routes."""
@@ -57,7 +64,25 @@ class ClusterAdmin:
         operation = await self._read_operation(request)
         duration = operation.duration if operation.op == "pause" else ""
         log_operation(request, f"node {operation.op}", node=operation.node, to=operation.to, duration=duration)
-        return json_response(await self._operations.apply(operation))
+        key = operation, request.get(USER_NAME), self._services.node.metadata.state.max_node_id
+        now_s = time.monotonic()
+        is_repeated = key in self._unfinished_s and now_s - self._unfinished_s[key] < _REPETITION_S
+        async with contextlib.nullcontext() if is_repeated else self._recorded(request, operation, duration):
+            applied = await self._operations.apply(operation)
+        # This operation supersedes any other on the same node.
+        self._unfinished_s = {one: at_s for one, at_s in self._unfinished_s.items() if one[0].node != operation.node}
+        if not applied["done"]:
+            self._unfinished_s[key] = now_s
+        return json_response(applied)
+
+    def _recorded(
+        self, request: web.Request, operation: OperationRequest, duration: str
+    ) -> contextlib.AbstractAsyncContextManager[None]:
+        if operation.op not in OPERATIONS:
+            return contextlib.nullcontext()
+        details = {"node": operation.node, "with node": operation.to, "for": duration}
+        order = " ".join([operation.op, *(f"{label} {value}" for label, value in details.items() if value)])
+        return recorded_order(self._services, request, operation.op.replace("-", "_"), order, node_id=operation.node)
 
     async def _invite(self, request: web.Request) -> web.StreamResponse:
         await self._require_owner(request)

@@ -12,6 +12,7 @@ from dsdbd.cluster.rpc.client import UnknownRoute
 from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.server.audit_log import log_operation
+from dsdbd.http.server.order_events import record_order
 from dsdbd.http.server.request_body import read_body
 
 if TYPE_CHECKING:
@@ -63,4 +64,6 @@ class LossAdmin:
             raise RequestError(
                 f"node {node_id} runs an earlier release that does not support this command; upgrade it"
             ) from error
+        message = f"Executed: {command} on node {node_id}"
+        record_order(self._node, request, command.replace("-", "_"), message, node=peer.tcp_addr)
         return web.Response(body=body, content_type="application/json")

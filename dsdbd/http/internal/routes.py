@@ -18,12 +18,14 @@ from dsdbd.coordinator.backup.unchanged import PATH as BACKUP_SUMMARIES_PATH
 from dsdbd.coordinator.balancing.survey import PATH as SURVEY_PATH
 from dsdbd.coordinator.continuous import late_writes
 from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
+from dsdbd.coordinator.events.exchange import PATH as EVENTS_PATH
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved, WrongNode
 from dsdbd.http.internal.backup import BackupHandlers
+from dsdbd.http.internal.events import serve_events
 from dsdbd.http.internal.fence import serve_fence
 from dsdbd.http.internal.late_writes import serve_reports
 from dsdbd.http.internal.losses import LossHandlers
@@ -75,6 +77,7 @@ class NodeApi:
         self._repair = RepairHandlers(services)
         self._backup = BackupHandlers(services)
         self._late_writes = functools.partial(serve_reports, services.late_writes)
+        self._events = functools.partial(serve_events, services.event_exchange)
         self._losses = LossHandlers(services)
         self._fence = functools.partial(serve_fence, services.schema_changes.fence)
 
@@ -96,6 +99,7 @@ class NodeApi:
             web.post(siblings.PATH, signed(self._answer_sibling)),
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
+            web.post(EVENTS_PATH, signed(self._events)),
             web.post(FENCE_PATH, signed(self._fence)),
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),
             web.post(BATCHES_PATH, signed(self._write_batches)),

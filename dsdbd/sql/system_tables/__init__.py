@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from dsdbd.errors import Forbidden
-from dsdbd.sql.system_tables import cluster, query_stats
+from dsdbd.sql.system_tables import cluster, events, query_stats
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 _TABLES = {
     **cluster.TABLES,
     **query_stats.TABLES,
+    **events.TABLES,
 }
 SCHEMAS: Mapping[str, Any] = {name: pa.schema(list(table.columns.items())) for name, table in _TABLES.items()}
 """The Arrow schema of each system table, by name."""

@@ -219,6 +219,7 @@ class FailureDetector:
         self._on_missed_writes: list[Callable[[], None]] = []
         self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
+        self._on_transition: list[Callable[[WatchedPeer], None]] = []
         self._on_up: list[Callable[[int], None]] = []
         self._on_serving: list[Callable[[int], None]] = []
         self._on_process_lost: list[Callable[[int, float], None]] = []
@@ -229,6 +230,10 @@ class FailureDetector:
         node.health.register_warnings("clock", lambda: [f"{one}: correct the clock" for one in self.clock_problems()])
 
     # --- queries
+
+    def peers(self) -> Collection[WatchedPeer]:
+        """Return the state of every other member."""
+        return self._watched.values()
 
     def is_down(self, data_id: int) -> bool:
         """Return True if a data node is down; the local node and nodes not yet probed count as up."""
@@ -590,6 +595,10 @@ class FailureDetector:
         if (watched := self._watched.get(uuid)) is not None:
             watched.state.is_unanswered = is_unanswered
 
+    def on_transition(self, callback: Callable[[WatchedPeer], None]) -> None:
+        """Register a callback that is called on the event loop when any peer goes down or comes back up."""
+        self._on_transition.append(callback)
+
     def on_up(self, callback: Callable[[int], None]) -> None:
         """Register a callback that is called on the event loop with the ID of each data node that comes back up."""
         self._on_up.append(callback)
@@ -778,6 +787,7 @@ class FailureDetector:
             watched.downs += 1
             watched.round_trips = LatencyWindow()
             self.counters["downs"] += 1
+            _run_callbacks([partial(callback, watched) for callback in self._on_transition])
             limit = watched.limit
             if limit is not None and not limit.expired() and not state.is_heard(now_s):
                 # A fresh connection finds a recovered link faster.
@@ -921,6 +931,7 @@ class FailureDetector:
         if is_up_again:
             log.info("node is up again", address=watched.address, data_id=watched.data_id)
             self.counters["returns"] += 1
+            _run_callbacks([partial(callback, watched) for callback in self._on_transition])
             watched.link.reset()
         elif is_another:
             # The peer restarted between two probes.

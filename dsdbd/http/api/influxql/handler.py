@@ -21,7 +21,7 @@ from dsdbd.http.api.influxql.relay.router import Router
 from dsdbd.http.api.influxql.response_stream import DOCUMENTS, ResponseStream, StatementCancelled, is_chunked
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
-from dsdbd.http.api.influxql.statement_audit import audit_statement
+from dsdbd.http.api.influxql.statement_audit import audited
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.api.influxql.v3_table import V3Table
 from dsdbd.http.api.v3_request import read_v3_request
@@ -38,7 +38,7 @@ from dsdbd.system.memory.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Mapping
+    from collections.abc import AsyncGenerator, Mapping
 
     from aiohttp import web
 
@@ -46,9 +46,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
     from dsdbd.http.api.influxql.relay.messages import Request
+    from dsdbd.http.api.influxql.statement_audit import Audit
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
-
-    _Audit = Callable[[ast.Statement, str], None]
 
 _Response = TypeVar("_Response")
 _params_decoder = json_decoder(dict[str, object] | None)
@@ -108,7 +107,7 @@ class QueryHandler:
                     "was executed"
                 )
             reject_cross_site(request, form, login_required=self._auth.enabled)
-            audit = functools.partial(audit_statement, request)
+            audit = functools.partial(audited, self._services, request)
         if form.get("async") == "true":
             self._start(client, query, await self._context(query), audit)
             return no_content(request)
@@ -186,7 +185,7 @@ class QueryHandler:
             query.user,
         )
 
-    async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
+    async def answer(self, client: Client[_Response], query: Query, audit: Audit | None = None) -> _Response:
         """Execute a query and stream its results as they are produced. Raises DSDBError or ConnectionError."""
         form, statements = query.form, query.statements
         # Only statements that make changes are audited, and those must never run twice.
@@ -255,7 +254,7 @@ class QueryHandler:
             client, Query(request.form, text, statements, request.user, is_relayed=True, is_v3=request.is_v3)
         )
 
-    def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
+    def _start(self, client: Client[object], query: Query, context: StatementContext, audit: Audit | None) -> None:
         """Execute the statements in the background, and log their errors. Raises Overloaded."""
         if len(self._async_tasks) >= MAX_ASYNC_QUERIES:
             raise Overloaded(f"{MAX_ASYNC_QUERIES} requests with async=true are already running; retry later")

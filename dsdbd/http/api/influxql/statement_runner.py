@@ -15,12 +15,13 @@ from dsdbd.query import QueryCancelled, ResultPart
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import AsyncGenerator
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.services import Services
+    from dsdbd.http.api.influxql.statement_audit import Audit
     from dsdbd.query_tracking.query_stats import Call
 
 _CHUNKED_BY_ROWS = (
@@ -50,14 +51,14 @@ class StatementRunner:
         context: StatementContext,
         call: Call,
         method: str,
-        audit: Callable[[ast.Statement, str], None] | None,
+        audit: Audit | None,
         *,
         can_tell_errors: bool = True,
     ) -> AsyncGenerator[ResultEvent, None]:
         """Yield the results of each statement in turn. As in InfluxDB 1.x, statements after an error are skipped.
 
         In a GET request, a statement that makes changes produces a warning, because it should be sent with POST.
-        ``audit`` is called with each statement and the database before the statement is executed. If the request has
+        ``audit`` returns the context in which to execute a statement, given the database. If the request has
         only one statement, or its response format cannot hold errors, a server error is raised instead of yielded.
         """
         failed, options = False, context.cancelled.options
@@ -72,9 +73,11 @@ class StatementRunner:
                 options.begin_statement(stores_result=stores_result)
             try:
                 context.cancelled.check()
-                if audit is not None:
-                    audit(statement, context.database)
-                series = await self.execute(statement, context)
+                if audit is None:
+                    series = await self.execute(statement, context)
+                else:
+                    async with audit(statement, context.database):
+                        series = await self.execute(statement, context)
                 deprecated = needs_post(statement, context) if method == "GET" else None
                 warning = options.message()
                 messages: tuple[tuple[str, str], ...] = (("warning", warning),) if warning else ()

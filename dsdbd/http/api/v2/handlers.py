@@ -17,7 +17,7 @@ from dsdbd.coordinator.writes.consistency import delete_level
 from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
 from dsdbd.http.api.bucket_name import split_bucket
-from dsdbd.http.api.influxql.statement_audit import audit_statement
+from dsdbd.http.api.influxql.statement_audit import audited
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketRequest, bucket_of, change, creation
 from dsdbd.http.api.v2.delete_predicate import DeleteRequest, deletion
@@ -154,10 +154,10 @@ class V2Routes:
             await _decode_body(request, DeleteRequest, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}')
         )
         self._authorize(request, user, statement, database)
-        audit_statement(request, statement, database)
         now_ns = self._node.clock.now_ns()
         level = delete_level(request.query.get("consistency", ""))
-        await self._services.deleter.delete(database, statement, now_ns, policy=policy, level=level)
+        async with audited(self._services, request, statement, database, policy):
+            await self._services.deleter.delete(database, statement, now_ns, policy=policy, level=level)
         return no_content(request)
 
     # --- statements
@@ -167,8 +167,8 @@ class V2Routes:
         self._authorize(request, user, statement, "")
         now_ns = self._node.clock.now_ns()
         context = StatementContext(self._services, "", "", now_ns, Cancellation(), user)
-        audit_statement(request, statement, "")
-        await self._runner.execute(statement, context)
+        async with audited(self._services, request, statement, ""):
+            await self._runner.execute(statement, context)
 
     def _authorize(self, request: web.Request, user: str | None, statement: ast.Statement, database: str) -> None:
         """Log a statement, and raise Forbidden unless the user may run it."""

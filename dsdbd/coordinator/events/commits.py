@@ -1,0 +1,82 @@
+"""Records the joins, moves, expiries and scheduled backups among the metadata commands that this node commits."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.meta import commands
+from dsdbd.meta.show_tables import time_text
+from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.meta.state import BackupRun, MetaState
+
+
+def record_commit(node: LocalNode, command: commands.Command, before: MetaState) -> None:
+    """Record a successful command, given the metadata from before its proposal."""
+    match command:
+        case (
+            commands.CreateMetaNode()
+            | commands.CreateDataNode()
+            | commands.CreateProcess()
+            | commands.CreateQueryNode()
+        ):
+            if all(one.uuid != command.uuid for one in before.nodes):
+                record_join(node, command.uuid, command.tcp_addr)
+        case commands.CompleteMove() | commands.RemoveShardOwner():
+            _record_move(node, command, before)
+        case commands.DeleteShardGroup() if command.database != INTERNAL_DATABASE:
+            _record_expiry(node, command, before)
+        case commands.FreeDropped():
+            for one in lookups.restorable_objects(before):
+                if one.id in command.ids and one.content.name != INTERNAL_DATABASE:
+                    message = f"UNDROP can no longer restore the {one.kind.value} {lookups.dropped_name(one)}."
+                    node.events.record("purge", message, database=one.content.name)
+        case commands.RecordBackup(run) if run is not None and run.ended_ns:
+            _record_backup(node, run)
+        case _:
+            pass
+
+
+def record_join(node: LocalNode, uuid: str, address: str) -> None:
+    """Record a new member. Both the leader and the member do so, because either may run an older version."""
+    node.events.record("node_join", f"Node {address} joined the cluster.", key=uuid, node=address)
+
+
+def _record_move(
+    node: LocalNode, command: commands.CompleteMove | commands.RemoveShardOwner, before: MetaState
+) -> None:
+    place, addresses = node.shards.get(command.shard_id), {one.id: one.tcp_addr for one in before.data_nodes}
+    if place is None:
+        return
+    database, address = place.database.name, addresses.get(command.node_id, "")
+    change = f"was removed from {address}"
+    if isinstance(command, commands.CompleteMove):
+        policy = lookups.find_policy(before, database, place.policy.name)
+        group = None if policy is None else lookups.group_for_time(policy, place.group.start_ns)
+        shards = [one for one in (() if group is None else group.shards) if one.id == command.shard_id]
+        copy = next((one for shard in shards for one in shard.incoming if one.node == command.node_id), None)
+        if copy is None:
+            return  # The command was repeated, or the shard has been dropped.
+        source = addresses.get(copy.replaces)
+        change = f"was moved from {source} to {address}" if source else f"was copied to {address}"
+        change += " by automatic balancing" if copy.is_automatic else ""
+    message = f"A replica of shard {command.shard_id} of {database}.{place.policy.name} {change}."
+    node.events.record("shard_move", message, node=address, database=database)
+
+
+def _record_expiry(node: LocalNode, command: commands.DeleteShardGroup, before: MetaState) -> None:
+    policy = lookups.find_policy(before, command.database, command.policy)
+    group = next((one for one in (() if policy is None else policy.shard_groups) if one.id == command.id), None)
+    if group is not None:
+        message = (
+            f"The points of {command.database}.{command.policy} from {time_text(group.start_ns)} to "
+            f"{time_text(group.end_ns)} expired (shard group {group.id})."
+        )
+        node.events.record("retention", message, database=command.database)
+
+
+def _record_backup(node: LocalNode, run: BackupRun) -> None:
+    kind, outcome = ("backup_failure", f"failed: {run.problem}") if run.problem else ("backup", "completed.")
+    node.events.record(kind, f"The scheduled backup to {run.destination} {outcome}", node=node.addresses.tcp)
