@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode
 
 import msgspec
 
-from dsdb_cli.errors import BadResponse, RequestRejected
+from dsdb_cli.errors import BadResponse, ConnectionFailed, RequestRejected
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.retry import retry
 from dsdbd.decoding import decode_json
+from dsdbd.errors import DSDBError
+from dsdbd.limits import MAX_EVENT_CHARACTERS
 from dsdbd.replication.transfer.messages import new_digest
 from dsdbd.storage.segment.file_digest import DIGEST_BYTES
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from http.client import HTTPResponse
 
     from dsdb_cli.server.client import Client
@@ -23,6 +26,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 900.0
 """The read timeout. It is long because the node may be waiting for an owner to flush and read a whole shard."""
+_NOTICE_TIMEOUT_S = 5.0
 _CHUNK_BYTES = 1 << 20
 _T = TypeVar("_T")
 
@@ -60,6 +64,27 @@ class BackupClient:
         """Send a request without retries, and ignore the response body."""
         self._exchange(method, _target(path, parameters), b"")
 
+    @contextlib.contextmanager
+    def reporting(self, success_path: str, failure_path: str, location: str, database: str) -> Iterator[None]:
+        """Tell the node how the block ended, for its statistics and its event history."""
+        try:
+            yield
+        except (DSDBError, OSError, KeyboardInterrupt) as error:
+            is_denied = isinstance(error, RequestRejected) and error.status in (401, 403)
+            if not is_denied and not isinstance(error, ConnectionFailed):
+                self.close()  # A response may have been read only in part.
+                self._notify(failure_path, location=location, database=database, problem=str(error) or "interrupted")
+            raise
+        self._notify(success_path, location=location, database=database)
+
+    def _notify(self, path: str, **texts: str) -> None:
+        """Send a notice. Errors are ignored, because older versions have no such endpoint."""
+        parameters = {
+            name: text.encode(errors="replace")[:MAX_EVENT_CHARACTERS] for name, text in texts.items() if text
+        }
+        with contextlib.suppress(ConnectionFailed, BadResponse, RequestRejected):
+            self._exchange("POST", _target(path, parameters), b"", _NOTICE_TIMEOUT_S)
+
     def download(
         self, path: str, parameters: Mapping[str, object], size_bytes: int, write: Callable[[bytes], object]
     ) -> None:
@@ -85,9 +110,9 @@ class BackupClient:
                 f"a file downloaded from {self.url} does not match the checksum that the shard's owner computed"
             )
 
-    def _exchange(self, method: str, target: str, body: bytes) -> bytes:
+    def _exchange(self, method: str, target: str, body: bytes, timeout_s: float = _TIMEOUT_S) -> bytes:
         headers = {"Content-Type": "application/octet-stream"} if body else {}
-        response = self._client.open(method, target, body or None, headers, _TIMEOUT_S)
+        response = self._client.open(method, target, body or None, headers, timeout_s)
         raw = b"".join(self._client.pieces(response))
         if response.status // 100 != 2:
             raise _response_error(response, raw)

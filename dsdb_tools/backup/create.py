@@ -107,6 +107,12 @@ class Backup:
         that this backup would have superseded are removed early. A crash leaves files without a manifest, which the
         next backup removes.
         """
+        location, database = self._directory.files.place, self._options.scope.database
+        with self._client.reporting("/cluster/backup", "/cluster/backup/failed", location, database):
+            shards = self._take()
+        self._summarize(shards)
+
+    def _take(self) -> list[ShardRecord]:
         contents = self._contents()
         if self._options.stale:
             self._report(
@@ -124,8 +130,7 @@ class Backup:
             self._verified.save((self._earlier | self._copied).values())
             if self._keep:
                 self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
-        self._notify_node()
-        self._summarize(shards)
+        return shards
 
     def _write_freeing_space(self, contents: Contents) -> list[ShardRecord]:
         """Write the backup. If the destination is full, remove the old backups that it would supersede, and retry."""
@@ -255,11 +260,6 @@ class Backup:
         )
         self._report(f"backing up metastore to {self._directory.shown(self._number)}")
         self._directory.finish(self._number, manifest)
-
-    def _notify_node(self) -> None:
-        """Report the completed backup to the node. Errors are ignored, because version 0.1.0 has no such endpoint."""
-        with contextlib.suppress(ConnectionFailed, BadResponse, RequestRejected):
-            self._client.send("POST", "/cluster/backup", {})
 
     def _read_earlier_manifests(self, cluster_id: str) -> None:
         """Index the files of earlier backups, so that this backup need not copy them again unless ``-full`` is set."""

@@ -73,6 +73,11 @@ class Restore:
 
         Rows that were stored before an error are kept. Rerunning an interrupted restore completes it.
         """
+        path, database = "/cluster/restore/ended", self._options.new_database or self._options.scope.database
+        with self._client.reporting(path, path, self._directory.files.place, database):
+            self._run()
+
+    def _run(self) -> None:
         with open_backup(self._directory, self._options, self._report) as moment:
             parts, gaps = self._plan(moment)
             for gap in gaps:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 NODE_DOWN, NODE_UP = "node_down", "node_up"
 _SAME_OUTAGE_NS = 60 * 10**9
-"""The longest time between the reports of different nodes about one outage or recovery."""
+"""The longest time between the reports of different nodes about one outage."""
 _FUTURE_NS = 3_600 * 10**9
 
 
@@ -95,7 +95,8 @@ class EventHistory:
         previous: dict[str, Event] = {}
         for event in self._sorted(NODE_DOWN, NODE_UP):
             first = previous.get(event.node)
-            if first is not None and first.kind == event.kind and event.time_ns - first.time_ns < _SAME_OUTAGE_NS:
+            is_recent = first is not None and event.time_ns - first.time_ns < _SAME_OUTAGE_NS
+            if first is not None and first.kind == event.kind and (is_recent or event.kind == NODE_UP):
                 del self._by_kind[event.kind][event.key]
             else:
                 previous[event.node] = event

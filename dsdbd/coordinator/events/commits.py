@@ -1,4 +1,4 @@
-"""Records the joins, moves, expiries and scheduled backups among the metadata commands that this node commits."""
+"""Records the joins, moves, expiries and purges among the metadata commands that this node commits."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dsdbd.meta.state import INTERNAL_DATABASE, lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.meta.state import BackupRun, MetaState
+    from dsdbd.meta.state import MetaState
 
 
 def record_commit(node: LocalNode, command: commands.Command, before: MetaState) -> None:
@@ -33,8 +33,6 @@ def record_commit(node: LocalNode, command: commands.Command, before: MetaState)
                 if one.id in command.ids and one.content.name != INTERNAL_DATABASE:
                     message = f"UNDROP can no longer restore the {one.kind.value} {lookups.dropped_name(one)}."
                     node.events.record("purge", message, database=one.content.name)
-        case commands.RecordBackup(run) if run is not None and run.ended_ns:
-            _record_backup(node, run)
         case _:
             pass
 
@@ -75,8 +73,3 @@ def _record_expiry(node: LocalNode, command: commands.DeleteShardGroup, before: 
             f"{time_text(group.end_ns)} expired (shard group {group.id})."
         )
         node.events.record("retention", message, database=command.database)
-
-
-def _record_backup(node: LocalNode, run: BackupRun) -> None:
-    kind, outcome = ("backup_failure", f"failed: {run.problem}") if run.problem else ("backup", "completed.")
-    node.events.record(kind, f"The scheduled backup to {run.destination} {outcome}", node=node.addresses.tcp)

@@ -1,4 +1,7 @@
-"""Records outages, leader changes and removals. Every node does so, because any node can fail or be too old."""
+"""Records outages, leader changes, removals and scheduled backups.
+
+Every node does so, because any other node can fail or run an older version.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ class ClusterObserver:
         while True:
             self._note_leader()
             self._note_removals()
+            self._note_backup()
             for peer in self._detector.peers():
                 self._note_process(peer)
             await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
@@ -44,6 +48,7 @@ class ClusterObserver:
         if not peer.state.is_down:
             self._record_up(peer)
         elif peer.started_ns:
+            self._note_process(peer)
             self._record_down(peer)
 
     def _record_down(self, peer: WatchedPeer) -> None:
@@ -83,6 +88,14 @@ class ClusterObserver:
         if leader and status.has_quorum and leader == raft.leader():
             message = f"Node {leader} became the leader (Raft term {status.term})."
             self._node.events.record("leader_change", message, key=f"{status.leader} {status.term}", node=leader)
+
+    def _note_backup(self) -> None:
+        state = self._node.metadata.state
+        if (run := state.backup) is not None and run.ended_ns:
+            kind, outcome = ("backup_failure", f"failed: {run.problem}") if run.problem else ("backup", "completed.")
+            message = f"The scheduled backup to {run.destination} {outcome}"
+            address = next((one.tcp_addr for one in state.nodes if one.uuid == run.node), "")
+            self._node.events.record(kind, message, key=str(run.begun_ns), time_ns=run.ended_ns, node=address)
 
     def _note_removals(self) -> None:
         tombstones = self._node.metadata.state.tombstones

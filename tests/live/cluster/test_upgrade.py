@@ -116,6 +116,26 @@ def test_full_and_incremental_backups_of_release_are_restored(cluster: Cluster, 
     check(new, points)
 
 
+def test_events_are_recorded_during_an_upgrade(cluster: Cluster) -> None:
+    old = cluster.add(environ=released_environ("0.3.0")).start()
+    new = cluster.add(join=[old.meta_address]).start()
+
+    def events(node: Daemon, kind: str) -> list[list[str]]:
+        text = f"SELECT node, unreachable FROM system.events WHERE kind = '{kind}'"
+        return list(node.get("/sql", q=text).json["rows"])
+
+    assert events(new, "node_join") == [[new.address, old.address]]
+    wait_until(lambda: events(new, "leader_change"), "the leader is known")
+    old.kill()
+    wait_until(lambda: events(new, "node_down"), "the outage is recorded")
+    old.start()
+    assert wait_until(lambda: events(new, "node_restart"), "the restart is recorded") == [[old.address, old.address]]
+    old.stop()
+    old.environ = {}
+    old.start()
+    wait_until(lambda: events(old, "node_restart") == [[old.address, None]] * 2, "the upgraded node has the history")
+
+
 @needs("git")
 def test_missing_release_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(RELEASES, "0.1.0", "0" * 40)

@@ -19,6 +19,7 @@ TABLES = {
     "system.nodes": ADMINS,
     "system.replicas": ADMINS,
     "system.backups": ADMINS,
+    "system.events": USERS,
     "system.settings": ADMINS,
 }
 FORBIDDEN, NOT_AUTHORIZED = "42501", "28000"
