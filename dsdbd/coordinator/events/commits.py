@@ -1,4 +1,4 @@
-"""Records the joins, moves, expiries and purges among the metadata commands that this node commits."""
+"""Records the joins, removed replicas, expiries and purges among the metadata commands that this node commits."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ def record_commit(node: LocalNode, command: commands.Command, before: MetaState)
         ):
             if all(one.uuid != command.uuid for one in before.nodes):
                 record_join(node, command.uuid, command.tcp_addr)
-        case commands.CompleteMove() | commands.RemoveShardOwner():
-            _record_move(node, command, before)
+        case commands.RemoveShardOwner(shard_id, node_id):
+            if (place := node.shards.get(shard_id)) and (owner := lookups.data_node(before, node_id)):
+                database, address = place.database.name, owner.tcp_addr
+                message = f"A replica of shard {shard_id} of {database}.{place.policy.name} was removed from {address}."
+                node.events.record("shard_move", message, node=address, database=database)
         case commands.DeleteShardGroup() if command.database != INTERNAL_DATABASE:
             _record_expiry(node, command, before)
         case commands.FreeDropped():
@@ -40,28 +43,6 @@ def record_commit(node: LocalNode, command: commands.Command, before: MetaState)
 def record_join(node: LocalNode, uuid: str, address: str) -> None:
     """Record a new member. Both the leader and the member do so, because either may run an older version."""
     node.events.record("node_join", f"Node {address} joined the cluster.", key=uuid, node=address)
-
-
-def _record_move(
-    node: LocalNode, command: commands.CompleteMove | commands.RemoveShardOwner, before: MetaState
-) -> None:
-    place, addresses = node.shards.get(command.shard_id), {one.id: one.tcp_addr for one in before.data_nodes}
-    if place is None:
-        return
-    database, address = place.database.name, addresses.get(command.node_id, "")
-    change = f"was removed from {address}"
-    if isinstance(command, commands.CompleteMove):
-        policy = lookups.find_policy(before, database, place.policy.name)
-        group = None if policy is None else lookups.group_for_time(policy, place.group.start_ns)
-        shards = [one for one in (() if group is None else group.shards) if one.id == command.shard_id]
-        copy = next((one for shard in shards for one in shard.incoming if one.node == command.node_id), None)
-        if copy is None:
-            return  # The command was repeated, or the shard has been dropped.
-        source = addresses.get(copy.replaces)
-        change = f"was moved from {source} to {address}" if source else f"was copied to {address}"
-        change += " by automatic balancing" if copy.is_automatic else ""
-    message = f"A replica of shard {command.shard_id} of {database}.{place.policy.name} {change}."
-    node.events.record("shard_move", message, node=address, database=database)
 
 
 def _record_expiry(node: LocalNode, command: commands.DeleteShardGroup, before: MetaState) -> None:

@@ -27,6 +27,7 @@ class MoveProgress(msgspec.Struct):
     error: str = ""
     phases_s: dict[str, float] = msgspec.field(default_factory=dict)
     """The seconds spent in each phase: ``waiting``, ``listing``, ``files``, ``comparing`` and ``completing``."""
+    is_automatic: bool = False
     _phase: str = WAITING
     _phase_s: float = 0.0
 

@@ -178,12 +178,23 @@ class ShardReceiver:
         if place is not None and progress.to_node in place.shard.owners:
             progress.state, progress.error = DONE, ""
             self.counters["shards"] += 1
+            self._record_move(progress)
             progress.enter(DONE, self._now_s())
             took_s = {f"{phase}_s": round(seconds, 3) for phase, seconds in progress.phases_s.items()}
             log.info("shard copy complete, this node is an owner", shard=shard_id, bytes=progress.total_bytes, **took_s)
         else:
             progress.state, progress.error = CANCELLED, "the transfer is no longer needed"
         self._recent.append(progress)
+
+    def _record_move(self, move: MoveProgress) -> None:
+        state, address = self._node.metadata.state, self._node.addresses.tcp
+        change = "copied"
+        if move.replaces:
+            source = lookups.data_node(state, move.replaces)
+            change = f"moved from {f'node {move.replaces}' if source is None else source.tcp_addr}"
+        cause = " by automatic balancing" if move.is_automatic else ""
+        message = f"Shard {move.shard_id} of {move.database}.{move.policy} was {change} to {address}{cause}."
+        self._node.events.record("shard_move", message, node=address, database=move.database)
 
     async def _remove_leftovers(self, ended: Collection[int] = ()) -> None:
         """Remove the partial files of transfers that are no longer assigned to this node.
@@ -214,6 +225,7 @@ class ShardReceiver:
             node.data_id,
             arrival.replaces,
             started_ns=arrival.begun_ns,
+            is_automatic=arrival.is_automatic,
         )
         self._running[shard_id] = progress
         failures = 0
