@@ -47,7 +47,8 @@ class EventJournal:
             node.events.merge(stored.events)
             cause = "a crash, kill or power failure" if stored.is_running else "a shutdown"
             kind, started = "node_restart", f"restarted after {cause}"
-        node.events.record(kind, f"Node {address} {started} (version {VERSION}).", time_ns=node.started_ns, node=address)
+        message = f"Node {address} {started} (version {VERSION})."
+        node.events.record(kind, message, time_ns=node.started_ns, node=address)
         self._opened.set()
 
     async def run(self) -> None:
