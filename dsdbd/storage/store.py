@@ -43,6 +43,7 @@ from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.store_index import StoreIndex
+from dsdbd.storage.usage.store_usage import StoreUsage
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.group_commit import GroupCommit, PendingRecord
@@ -125,6 +126,7 @@ class Store:
         self.measurement_cache = MeasurementCache(settings)
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self.manifest_cache = SizedCache(settings.manifest_cache_bytes)
+        self.usage = StoreUsage(self.manifest_cache)
         self.delete_log = DeleteLog()
         self._problems = Problems(_MAX_PROBLEMS)
         self.quarantine = Quarantine()
@@ -178,7 +180,7 @@ class Store:
         )
         self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.residency)
         self._returned = ReturnedFiles(self.shard, self._on_new_file)
-        self._manifests = ManifestUpdater(self.shard, self.changes.subscribe(), self._returned)
+        self._manifests = ManifestUpdater(self.shard, self.changes.subscribe(), self._returned, self.usage)
 
     # --- startup and shutdown
 

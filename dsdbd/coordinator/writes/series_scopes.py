@@ -21,7 +21,7 @@ group, before new series can take them.
 
 def scopes_of(place: ShardPlace, now_ns: int) -> tuple[Scope, list[Scope]]:
     """Return the scope in which a write to a shard counts, and the scopes whose series take precedence in it."""
-    database, current = place.database.name, _current_scope(place.database, now_ns)
+    database, current = place.database.name, current_scope(place.database, now_ns)
     previous = lookups.group_for_time(place.policy, place.group.start_ns - 1)
     is_separate = previous is not None and current.shard_ids.isdisjoint(shard.id for shard in previous.shards)
     established = [group_scope(database, previous)] if previous is not None and is_separate else []
@@ -30,7 +30,8 @@ def scopes_of(place: ShardPlace, now_ns: int) -> tuple[Scope, list[Scope]]:
     return group_scope(database, place.group), [*established, current]
 
 
-def _current_scope(database: Database, now_ns: int) -> Scope:
+def current_scope(database: Database, now_ns: int) -> Scope:
+    """Return the scope of the current shard groups, whose series are called active."""
     shard_ids: set[int] = set()
     for policy in database.policies.values():
         overlap_ns = policy.shard_group_duration_ns // _OVERLAP_DIVISOR

@@ -21,6 +21,7 @@ from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
 from dsdbd.coordinator.events.exchange import PATH as EVENTS_PATH
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
+from dsdbd.coordinator.usage.reports import PATH as USAGE_PATH
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved, WrongNode
@@ -35,6 +36,7 @@ from dsdbd.http.internal.node_connection import NodeConnections, NodeRoute
 from dsdbd.http.internal.points import PointHandlers
 from dsdbd.http.internal.repair import RepairHandlers
 from dsdbd.http.internal.transfer import TransferHandlers
+from dsdbd.http.internal.usage import serve_usage
 from dsdbd.query_tracking import query_stats
 from dsdbd.replication.repair.messages import (
     ABSENCE_PATH,
@@ -78,6 +80,7 @@ class NodeApi:
         self._backup = BackupHandlers(services)
         self._late_writes = functools.partial(serve_reports, services.late_writes)
         self._events = functools.partial(serve_events, services.event_exchange)
+        self._usage = functools.partial(serve_usage, services)
         self._losses = LossHandlers(services)
         self._fence = functools.partial(serve_fence, services.schema_changes.fence)
 
@@ -117,6 +120,7 @@ class NodeApi:
             web.get(_FILES + "/{index:[0-9]{1,9}}", signed(transfer.read_file), allow_head=False),
             web.delete(_FILES, signed(transfer.close_files)),
             web.post("/internal/sizes", signed(transfer.sizes)),
+            web.post(USAGE_PATH, signed(self._usage)),
             web.post(ABSORB_PATH, signed(transfer.absorb)),
             web.post(ABSORB_OLDER_PATH, signed(transfer.absorb_older)),
             web.get("/internal/transfers", signed(transfer.progress)),

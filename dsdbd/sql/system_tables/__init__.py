@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from dsdbd.errors import Forbidden
-from dsdbd.sql.system_tables import cluster, events, query_stats
+from dsdbd.sql.system_tables import cluster, events, query_stats, storage
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _TABLES = {
     **cluster.TABLES,
+    **storage.TABLES,
     **query_stats.TABLES,
     **events.TABLES,
 }

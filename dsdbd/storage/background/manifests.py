@@ -12,6 +12,7 @@ from dsdbd.storage.background.returned_files import ReturnedFiles
 from dsdbd.storage.inventory.stored import prepare_inventory
 from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.usage.store_usage import StoreUsage
 
 _INTERVAL_S = 2.0
 _INVENTORY_DELAY_S = 600.0
@@ -21,7 +22,10 @@ _INVENTORY_DELAY_S = 600.0
 class ManifestUpdater:
     """Updates a shard's manifest once the shard has no unflushed rows and has not changed for one interval."""
 
-    def __init__(self, find: Callable[[int], Shard | None], changes: Changes, returned: ReturnedFiles) -> None:
+    def __init__(
+        self, find: Callable[[int], Shard | None], changes: Changes, returned: ReturnedFiles, usage: StoreUsage
+    ) -> None:
+        self._usage = usage
         self._returned = returned
         self._find = find
         self._changes = changes
@@ -41,6 +45,9 @@ class ManifestUpdater:
             self._waiting |= changed
             self._update(self._waiting - changed, self._closing.is_set)
             self._prepare_inventories(changed)
+            for shard in filter(None, map(self._find, changed)):
+                with contextlib.suppress(OSError, DSDBError):
+                    self._usage.follow(shard, self._closing.is_set)
 
     def _prepare_inventories(self, changed: Container[int]) -> None:
         for shard_id, due_s in list(self._inventory_due_s.items()):
@@ -55,6 +62,7 @@ class ManifestUpdater:
         self._update(self._waiting | self._changes.take(), lambda: time.monotonic() > deadline_s)
 
     def _update(self, shard_ids: Iterable[int], is_stopped: Callable[[], bool]) -> None:
+        updated = []
         for shard_id in sorted(shard_ids):
             if is_stopped():
                 return
@@ -66,3 +74,8 @@ class ManifestUpdater:
                     age_s = time.time() - int(shard.manifest.current().parts.max_ns.max(initial=0)) / 1e9
                     delay_s = _INVENTORY_DELAY_S if age_s < _INVENTORY_DELAY_S else 0.0
                     self._inventory_due_s[shard_id] = time.monotonic() + delay_s
+                    updated.append(shard)
+        for shard in updated:
+            if not is_stopped():
+                with contextlib.suppress(OSError, DSDBError):
+                    self._usage.prepare(shard, is_stopped)

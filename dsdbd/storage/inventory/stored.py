@@ -57,12 +57,17 @@ def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inv
 
 def prepare_inventory(shard: Shard, is_stopped: Callable[[], bool]) -> None:
     """Update the stored inventory of a shard that has one or is large, if memory allows. Raises OSError."""
+    if is_worth_preparing(shard, is_wanted=shard.manifest.note(_NOTE, b"") is not None):
+        stored_inventory(shard, is_stopped)
+
+
+def is_worth_preparing(shard: Shard, *, is_wanted: bool = False) -> bool:
+    """Return True if a note about all series of a shard should be built before a request needs it. Raises OSError."""
     manifest = shard.manifest.current()
     series = manifest.series_count()
     is_large = len(manifest.file_sizes) >= _MIN_PREPARED_FILES or series >= _MIN_PREPARED_SERIES
     fits = series * _PREPARATION_BYTES_PER_SERIES <= shard.state.settings.head_shard_hard_bytes
-    if fits and (is_large or shard.manifest.note(_NOTE, b"") is not None):
-        stored_inventory(shard, is_stopped)
+    return fits and (is_large or is_wanted)
 
 
 def _fingerprint(manifest: Manifest) -> bytes:

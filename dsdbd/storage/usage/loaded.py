@@ -1,0 +1,180 @@
+"""Counts the rows of a shard whose series have IDs: those in memory, and those in indexed files."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.predicate import TagPredicate
+from dsdbd.storage.blocks.rows import Rows, column_bytes
+from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
+from dsdbd.storage.blocks.value_table import ValueTable, fields_of, series_of
+from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Amounts, Usage, UsageBuilder
+from dsdbd.storage.usage.files import Interrupted
+from dsdbd.storage.usage.runs import Runs
+
+_MIN_SERIES_FOR_COLUMNS = 4_096
+"""The number of a measurement's new series from which reading their tags from the index beats parsing their keys."""
+_TIME_BYTES, _VALUE_BYTES, _FILE_BYTES = 8, 16, 1_000
+
+
+class Contents(NamedTuple):
+    """A consistent view of a shard's open files and unflushed rows. ``removals`` changes if rows may have been lost."""
+
+    catalog: SeriesCatalog
+    indexed: list[Segment | SharedSegment]
+    unindexed: list[Segment]
+    rows: list[tuple[str, Rows]]
+    values: list[ValueTable]
+    tombstones: tuple[Tombstone, ...]
+    removals: int
+
+    @staticmethod
+    def of(state: ShardState) -> Contents:
+        """Return the current contents, without waiting for a flush."""
+        with state.lock:
+            heads, segments = state.heads(), state.segments() if state.loaded else []
+            unindexed = dict.fromkeys(one for one in segments if one.run_series is None)
+            return Contents(
+                state.catalog,
+                [*(one for one in segments if one not in unindexed), *(state.shared if state.loaded else ())],
+                list(unindexed),
+                [(name, rows) for head in heads for name, table in head.dense.items() for rows in table.all_rows()],
+                [part for head in heads for part in head.values.parts()],
+                state.tombstones.all,
+                state.other_changes,
+            )
+
+
+class LoadedUsage:
+    """Remembers the counted files and series of one shard and catalog. It must be discarded after an error."""
+
+    def __init__(self) -> None:
+        self._files: weakref.WeakKeyDictionary[Segment | SharedSegment, Amounts] = weakref.WeakKeyDictionary()
+        self._removals = -1
+        self._counts: Int64s = np.empty(0, np.int64)
+        self._is_sketched: Bools = np.empty(0, np.bool_)
+        """A mask of the series, in the order of ``_Counter``. ``_counts`` has the number for each measurement."""
+        self._usage = Usage()
+
+    @property
+    def size_bytes(self) -> int:
+        """The approximate memory used by this object."""
+        return self._usage.size_bytes + len(self._usage.table) + len(self._is_sketched) + _FILE_BYTES * len(self._files)
+
+    def update(self, contents: Contents, is_stopped: Callable[[], bool]) -> Usage:
+        """Return the usage of all but the unindexed files. Raises OSError, CorruptData or Interrupted."""
+        counter, builder = _Counter(contents), UsageBuilder()
+        known = np.pad(self._counts, (0, len(counter.counts) - len(self._counts)))
+        is_sketched = np.zeros_like(counter.is_live)
+        lengths = np.stack([known, counter.counts - known], axis=1).ravel()
+        is_sketched[np.tile([True, False], len(known)).repeat(lengths)] = self._is_sketched
+        if contents.removals == self._removals:
+            counter.is_live |= is_sketched
+        else:
+            self._files.clear()
+        self._files.update({file: counter.of_file(file) for file in contents.indexed if file not in self._files})
+        amounts = Amounts.joined([*(self._files[file] for file in contents.indexed), *counter.of_memory()])
+        builder.add_amounts(counter.names, amounts)
+        series, tags = self._usage.series, self._usage.tags
+        if len(lost := np.flatnonzero(is_sketched & ~counter.is_live)):
+            # A sketch cannot forget a member, so the measurements that have lost series start again.
+            has_lost = marks(counter.starts.searchsorted(lost, "right") - 1, len(counter.names))
+            names = {counter.names[at] for at in np.flatnonzero(has_lost).tolist()}
+            series, tags = series.without(names), tags.without(names)
+            is_sketched &= ~has_lost.repeat(counter.counts)
+        builder.add(Usage(series=series, tags=tags))
+        for measurements, table in counter.tags_of(np.flatnonzero(counter.is_live & ~is_sketched)):
+            if is_stopped():
+                raise Interrupted
+            builder.add_series(counter.names, measurements, table)
+        self._removals, self._counts, self._is_sketched = contents.removals, counter.counts, counter.is_live
+        self._usage = builder.finish()
+        return self._usage
+
+
+class _Counter:
+    """Counts rows, and marks their series in ``is_live``, which is ordered by measurement ID and series ID."""
+
+    def __init__(self, contents: Contents) -> None:
+        self._contents, self._catalog, self._fields = contents, contents.catalog, contents.catalog.fields
+        self.names = list(map(self._fields.measurement_name, range(self._fields.measurement_count)))
+        self.counts = np.array([len(self._catalog.find(name) or ()) for name in self.names], np.int64)
+        self.starts: Int64s = np.append(0, self.counts.cumsum())
+        self.is_live: Bools = np.zeros(self.starts[-1], np.bool_)
+        tombstones = by_measurement(contents.tombstones)
+        self._tombstones = {at: tombstones[name] for at, name in enumerate(self.names) if name in tombstones}
+
+    def of_file(self, file: Segment | SharedSegment) -> Amounts:
+        if isinstance(file, SharedSegment):
+            runs = Runs(*self._of_columns(file.columns), *file.bounds)
+        else:
+            stored = file.runs()
+            measurements, series = self._of_series(file.measurement, stored.series)
+            newest = np.broadcast_to(file.newest_version() if measurements[0] in self._tombstones else 0, len(series))
+            runs = Runs(measurements, series, stored.lengths, stored.first_ns, stored.last_ns, newest)
+        return runs.of_file(self._mark(runs), file.size_bytes, is_shared=isinstance(file, SharedSegment))
+
+    def of_memory(self) -> list[Amounts]:
+        parts = [
+            (*self._of_columns(one.column), one.time_ns, one.version, np.full(len(one), _VALUE_BYTES))
+            for one in self._contents.values
+        ]
+        for name, rows in self._contents.rows:
+            sizes = np.full(len(rows), _TIME_BYTES + sum(map(column_bytes, rows.fields.values())) // max(1, len(rows)))
+            parts.append((*self._of_series(name, rows.series), rows.time_ns, rows.version, sizes))
+        if not parts:
+            return []
+        measurements, series, time_ns, versions, sizes = map(np.concatenate, zip(*parts, strict=True))
+        left = self._mark(Runs(measurements, series, np.ones_like(series), time_ns, time_ns, versions))
+        found = Amounts(measurements, time_ns, time_ns, left, left * 0, sizes * left).by_measurement()
+        # The fields of a point may be separate values, and a point may have been written twice.
+        times = pa.array(time_ns).dictionary_encode()
+        points = np.sort((series * len(times.dictionary) + times.indices.to_numpy())[left > 0])
+        counts = np.diff(points[np.diff(points, prepend=-1) > 0].searchsorted(self.starts * len(times.dictionary)))
+        return [found._replace(points=counts[found.measurement])]
+
+    def _of_columns(self, columns: Int64s) -> tuple[Int64s, Int64s]:
+        measurements = self._fields.measurements_of(fields_of(columns))
+        return measurements, self.starts[measurements] + series_of(columns)
+
+    def _of_series(self, name: str, series: Int64s) -> tuple[Int64s, Int64s]:
+        number = self._fields.measurement(name)
+        return np.broadcast_to(number, len(series)), self.starts[number] + series
+
+    def _mark(self, runs: Runs) -> Int64s:
+        """Mark the series that have rows, and return the length of each run without its deleted rows."""
+        present = np.flatnonzero(marks(runs.measurement, len(self.names))).tolist() if self._tombstones else []
+        left = runs.remaining({at: self._tombstones[at] for at in present if at in self._tombstones}, self._matches)
+        self.is_live[runs.series[left > 0]] = True
+        return left
+
+    def _matches(self, number: int, predicate: TagPredicate, series: Int64s) -> Bools:
+        return np.isin(series - self.starts[number], self._catalog.entry(self.names[number]).index.select(predicate))
+
+    def tags_of(self, series: Int64s) -> Iterator[tuple[Int64s, TagTable]]:
+        """Yield the measurements and tags of ascending series, in batches."""
+        for start in range(0, len(series), SERIES_PER_STEP):
+            some = series[start : start + SERIES_PER_STEP]
+            bounds, keys = some.searchsorted(self.starts), list[bytes]()
+            counts = np.diff(bounds)
+            for at in np.flatnonzero(counts).tolist():
+                entry, ids = self._catalog.entry(self.names[at]), some[bounds[at] : bounds[at + 1]] - self.starts[at]
+                if len(ids) >= _MIN_SERIES_FOR_COLUMNS:
+                    yield np.full(len(ids), at), TagTable().plus_columns(len(ids), entry.index.subset("", ids).tags)
+                    counts[at] = 0
+                elif entry.has_index:
+                    keys += entry.keys(ids)
+                else:
+                    keys += map(entry.keys_from(0, int(ids[-1]) + 1).__getitem__, ids.tolist())
+            yield np.arange(len(counts)).repeat(counts), TagTable().plus_keys(pa.array(keys, pa.large_binary()))

@@ -1,0 +1,140 @@
+"""Chooses how each shard is counted, and keeps the results in memory and in manifests."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import weakref
+from collections.abc import Callable, Hashable, Sequence
+
+import msgspec
+import numpy as np
+
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import CorruptData
+from dsdbd.storage.blocks.tombstone import by_measurement
+from dsdbd.storage.inventory.note import Packed
+from dsdbd.storage.inventory.stored import is_worth_preparing
+from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.sized_cache import SizedCache
+from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
+from dsdbd.storage.usage.files import Interrupted, usage_of_files
+from dsdbd.storage.usage.loaded import Contents, LoadedUsage
+
+_NOTE = "usage.1"
+
+
+class StoreUsage:
+    """Counts shards without loading them. All methods are thread-safe, and may raise OSError or a DSDBError."""
+
+    def __init__(self, cache: SizedCache) -> None:
+        self._cache = cache
+        self._locks: weakref.WeakKeyDictionary[Shard, threading.Lock] = weakref.WeakKeyDictionary()
+        self._followed: weakref.WeakKeyDictionary[ShardState, tuple[int, int]] = weakref.WeakKeyDictionary()
+        """The number of series in the catalog, and of points written, when ``follow`` last counted a shard."""
+
+    def total(self, shards: Sequence[Shard]) -> Usage:
+        """Return the usage of shards, with one element of the amounts for each measurement."""
+
+        def add_up() -> Usage:
+            builder = UsageBuilder()
+            for shard in shards:
+                builder.add(self._count(shard, bool))
+                builder.combine_amounts()
+            return builder.finish()
+
+        return self._cached(tuple(shard.shard_id for shard in shards), list(map(_version, shards)), add_up)
+
+    def of(self, shard: Shard) -> Usage:
+        """Return the usage of a shard, with every acknowledged write and delete."""
+        return self._cached(shard.shard_id, _version(shard), lambda: self._count(shard, bool))
+
+    def follow(self, shard: Shard, is_stopped: Callable[[], bool]) -> None:
+        """Count a shard that may have gained many series, so that few are left for the next request."""
+        state = shard.state
+        if state.is_resident and state.is_numbered and shard.points >= SERIES_PER_STEP:
+            series, points = self._followed.get(state, (0, 0))
+            count = state.catalog.series_count
+            # A new shard also receives series that the catalog already has.
+            if count >= series + SERIES_PER_STEP or (count >= SERIES_PER_STEP and shard.points >= 2 * points):
+                self._followed[state] = count, shard.points
+                with contextlib.suppress(Interrupted):
+                    self._count(shard, is_stopped)
+
+    def prepare(self, shard: Shard, is_stopped: Callable[[], bool]) -> None:
+        """Store the usage of a large shard without unflushed rows in its manifest."""
+        version, basis = _version(shard), shard.manifest.current().fingerprint
+        is_due = shard.state in self._followed or is_worth_preparing(shard)
+        if is_due and shard.oldest_wal() is None and not shard.manifest.note(_NOTE, basis):
+            with contextlib.suppress(Interrupted):
+                usage = self._count(shard, is_stopped)
+                if version == _version(shard) and not shard.manifest.note(_NOTE, basis):
+                    _store(shard, basis, usage)
+
+    def _cached(self, key: Hashable, version: object, count: Callable[[], Usage]) -> Usage:
+        known: tuple[object, Usage] | None = self._cache.get((Usage, key))
+        if known is None or known[0] != version:
+            known = version, count()
+            self._cache.put((Usage, key), known, known[1].size_bytes)
+        return known[1]
+
+    def _count(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
+        with self._locks.setdefault(shard, threading.Lock()):
+            while not shard.dropped:
+                version = shard.disk_files.version()
+                try:
+                    return self._count_once(shard, is_stopped)
+                except (CorruptData, FileNotFoundError):
+                    shard.manifest.recheck()
+                    if version == shard.disk_files.version():
+                        raise
+        return Usage()
+
+    def _count_once(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
+        state, builder = shard.state, UsageBuilder()
+        # A flush holds ``files_lock``, so the manifest of a shard that is being written is not used.
+        if _is_written(state):
+            contents = Contents.of(state)
+            if paths := [one.path for one in contents.unindexed]:
+                deletes, version = by_measurement(contents.tombstones), (paths, contents.removals)
+                key = shard.shard_id, state.catalog.id, "unindexed"
+                builder.add(self._cached(key, version, lambda: usage_of_files(shard, paths, deletes, is_stopped)))
+        else:
+            with state.files_lock:
+                state = shard.state
+                state.load_tombstones()
+                contents, manifest = Contents.of(state)._replace(indexed=[]), shard.manifest.current()
+                note = shard.manifest.note(_NOTE, manifest.fingerprint)
+            if note is None:
+                paths = [shard.directory / file.path for file in manifest.files]
+                stored = usage_of_files(shard, paths, by_measurement(contents.tombstones), is_stopped)
+                _store(shard, manifest.fingerprint, stored)
+            else:
+                stored = decode_msgpack(decode_msgpack(note, Packed).array().tobytes(), Usage)
+            if not contents.rows and not contents.values:
+                return stored
+            builder.add(stored)
+        builder.add(self._count_loaded(state, contents, is_stopped))
+        return builder.finish()
+
+    def _count_loaded(self, state: ShardState, contents: Contents, is_stopped: Callable[[], bool]) -> Usage:
+        key = LoadedUsage, weakref.ref(state), contents.catalog.id
+        loaded: LoadedUsage = self._cache.get(key) or LoadedUsage()
+        self._cache.put(key, None, 1)
+        usage = loaded.update(contents, is_stopped)
+        self._cache.put(key, loaded, loaded.size_bytes)
+        return usage
+
+
+def _is_written(state: ShardState) -> bool:
+    return state.loaded and state.write_changes > 0
+
+
+def _version(shard: Shard) -> Hashable:
+    return shard.changes, shard.disk_files.version()
+
+
+def _store(shard: Shard, basis: bytes, usage: Usage) -> None:
+    packed = Packed.of(np.frombuffer(msgspec.msgpack.encode(usage), np.uint8))
+    shard.manifest.store_notes({_NOTE: (basis, msgspec.msgpack.encode(packed))})
