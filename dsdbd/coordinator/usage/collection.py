@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.usage.reports import Subject
     from dsdbd.meta.state import Database
 
-_TIMEOUT_S = 10.0
+_TIMEOUT_S = 5.0
+"""The time after which a silent node is left out. A node that is still counting sends keep-alive bytes."""
 
 
 async def collect(

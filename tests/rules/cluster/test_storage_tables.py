@@ -94,7 +94,7 @@ def test_counts_equal_those_of_queries(cluster, seed, count):
         nodes[0].wait_down(nodes[2])
         assert_exact(nodes[0], now)
         for name in ("storage", "tags", "disks"):
-            assert {row["unreachable"] for row in table(nodes[0], name)} == {f"{nodes[2].host}:{nodes[2].tcp_port}"}
+            assert {row["unreachable"] for row in table(nodes[0], name)} == {nodes[2].meta_address}
 
 
 def test_overlapping_deletes_of_time_ranges(cluster):

@@ -16,6 +16,9 @@ TABLES = {
     "system.queries": USERS,
     "system.query_stats": USERS,
     "system.shards": USERS,
+    "system.storage": USERS,
+    "system.tags": USERS,
+    "system.disks": ADMINS,
     "system.nodes": ADMINS,
     "system.replicas": ADMINS,
     "system.backups": ADMINS,
@@ -103,7 +106,10 @@ def test_tables(node, user):
         assert node.get("/sql", q=statement, **login(user)).status == (200 if user in allowed else 403), table
 
 
-@pytest.mark.parametrize("statement", ["SELECT database FROM system.shards", "SELECT datname FROM pg_database"])
+@pytest.mark.parametrize(
+    "statement",
+    ["SELECT database FROM system.shards", "SELECT database FROM system.storage", "SELECT datname FROM pg_database"],
+)
 def test_lists_name_only_readable_databases(node, statement):
     for user in ("writer", "reader", "admin"):
         with connect(node, user) as (wire, _):
