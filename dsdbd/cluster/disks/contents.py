@@ -26,6 +26,11 @@ def has_points(kind: Kind, path: Path) -> bool:
     return any(file.stat().st_size > HEADER_BYTES for log in logs for _, file in log_files(log))
 
 
+def is_whole_history(wal_dir: Path) -> bool:
+    """Return True if a WAL holds records and still has its first file, so that no record exists only in a segment."""
+    return has_points(Kind.WAL, wal_dir) and log_files(wal_dir)[0][0] == 1
+
+
 def has_user_points(kind: Kind, path: Path) -> bool:
     """Return True if a directory may hold points other than the statistics that every node stores about itself."""
     if kind is Kind.DATA:

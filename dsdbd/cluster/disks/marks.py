@@ -15,7 +15,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.disks import shared_loss
-from dsdbd.cluster.disks.contents import has_points, has_user_points, set_statistics_aside
+from dsdbd.cluster.disks.contents import has_points, has_user_points, is_whole_history, set_statistics_aside
 from dsdbd.cluster.disks.identity import (
     FLAG,
     MARK_FILE,
@@ -290,11 +290,15 @@ class DiskMarks:
     def _judge(
         self, seen: Mapping[Kind, DirectoryContent], record: Record, identity: Identity, *, had_points: bool
     ) -> dict[Kind, Situation]:
-        # Without markers, check both directories together, because data in the WAL may not have been flushed yet.
-        bare = {
-            Kind.DATA: had_points and not any(seen[kind].has_points for kind in (Kind.DATA, Kind.WAL) if kind in seen),
-            Kind.WAL: had_points and not (self._paths.get(Kind.WAL, self._meta_dir) / LOG_ID_FILE).exists(),
-        }
+        wal_dir = self._paths.get(Kind.WAL, self._meta_dir)
+        try:
+            # Without markers, an empty data directory is plausible only if nothing has been flushed yet.
+            bare = {
+                Kind.DATA: had_points and not is_whole_history(wal_dir),
+                Kind.WAL: had_points and not (wal_dir / LOG_ID_FILE).exists(),
+            }
+        except OSError as error:
+            raise _unreadable(wal_dir, error) from error
         return {
             kind: classify_directory(
                 kind,

@@ -50,10 +50,7 @@ def test_upgrade_that_completes_without_a_disk_loses_nothing(cluster: Cluster, n
     fill(node, 10)
     assert node.stop() == 0
     fill(node.start(), 10, begin=10)
-    if name == "wal":
-        node.kill()  # leaves the later points in the WAL
-    else:
-        assert node.stop() == 0  # after a crash, an empty data directory looks like one that was never flushed to
+    node.kill()  # leaves the later points in the WAL
     node.environ = {}
     (node.root / name).rename(node.root / "elsewhere")
     assert str(node.root / name) in started_without_disk(node)
@@ -64,3 +61,13 @@ def test_upgrade_that_completes_without_a_disk_loses_nothing(cluster: Cluster, n
     (node.root / "elsewhere").rename(node.root / name)
     fill(node.start(), 10, begin=20)
     assert count(node) == 30
+
+
+def test_first_release_that_crashed_before_its_first_flush_is_adopted(cluster: Cluster) -> None:
+    node = cluster.add(environ=released_environ()).start()
+    node.rows("CREATE DATABASE d")
+    fill(node, 10)
+    node.kill()
+    assert not list((node.root / "data").rglob("*.parquet"))
+    node.environ = {}
+    assert count(node.start()) == 10
