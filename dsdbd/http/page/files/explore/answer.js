@@ -8,19 +8,24 @@ import {userName} from "../login.js";
 import {curlCommand} from "../quoting.js";
 import {renew} from "../renew.js";
 import {partOf} from "../repeat.js";
+import {rows} from "../server.js";
+import {confirmChange} from "./confirmation.js";
 import {csvView} from "./csv.js";
+import {isDestructive, newestPoint} from "./influxql.js";
 import {LANGUAGES} from "./languages/languages.js";
 import {boundsOf} from "./range.js";
-import {MOST_ROWS, tables} from "./table.js";
+import {makeTables} from "./table.js";
 
 const VIEWS = [["curves", "Chart"], ["table", "Table"], ["csv", "CSV"]];
 const AROUND_MS = 3_600_000;
 const MOST_POINTS = 10_000;
 const MOST_CURVES = 1000;
+const INTERRUPTED = "A change was interrupted. It is not rolled back, and may still complete. Check its effect.";
 
 /**
  * Creates the result panel. `on.view(name)` is called when the user selects another format, `on.range(range)` when the
- * user selects another time range, and `on.names()` when a statement may have changed the schema.
+ * user selects another time range, and `on.names()` when a statement may have changed the schema. `on.cancel()` is
+ * called when the user cancels a query.
  */
 export function makeAnswer(on, leaving) {
   const choice = h("div", {class: "choice", role: "group", "aria-label": "Show as"}, VIEWS.map(([name, label]) =>
@@ -32,47 +37,119 @@ export function makeAnswer(on, leaving) {
   const details = h("div", {class: "details"});
   const element = h("section", {class: "card answer", "aria-label": "Result", hidden: true},
     h("div", {class: "row"}, choice, facts), warnings, content, details);
+  const tables = makeTables(leaving);
+  const cancelButton = h("button", {type: "button", disabled: true, onclick: cancel}, "Cancel");
+  /** `requests` covers the query, its plan and downloads. `running` covers only the query, which a refresh replaces. */
+  let requests = partOf(leaving);
   let running = partOf(leaving);
+  let pending = 0;
+  let isChanging = false;
+  let wasInterrupted = false;
+  let tabulated = "";
   let detailed = "";
+  element.addEventListener("keydown", ({key}) => { if (key === "Escape" && pending) cancel(); });
+
+  /** Enables Cancel while `work(signal)` runs. An abort closes the connection, on which the node stops the query. */
+  async function cancellable(work) {
+    pending += 1;
+    cancelButton.disabled = false;
+    try {
+      return await work(requests.signal);
+    } finally {
+      pending -= 1;
+      cancelButton.disabled = !pending;
+    }
+  }
+
+  function stop() {
+    running.abort();
+    [wasInterrupted, isChanging] = [isChanging, false];
+    element.removeAttribute("aria-busy");
+  }
+
+  function cancel() {
+    if (element.hasAttribute("aria-busy")) {
+      stop();
+      showNotice("info", wasInterrupted ? "Cancelled." : "Cancelled. Nothing was changed.");
+    }
+    requests.abort();
+    requests = partOf(leaving);
+    on.cancel();
+  }
 
   /**
-   * Runs a query and shows the result. `state` has `lang`, `q`, `db`, `rp`, `as`, `range` and `zoom` (the visible time
-   * range). Statements that make changes run only if `mayChange` is true, which means that the user started them here.
+   * Runs a query, shows the result, and returns whether the query makes changes. `state` has `lang`, `q`, `db`, `rp`,
+   * `as`, `range`, `zoom` (the visible time range) and `influxql` (the equivalent InfluxQL query, if it is known).
+   * Statements that make changes run only if `mayChange` is true, which means that the user started them here.
    * They never run because of a shared link or an automatic refresh.
    */
-  async function run(state, mayChange = false) {
-    running.abort();
-    running = partOf(leaving);
+  async function run(state, mayChange) {
+    stop();
+    running = partOf(requests.signal);
     const {signal} = running;
     const query = LANGUAGES[state.lang].prepare(state);
     if (element.hidden) showView(state.as);
     element.hidden = false;
     element.setAttribute("aria-busy", "true");
-    const options = {read_only: String(!mayChange), signal};
-    const begin = performance.now();
+    let makesChanges = false;
     try {
-      const told = await (state.as === "csv" ? showCsv : showResult)(query, options, state);
-      facts.textContent = [duration((performance.now() - begin) / 1000), ...told].filter(Boolean).join(" · ");
+      // The node decides what a change is, and reports syntax errors and missing privileges before any confirmation.
+      await execute(query, {read_only: "true", signal}, state).catch((error) => {
+        makesChanges = error.code === "read_only";
+        if (!makesChanges) throw error;
+      });
+      if (makesChanges) showView(state.as);
+      if (makesChanges && mayChange) await change(query, signal, state);
+      else if (makesChanges) showNotice("warning", "This query makes changes. Review it, then press Run to execute it.");
     } catch (error) {
-      if (signal.aborted) return;
+      if (signal.aborted) return makesChanges;
       showView(state.as);
-      put(content, error.code === "read_only"
-        ? notice("warning", "This query makes changes. Review it, then press Run to execute it.")
-        : notice("error", error.message, marked(query.text, query.errorOffset?.(error) ?? -1)));
-      facts.textContent = "";
-      showWarnings([]);
+      showNotice("error", error.message, marked(query.text, query.errorOffset?.(error) ?? -1));
     } finally {
       if (!signal.aborted) element.removeAttribute("aria-busy");
     }
-    if (mayChange && query.changesNames) on.names();
     showDetails(query);
+    return makesChanges;
+  }
+
+  async function execute(query, options, state) {
+    const begin = performance.now();
+    const told = await (state.as === "csv" ? showCsv : showResult)(query, options, state);
+    facts.textContent = [duration((performance.now() - begin) / 1000), ...told].filter(Boolean).join(" · ");
+  }
+
+  async function change(query, signal, state) {
+    showNotice("info", "Preparing the preview. Nothing has been changed yet.");
+    showDetails(query);
+    if (isDestructive(query.text)) {
+      element.setAttribute("aria-busy", "false");
+      await confirmChange(content, query.params, signal, cancel);
+      element.setAttribute("aria-busy", "true");
+    }
+    showNotice("info", "Running…");
+    isChanging = true;
+    try {
+      // A CSV download would have to repeat the change.
+      await execute(query, {read_only: "false", signal}, {...state, as: "table", influxql: ""});
+      showView(state.as);
+    } finally {
+      if (!signal.aborted) isChanging = false;
+      on.names();
+    }
+  }
+
+  function showNotice(kind, ...message) {
+    put(content, notice(kind, ...message));
+    put(facts);
+    showWarnings([]);
   }
 
   /** Cancels the running query and hides the panel. */
   function hide() {
-    running.abort();
-    element.hidden = true;
-    for (const part of [content, facts, warnings]) put(part);
+    stop();
+    element.hidden = !wasInterrupted;
+    for (const part of [content, facts]) put(part);
+    showWarnings([]);
   }
 
   function showView(as) {
@@ -93,34 +170,42 @@ export function makeAnswer(on, leaving) {
       chart.draw(curves.slice(0, MOST_CURVES), state.zoom ?? bounds);
       return found.facts;
     }
-    if (!series.length) return showNothing(query, options.signal);
-    // Update in place, so that a refresh preserves the scroll position.
-    renew(content, found.isCut && notice("info", `First ${wholeNumber(MOST_ROWS)} rows. Use CSV for all.`), tables(found));
-    return found.facts ?? [counted(found.count, "row"), counted(series.length, "series", "series")];
+    if (!series.length) return showNothing(query, options.signal, state);
+    // The sort order of an earlier query would override the ORDER BY clause of this one.
+    if (tabulated !== state.q) tables.reset();
+    tabulated = state.q;
+    tables.show(found);
+    if (tables.element.parentNode !== content) put(content, tables.element);
+    return [...found.facts ?? [counted(found.count, "row"), counted(series.length, "series", "series")],
+      state.as === "curves" && "a chart needs one result with times and numbers"];
   }
 
   async function showCsv(query, options) {
     showView("csv");
-    put(content, await csvView(query, options, showWarnings));
+    put(content, await csvView(query, options, showWarnings, cancellable));
     return [];
   }
 
   function showWarnings(texts) {
-    renew(warnings, ...[...new Set(texts)].filter(Boolean).map((text) => notice("warning", text)));
+    renew(warnings, ...[wasInterrupted && INTERRUPTED, ...new Set(texts)].filter(Boolean).map((text) => notice("warning", text)));
   }
 
   /**
    * Shows an empty result with the timestamp of the newest point, because imported data is often older than the range.
    */
-  async function showNothing(query, signal) {
-    const newest = query.newest ? await query.newest(signal).catch(() => undefined) : undefined;
+  async function showNothing(query, signal, {db, range, influxql}) {
+    const statement = LANGUAGES.influxql.hasRange(influxql) && newestPoint(influxql);
+    const [newest] = statement ? await rows(statement, {db, epoch: "ms", read_only: "true", signal}).catch(() => []) : [];
     signal.throwIfAborted();
-    if (newest === undefined) put(content, notice("info", query.nothing));
-    else {
-      const around = {from: newest - AROUND_MS, to: newest + AROUND_MS / 12};
-      put(content, notice("info", `No points in this time range. The newest point is at ${timeText(newest)}. `,
+    const [from, to] = boundsOf(range);
+    if (newest && (newest.time < from || newest.time > to)) {
+      // The range ends within PromQL's lookback period, so that its table also has the point.
+      const around = {from: newest.time - AROUND_MS, to: newest.time + AROUND_MS / 15};
+      const time = h("span", {}, timeText(newest.time));
+      document.addEventListener("timezone", () => put(time, timeText(newest.time)), {signal});
+      put(content, notice("info", "No points in this time range. The newest point is at ", time, ". ",
         h("button", {type: "button", onclick: () => on.range(around)}, "Show it")));
-    }
+    } else put(content, notice("info", query.nothing));
     return ["no rows"];
   }
 
@@ -130,9 +215,11 @@ export function makeAnswer(on, leaving) {
     detailed = command;
     const plan = query.plan && h("details", {ontoggle: async (event) => {
       const place = event.currentTarget;
-      if (!place.open || place.children.length > 1) return;
-      place.append(await query.plan(leaving).then(
-        (text) => h("pre", {class: "scroll", tabindex: "0"}, text), (error) => notice("error", error.message)));
+      if (!place.open) return;
+      const shown = await cancellable(query.plan).then((text) => h("pre", {class: "scroll", tabindex: "0"}, text),
+        (error) => (error.name === "AbortError" ? notice("info", "Cancelled.") : notice("error", error.message)));
+      place.children[1]?.remove();
+      place.append(shown);
     }}, h("summary", {}, "Query plan"));
     // Keep the command expanded, because every refresh changes the timestamps of a PromQL query.
     const open = details.firstChild?.open ?? false;
@@ -140,7 +227,7 @@ export function makeAnswer(on, leaving) {
       copyButton(() => location.href, "Copy link to this result"));
   }
 
-  return {element, run, hide};
+  return {element, cancelButton, hide, run: (state, mayChange) => cancellable(() => run(state, mayChange))};
 }
 
 /** Returns the line of `text` that contains `offset`, with the token at that offset highlighted. */

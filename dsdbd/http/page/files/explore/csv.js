@@ -5,8 +5,11 @@ import {partOf} from "../repeat.js";
 
 const PREVIEW_CHARS = 20_000;
 
-/** Returns the first lines, with buttons for the whole response. `showWarnings` gets the warnings of each response. */
-export async function csvView(query, options, showWarnings) {
+/**
+ * Returns the first lines, with buttons for the whole response. `showWarnings` gets the warnings of each response, and
+ * `cancellable(work)` runs the download.
+ */
+export async function csvView(query, options, showWarnings, cancellable) {
   const reading = partOf(options.signal);
   const {response, warnings} = await query.csv({...options, signal: reading.signal});
   showWarnings(warnings);
@@ -22,10 +25,10 @@ export async function csvView(query, options, showWarnings) {
   isWhole &&= shown.length <= PREVIEW_CHARS;
   const preview = isWhole ? shown : shown.slice(0, shown.lastIndexOf("\n", PREVIEW_CHARS) + 1);
   const problem = h("div", {});
-  const save = h("button", {type: "button", class: "primary", onclick: async () => {
+  const save = h("button", {type: "button", class: "primary", onclick: () => cancellable(async (signal) => {
     save.disabled = true;
     try {
-      const whole = await query.csv({...options, read_only: "true"});
+      const whole = await query.csv({signal, read_only: "true"});
       showWarnings(whole.warnings);
       const url = URL.createObjectURL(await whole.response.blob());
       h("a", {href: url, download: "dsdb.csv"}).click();
@@ -34,7 +37,7 @@ export async function csvView(query, options, showWarnings) {
       if (error.name !== "AbortError") put(problem, notice("error", error.message));
     }
     save.disabled = false;
-  }}, "Download CSV");
+  })}, "Download CSV");
   return h("div", {}, h("div", {class: "row"}, save, copyButton(() => preview, isWhole ? "Copy" : "Copy these lines"),
     !isWhole && h("span", {class: "hint"}, "Preview:")), problem,
   h("pre", {class: "scroll csv", tabindex: "0", "aria-label": "CSV"}, preview || "no rows"));

@@ -105,6 +105,7 @@ export function makeEditor(names, state, onRun) {
 
   return {
     element, run,
+    focus: () => box.focus(),
     text: () => box.value.trim(),
     /** Adapts the editor to the current language. */
     showLanguage() {

@@ -4,6 +4,7 @@ import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
 import {partOf, repeat} from "../repeat.js";
 import {makeAnswer} from "./answer.js";
+import {toggled} from "./conditions.js";
 import {makeEditor, readHistory} from "./editor.js";
 import {languageOf, LANGUAGES, rememberLanguage} from "./languages/languages.js";
 import {makeNames} from "./names.js";
@@ -12,8 +13,9 @@ import {makeSchema} from "./schema.js";
 
 export async function show(root, params, signal) {
   const state = {
-    lang: languageOf(params), db: params.db ?? "", rp: params.rp ?? "", q: params.q ?? "", as: params.as ?? "curves",
-    live: params.live ?? "", range: rangeOf(params), zoom: null,
+    lang: languageOf(params), db: params.db ?? "", rp: params.rp ?? "", q: params.q ?? "",
+    as: ["table", "csv"].includes(params.as) ? params.as : "curves",
+    live: /^[1-9]\d{0,4}$/.test(params.live) ? params.live : "", range: rangeOf(params), zoom: null,
   };
   const language = () => LANGUAGES[state.lang];
   const hasRange = () => language().hasRange(state.q);
@@ -21,29 +23,44 @@ export async function show(root, params, signal) {
   const hint = h("p", {class: "hint"});
   const loadNames = async () => {
     names.forget();
-    state.db = await schema.load();
+    state.db = await schema.load(state.db);
+    if (!signal.aborted) note(false);
   };
   const answer = makeAnswer({
     names: loadNames,
+    cancel() {
+      // A refresh would start the query again.
+      live.abort();
+      state.live = "";
+      note(false);
+      bar.show(state.range, state.live);
+      editor.focus();
+    },
     view: (as) => change({as}, false),
     range: (range) => (hasRange() ? change({range, zoom: null}) : change({zoom: [range.from, range.to]}, false)),
   }, signal);
   const editor = makeEditor(names, state, (q) => change({q, zoom: null}, true, true));
   const bar = makeRangeBar((range) => change({range, zoom: null}), (live) => change({live}, false));
   const schema = makeSchema(names, state, {
-    database: (db) => { Object.assign(state, {db, rp: ""}); note(false); },
+    database: (db) => change({db, rp: ""}, false),
     policy(rp) {
       state.rp = rp;
       if (state.lang === "promql") change({});
     },
     field(...field) {
-      picked = field;
-      write(language().fieldQuery(...field));
+      picked = {field, toggles: []};
+      write(pickedQuery(language()));
     },
-    value: (tag, value) => {
-      const q = language().withTag(editor.text(), tag, value);
-      if (q) write(q);
+    value(field, tag, value) {
+      const [, measurement] = field;
+      const filter = language().tagFilter(editor.text(), tag, measurement);
+      // If the query does not read this measurement, start with one that does.
+      if (!filter || (isPicked(editor.text()) && picked.field[1] !== measurement)) picked = {field, toggles: []};
+      else if (!isPicked(editor.text())) return write(toggled(filter, value));
+      picked.toggles.push([tag, value]);
+      return write(pickedQuery(language()));
     },
+    selected: (measurement, tag) => language().tagFilter(state.q, tag, measurement)?.values ?? [],
   });
   const history = h("select", {"aria-label": "Query history", onchange: () => {
     if (history.value) write(history.value);
@@ -51,18 +68,26 @@ export async function show(root, params, signal) {
   const choice = h("div", {class: "choice", role: "group", "aria-label": "Query language"},
     Object.entries(LANGUAGES).map(([name, {label}]) =>
       h("button", {type: "button", "data-lang": name, onclick: () => switchTo(name)}, label)));
-  let live = partOf(signal);
-  /** The arguments of `fieldQuery` for the field that was last selected in the tree. */
+  let live = null;
+  /** The last selection in the tree: the arguments of `fieldQuery`, and the tag values that were clicked afterwards. */
   let picked = null;
+  const isPicked = (text) => picked && text === pickedQuery(language());
+
+  function pickedQuery({fieldQuery, tagFilter}) {
+    return picked.toggles.reduce((text, [tag, value]) => {
+      const filter = tagFilter(text, tag, picked.field[1]);
+      return filter ? toggled(filter, value) : text;
+    }, fieldQuery(...picked.field));
+  }
 
   /** Switches the language. A query from the tree is translated; any other text remains in the editor without running. */
   function switchTo(lang) {
     rememberLanguage(lang);
     if (lang === state.lang) return;
-    const isPicked = picked && editor.text() === language().fieldQuery(...picked);
+    const translates = isPicked(editor.text());
     state.lang = lang;
     showLanguage();
-    if (isPicked) write(language().fieldQuery(...picked));
+    if (translates) write(pickedQuery(language()));
     else change({q: "", zoom: null});
   }
 
@@ -95,14 +120,26 @@ export async function show(root, params, signal) {
   }
 
   function run(mayChange = false) {
-    live.abort();
-    live = partOf(signal);
+    live?.abort();
+    const refreshing = live = partOf(signal);
     bar.show(state.range, state.live);
     fillHistory();
-    hint.textContent = !state.q || hasRange() ? "" : language().hint;
-    if (!state.q) answer.hide();
-    else if (state.live) repeat(live.signal, Number(state.live), () => answer.run(state));
-    else answer.run(state, mayChange);
+    schema.showSelected();
+    if (!state.q) {
+      hint.textContent = mayChange ? "Type a query, or select a measurement." : "";
+      answer.hide();
+      return;
+    }
+    hint.textContent = hasRange() ? "" : language().hint;
+    const influxql = state.lang === "influxql" ? state.q : isPicked(state.q) ? pickedQuery(LANGUAGES.influxql) : "";
+    const work = async () => {
+      const makesChanges = answer.run({...state, influxql}, mayChange);
+      // Only the first run is the user's. A change is not refreshed, so that its outcome remains visible.
+      mayChange = false;
+      if (await makesChanges) refreshing.abort();
+    };
+    if (state.live) repeat(refreshing.signal, Number(state.live), work);
+    else work();
   }
 
   function fillHistory() {
@@ -113,23 +150,23 @@ export async function show(root, params, signal) {
   put(root, h("h1", {class: "offscreen"}, "Explore"), h("div", {class: "explore"}, schema.element, h("div", {class: "work"},
     h("section", {class: "card", "aria-label": "Query"}, h("div", {class: "row languages"}, choice, history), editor.element,
       h("div", {class: "row"}, h("button", {type: "button", class: "primary", onclick: editor.run, title: "Enter"}, "Run"),
-        bar.element), hint),
+        answer.cancelButton, bar.element), hint),
     answer.element)));
   document.addEventListener("keydown", (event) => {
     if (event.key !== "/" || event.ctrlKey || event.target.closest("input, textarea, select")) return;
     event.preventDefault();
     schema.search.focus();
   }, {signal});
+  document.addEventListener("timezone", () => bar.show(state.range, state.live), {signal});
 
   showLanguage();
   if (state.q) editor.write(state.q);
-  // Only InfluxQL has useful statements without a database. The other languages wait for the tree to select one.
-  const waits = state.q && !state.db && state.lang !== "influxql";
-  if (!waits) run();
+  // A query without a database waits for the tree to select one.
+  if (state.db || !state.q) run();
   try {
-    state.db = await schema.load();
-    if (waits) change({}, false);
+    state.db = await schema.load(state.db);
   } catch (error) {
-    if (error.name !== "AbortError") put(schema.element, notice("error", error.message));
+    if (error.name !== "AbortError") schema.showError(error);
   }
+  if (!live && !signal.aborted) change({}, false);
 }

@@ -1,12 +1,19 @@
 /** Builds InfluxQL statements and substitutes the time range into them. Has no side effects. */
 
 import {identifier, literal} from "../quoting.js";
+import {clausesOf, whereFilter} from "./conditions.js";
+import {splitAt, textOf, tokensOf} from "./tokens.js";
 
 const UNITS_S = {s: 1, m: 60, h: 3600, d: 86_400, w: 604_800};
 const INTERVALS = ["1s", "2s", "5s", "10s", "15s", "30s", "1m", "2m", "5m", "10m", "15m", "30m", "1h", "2h", "3h", "6h",
   "12h", "1d", "2d", "1w", "4w", "13w", "52w"];
 const BUCKETS = 300;
-const FROM = /\bFROM\s+((?:"(?:[^"\\]|\\.)*"|[^\s,;()"]+)+)/i;
+const SYNTAX = {
+  identifier, literal,
+  quoted: /'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|[“”„][^"“”„\n]*["“”„]|[‘’‚][^'‘’‚\n]*['‘’‚]/y,
+  regex: /\/(?:\\\/|[^/\n])*\//y,
+  unquoted: (text) => (/^["']/.test(text) ? text.slice(1, -1).replace(/\\(.)/g, (_, one) => (one === "n" ? "\n" : one)) : text),
+};
 
 /** Returns a case-insensitive regular expression that matches names containing the given words in order. */
 export function containing(words) {
@@ -43,18 +50,33 @@ export function hasRange(text) {
 
 /** Returns whether a query is a single SELECT without INTO, whose result can be charted. */
 export function isSelect(text) {
-  return /^\s*select\b/i.test(text) && !/;\s*\S|\binto\b/i.test(text);
+  const [first, second] = splitAt(tokensOf(text, SYNTAX), ";");
+  return !second && first?.[0].word === "SELECT" && !first.some(({word}) => word === "INTO");
 }
 
-/** Returns whether the statements may change the schema. */
-export function changesNames(text) {
-  return /(?:^|;)\s*(?!select|show|explain)\w/i.test(text);
+/**
+ * Returns whether a query that makes changes needs confirmation. The words also count in strings and comments, so that
+ * no difference from the node's parser can hide a statement.
+ */
+export function isDestructive(text) {
+  return /\b(?:delete|drop|alter|revoke)\b/i.test(text.replace(/\p{Cf}/gu, "") + " " + text);
 }
 
-/** Returns a statement that finds the newest point in a SELECT's measurement, or null if there is no FROM clause. */
+/** Returns the statements as `{text, isDelete, hasPreview}`. EXPLAIN accepts those that have a preview. */
+export function stepsOf(text) {
+  return splitAt(tokensOf(text, SYNTAX), ";").map((tokens) => {
+    const words = tokens.map(({word}) => word).join(" ");
+    const isDelete = /^(?:DELETE|DROP SERIES) /.test(words);
+    return {text: textOf(text, tokens), isDelete, hasPreview: isDelete || /^ALTER RETENTION .* DOWNSAMPLE TO /.test(words)};
+  });
+}
+
+/** Returns a statement that finds the newest point that a SELECT would read without `$timeFilter`, or null. */
 export function newestPoint(text) {
-  const read = FROM.exec(text)?.[1];
-  return read ? `SELECT * FROM ${read} ORDER BY time DESC LIMIT 1` : null;
+  const clauses = clausesOf(tokensOf(text, SYNTAX), SYNTAX);
+  if (!clauses) return null;
+  const condition = textOf(text, clauses.condition).replace(/\$timeFilter\b/g, "true") || "true";
+  return `SELECT * FROM ${textOf(text, clauses.source)} WHERE ${condition} ORDER BY time DESC LIMIT 1`;
 }
 
 /** Formats a measurement for a FROM clause. An empty `policy` means the default retention policy. */
@@ -67,9 +89,4 @@ export function fieldQuery(policy, measurement, field) {
   return `SELECT ${identifier(field)} FROM ${source(policy, measurement)} WHERE $timeFilter GROUP BY * SLIMIT 50`;
 }
 
-/** Toggles a tag condition in a query. Returns null if the query has no `$timeFilter` to attach it to. */
-export function withTag(text, key, value) {
-  const condition = ` AND ${identifier(key)} = ${literal(value)}`;
-  if (text.includes(condition)) return text.replace(condition, "");
-  return hasRange(text) ? text.replace("$timeFilter", () => `$timeFilter${condition}`) : null;
-}
+export const tagFilter = (text, key, measurement) => whereFilter(SYNTAX, text, key, measurement);

@@ -4,6 +4,9 @@ import {intervalOf, seconds} from "./influxql.js";
 
 const STRING_OR_COMMENT = /"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`[^`]*`|#.*/g;
 const METRIC_NAME = /^[A-Za-z_:][\w:]*$/;
+/** Matches a selector, or otherwise a label list, range or function name, whose words are not metric names. */
+const SELECTOR = /\b(?:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)|\[[^\]]*\]|[\w:]+\s*\(|(?=[\w:{])([\w:]*)(?:\s*\{([^}]*)\})?/dg;
+const REGEX_SPECIAL = /[\\^$.*+?()[\]{}|]/g;
 const INFINITIES = {"+Inf": Infinity, "-Inf": -Infinity};
 
 export const labelName = (name) => (/^[A-Za-z_]\w*$/.test(name) ? name : JSON.stringify(name));
@@ -28,14 +31,14 @@ export function needsInstant(text) {
 }
 
 /** Returns the API route and its parameters for a query. `bounds` are the range's start and end in milliseconds. */
-export function requestOf(text, range, bounds) {
+export function requestOf(text, range, bounds, isInstant = false) {
   const interval = intervalOf(range);
   const step = seconds(interval);
   // Like Grafana, assume a scrape interval of 15 seconds for the shortest window that always has a rate.
   const query = text.replace(/\$(?:__)?interval\b/g, interval)
     .replace(/\$__rate_interval\b/g, `${Math.max(step + 15, 60)}s`);
   const end = Math.ceil(bounds[1] / 1000);
-  if (needsInstant(text)) return {route: "query", params: {query, time: end}};
+  if (isInstant || needsInstant(text)) return {route: "query", params: {query, time: end}};
   // Count the steps back from the end, so that the last step has the newest samples.
   const start = end - Math.ceil((bounds[1] - bounds[0]) / 1000 / step) * step;
   return {route: "query_range", params: {query, start, end, step}};
@@ -53,19 +56,56 @@ export function fieldQuery(_policy, measurement, {fieldKey}) {
   return seriesName({__name__: fieldKey === "value" ? measurement : `${measurement}_${fieldKey}`});
 }
 
-/** Toggles a label matcher in the first selector with braces, or in a plain metric name. Otherwise returns null. */
-export function withTag(text, key, value) {
-  if (key === "__name__") return null;
-  const added = matcher([key, value]);
-  for (const [found, rest] of [[`, ${added}`, ""], [`{${added}, `, "{"], [`{${added}}`, ""]]) {
-    if (text.includes(found)) return text.replace(found, rest);
-  }
-  if (METRIC_NAME.test(text)) return `${text}{${added}}`;
-  const end = codeOf(text).indexOf("}");
-  if (end < 0) return null;
-  const before = text.slice(0, end);
-  return `${before}${/[{,]\s*$/.test(before) ? "" : ", "}${added}${text.slice(end)}`;
+/** Implements `tagFilter` (see languages.js) for every selector of the measurement's metrics. */
+export function tagFilter(text, key, measurement) {
+  const selectors = selectorsOf(text).filter(({metric}) => `${metric}_`.startsWith(`${measurement}_`));
+  if (!selectors.length || key === "__name__") return null;
+  const isOwn = ({label, operator}) => operator && label === key;
+  return {
+    values: selectors[0].matchers.filter(isOwn).flatMap(valuesOf),
+    withValues(values) {
+      const any = JSON.stringify(values.map((value) => value.replace(REGEX_SPECIAL, "\\$&")).join("|"));
+      const added = values.length > 1 ? [`${labelName(key)}=~${any}`] : values.map((value) => matcher([key, value]));
+      return selectors.reduceRight((edited, {name, matchers, start, end}) => {
+        const all = [...matchers.filter((one) => !isOwn(one)).map(({written}) => written), ...added].join(", ");
+        return `${edited.slice(0, start)}${name}${all && `{${all}}`}${edited.slice(end)}`;
+      }, text);
+    },
+  };
 }
+
+function selectorsOf(text) {
+  return [...codeOf(text).matchAll(SELECTOR)].filter((found) => found[1] !== undefined).map((found) => {
+    const [whole, name, inner = ""] = found;
+    const matchers = [...inner.matchAll(/(\w+|§+)(?:\s*([=!]~|!?=)\s*(§+))?/dg)].map(({indices}) => {
+      const [written, label, operator, value] = indices.map((span) =>
+        (span ? text.slice(...span.map((at) => at + found.indices[2][0])) : ""));
+      return {written, label: unquoted(label), operator, value: unquoted(value)};
+    });
+    const naming = matchers.find(({label, operator}) => !operator || label === "__name__");
+    const metric = name || naming?.value || naming?.label || "";
+    return {name, metric, matchers, start: found.index, end: found.index + whole.length};
+  });
+}
+
+function unquoted(text) {
+  if (!/^["'`]/.test(text)) return text;
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text[0] === "`" ? text.slice(1, -1) : text.slice(1, -1).replace(/\\(.)/g, "$1");
+  }
+}
+
+/** Returns the values that a matcher lists. A negation or a pattern lists none. */
+function valuesOf({operator, value}) {
+  if (operator === "=") return [value];
+  if (operator !== "=~" || value.replace(/\\\W|\|/g, "").match(REGEX_SPECIAL)) return [];
+  return [...`${value}|`.matchAll(/((?:\\.|[^\\|])*)\|/g)].map(([, one]) => one.replace(/\\(.)/g, "$1"));
+}
+
+/** Converts a sample's value to a number. */
+export const numberOf = (text) => INFINITIES[text] ?? Number(text);
 
 /** Returns the series of a response's `data` as `{name, samples}`. A sample is `[seconds, string]`. */
 export function seriesOf({resultType, result}) {
@@ -81,11 +121,10 @@ export function seriesOf({resultType, result}) {
 
 /** Returns the chart line of a series. Missing steps become nulls, which leave gaps. `step` is in seconds, if any. */
 export function curveOf({name, samples}, {start, end, step}) {
-  const number = (text) => INFINITIES[text] ?? Number(text);
-  if (!step) return {name, times: samples.map(([time]) => time * 1000), values: samples.map(([, text]) => number(text))};
+  if (!step) return {name, times: samples.map(([time]) => time * 1000), values: samples.map(([, text]) => numberOf(text))};
   const times = Array.from({length: (end - start) / step + 1}, (_, at) => (start + at * step) * 1000);
   const values = times.map(() => null);
-  for (const [time, text] of samples) values[Math.round((time - start) / step)] = number(text);
+  for (const [time, text] of samples) values[Math.round((time - start) / step)] = numberOf(text);
   return {name, times, values};
 }
 

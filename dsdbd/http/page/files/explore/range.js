@@ -2,6 +2,7 @@
 
 import {h, put} from "../dom.js";
 import {timeText} from "../format.js";
+import {instantOf} from "../zone.js";
 import {seconds} from "./influxql.js";
 
 const LAST = [["15m", "15 min"], ["1h", "1 h"], ["6h", "6 h"], ["1d", "1 day"], ["7d", "7 days"], ["30d", "30 days"],
@@ -11,8 +12,8 @@ const DEFAULT_RANGE = {last: "1h"};
 
 /** Returns the time range that the URL parameters specify. */
 export function rangeOf({last, from, to}) {
-  if (seconds(last ?? "") !== null) return {last};
-  const [begin, end] = [Number(from), Number(to)];
+  if (seconds(last ?? "")) return {last};
+  const [begin, end] = [from, to].map((ms) => (Number.isNaN(new Date(Number(ms)).getTime()) ? NaN : Number(ms)));
   return from && to && begin < end ? {from: begin, to: end} : DEFAULT_RANGE;
 }
 
@@ -30,11 +31,11 @@ export function makeRangeBar(onRange, onLive) {
   const [from, to] = ["From", "To"].map((label) => h("input", {type: "datetime-local", step: "1", "aria-label": label}));
   const own = h("form", {class: "row", hidden: true, onsubmit: (event) => {
     event.preventDefault();
-    const [begin, end] = [from, to].map((input) => new Date(input.value).getTime());
+    const [begin, end] = [from, to].map((input) => instantOf(input.valueAsNumber));
     to.setCustomValidity(begin < end ? "" : "The end must be after the start.");
     if (to.reportValidity()) onRange({from: begin, to: end});
   }}, from, "to", to, h("button", {}, "Show"));
-  to.addEventListener("input", () => to.setCustomValidity(""));
+  own.addEventListener("input", () => to.setCustomValidity(""));
   const live = h("select", {onchange: () => onLive(live.value)},
     LIVE_S.map(([value, label]) => h("option", {value}, label)));
   let range = DEFAULT_RANGE;
@@ -59,6 +60,7 @@ export function makeRangeBar(onRange, onLive) {
       h("label", {}, "Refresh ", live)),
     show(next, liveS) {
       range = next;
+      to.setCustomValidity("");
       const known = LAST.some(([value]) => value === range.last);
       put(presets, LAST.map(([value, label]) => h("option", {value}, label)),
         range.last && !known && h("option", {value: range.last}, range.last),

@@ -8,8 +8,9 @@ const NUMERIC = ["float", "integer", "unsigned", "boolean"];
 
 /**
  * Creates the tree, with the database `db` and the retention policy `rp` selected. `on.database(name)`,
- * `on.policy(name)`, `on.field(policy, measurement, field, tags)` and `on.value(tag, value)` are called when the user
- * makes a selection.
+ * `on.policy(name)`, `on.field(policy, measurement, field, tags)` and `on.value(field, tag, value)` are called when the
+ * user makes a selection. The last receives the arguments of `on.field` for the measurement's first field.
+ * `on.selected(measurement, tag)` returns the values to highlight.
  */
 export function makeSchema(names, {db, rp}, on) {
   const search = h("input", {
@@ -25,12 +26,14 @@ export function makeSchema(names, {db, rp}, on) {
   let shownPolicy = "";
   let timer = 0;
 
-  async function showDatabases() {
+  async function showDatabases(current) {
+    chosen = current;
     const databases = await names.databases();
     if (!databases.includes(chosen)) chosen = databases.find((name) => name !== "_internal") ?? databases[0] ?? "";
     put(list, databases.map((name) => h("li", {},
       h("button", {
-        type: "button", class: "branch", "aria-expanded": String(name === chosen), onclick: () => choose(name),
+        type: "button", class: "branch", "aria-expanded": String(name === chosen), "data-name": name,
+        onclick: () => choose(name),
       }, name),
       name === chosen && h("div", {class: "content", "aria-live": "polite"}))));
     if (!databases.length) {
@@ -46,7 +49,7 @@ export function makeSchema(names, {db, rp}, on) {
     const databases = [...list.children];
     for (const entry of databases) {
       const branch = entry.firstChild;
-      const isOpen = branch.textContent === chosen;
+      const isOpen = branch.dataset.name === chosen;
       branch.setAttribute("aria-expanded", String(isOpen));
       entry.querySelector(".content")?.remove();
       if (isOpen) entry.append(h("div", {class: "content", "aria-live": "polite"}));
@@ -105,36 +108,46 @@ export function makeSchema(names, {db, rp}, on) {
     const [fields, tags] = await Promise.all(
       [names.fields(chosen, measurement, shownPolicy), names.tags(chosen, measurement)]);
     if (branch.getAttribute("aria-expanded") !== "true" || branch.nextSibling) return;
+    const first = fields.find(({fieldType}) => NUMERIC.includes(fieldType)) ?? fields[0];
     branch.after(h("ul", {},
       fields.map(({fieldKey, fieldType}) => h("li", {}, h("button", {
         type: "button", class: "leaf", title: `Show the field ${fieldKey}`,
         onclick: () => on.field(policy, measurement, {fieldKey, fieldType}, tags),
       }, fieldKey, h("span", {class: "kind"}, fieldType)))),
-      tags.map((tag) => h("li", {}, h("button", {
+      first && tags.map((tag) => h("li", {}, h("button", {
         type: "button", class: "branch tag", "aria-expanded": "false",
-        onclick: (event) => openTag(event.currentTarget, measurement, tag),
+        onclick: (event) => openTag(event.currentTarget, [policy, measurement, first, tags], tag),
       }, tag, h("span", {class: "kind"}, "tag"))))));
-    const first = fields.find(({fieldType}) => NUMERIC.includes(fieldType)) ?? fields[0];
     if (first) on.field(policy, measurement, first, tags);
   }
 
-  async function openTag(branch, measurement, tag) {
+  async function openTag(branch, field, tag) {
+    const [, measurement] = field;
     const isOpen = branch.getAttribute("aria-expanded") === "true";
     branch.setAttribute("aria-expanded", String(!isOpen));
     branch.nextSibling?.remove();
     if (isOpen) return;
     const values = await names.values(chosen, measurement, tag, MOST + 1);
     if (branch.getAttribute("aria-expanded") !== "true" || branch.nextSibling) return;
-    branch.after(h("ul", {},
+    branch.after(h("ul", {"data-measurement": measurement, "data-tag": tag},
       values.slice(0, MOST).map((value) => h("li", {}, h("button", {
-        type: "button", class: "leaf", title: "Toggle a filter on this value", onclick: () => on.value(tag, value),
+        type: "button", class: "leaf", title: "Toggle a filter on this value", value, onclick: () => on.value(field, tag, value),
       }, value || '""'))),
       values.length > MOST && h("li", {class: "hint"}, `Showing the first ${MOST} values.`)));
+    showSelected();
+  }
+
+  function showSelected() {
+    for (const values of list.querySelectorAll("[data-tag]")) {
+      const selected = on.selected(values.dataset.measurement, values.dataset.tag);
+      for (const button of values.querySelectorAll("button")) button.setAttribute("aria-pressed", selected.includes(button.value));
+    }
   }
 
   search.addEventListener("input", () => {
     clearTimeout(timer);
     timer = setTimeout(showContent, PAUSE_MS);
   });
-  return {element, search, load: showDatabases};
+  const showError = ({message}) => put(list, h("li", {}, notice("error", message)));
+  return {element, search, showSelected, showError, load: showDatabases};
 }

@@ -1,12 +1,18 @@
 /** Builds SQL statements, substitutes the time range into them, and converts rows to chart lines. Has no side effects. */
 
-import {hasRange, intervalOf, seconds} from "./influxql.js";
+import {whereFilter} from "./conditions.js";
+import {intervalOf, seconds} from "./influxql.js";
 
 const TIME_TYPE = /^(?:timestamp with(?:out)? time zone|date)$/;
-const NUMBER_TYPE = /^(?:double precision|real|numeric|bigint|integer|smallint|boolean)$/;
+export const NUMBER_TYPE = /^(?:double precision|real|numeric|bigint|integer|smallint|boolean)$/;
 
 export const identifier = (name) => `"${name.replaceAll('"', '""')}"`;
 export const literal = (text) => `'${text.replaceAll("'", "''")}'`;
+const SYNTAX = {
+  identifier, literal,
+  quoted: /(?:'[^']*')+|(?:"[^"]*")+/y,
+  unquoted: (text) => (/^["']/.test(text) ? text.slice(1, -1).replaceAll(text[0].repeat(2), text[0]) : text),
+};
 
 /** Replaces `$timeFilter` with a condition on `time`, and `$interval` with a suitable bucket width. */
 export function inRange(text, range) {
@@ -30,12 +36,7 @@ export function fieldQuery(policy, measurement, {fieldKey, fieldType}, tags) {
   return `SELECT ${columns.join(", ")}\nFROM ${table} WHERE $timeFilter${isMean ? " GROUP BY ALL" : ""} ORDER BY 1`;
 }
 
-/** Toggles a tag condition in a query. Returns null if the query has no `$timeFilter` to attach it to. */
-export function withTag(text, key, value) {
-  const condition = ` AND ${identifier(key)} = ${literal(value)}`;
-  if (text.includes(condition)) return text.replace(condition, "");
-  return hasRange(text) ? text.replace("$timeFilter", () => `$timeFilter${condition}`) : null;
-}
+export const tagFilter = (text, key, measurement) => whereFilter(SYNTAX, text, key, measurement);
 
 /**
  * Returns the chart lines of a `/sql` result: one for each numeric column and each combination of the string columns.

@@ -1,83 +1,94 @@
-/** Reads and displays the first rows of a result of any size. */
+/** Displays the rows of a result as sortable tables, with timestamps in the selected time zone. */
 
-import {h} from "../dom.js";
-import {counted} from "../format.js";
-import {partOf} from "../repeat.js";
-import {ServerError, parseExact, sendQuery, warningsOf} from "../server.js";
+import {h, notice} from "../dom.js";
+import {counted, wholeNumber} from "../format.js";
+import {renew} from "../renew.js";
+import {makeSorting} from "../sorting.js";
+import {offsetAt} from "../zone.js";
+import {numberOf} from "./promql.js";
+import {MOST_ROWS} from "./rows.js";
 
-export const MOST_ROWS = 1000;
+const TIMESTAMP = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/;
+const BIG_INTEGER = /^-?\d{16,}$/;
+/** The columns of SHOW statements that hold stored names, which are not converted even if they look like timestamps. */
+const NAME_COLUMN = /^(?:name|key|value|measurement|database|tagKey|fieldKey)$/;
 
 /**
- * Returns the first rows of the results, and whether there are more. The request is aborted once enough rows have
- * arrived. Throws ServerError for the first statement that failed.
+ * Returns `{element, show({series, isCut}), reset()}`. A series can have `kinds`, which is "number", "time" or "text"
+ * for each column. A table keeps its sort order until `reset`.
  */
-export async function firstRows(text, {signal, ...params}) {
-  const reading = partOf(signal);
-  const response = await sendQuery(text, {...params, chunked: "true", chunk_size: MOST_ROWS + 1, signal: reading.signal});
-  const series = [];
-  const warnings = [];
-  let count = 0;
-  for await (const line of lines(response)) {
-    for (const result of parseExact(line).results) {
-      if (result.error) throw new ServerError(200, result.error);
-      warnings.push(...warningsOf(result));
-      for (const one of result.series ?? []) {
-        const values = (one.values ?? []).slice(0, MOST_ROWS - count);
-        const isMore = values.length < (one.values ?? []).length;
-        count += values.length;
-        add(series, {...one, values, statement: result.statement_id});
-        if (isMore) {
-          reading.abort();
-          return {series, count, warnings, isCut: true};
-        }
-      }
-    }
+export function makeTables(signal) {
+  const element = h("div", {});
+  let groups = [];
+  let isCut = false;
+  let sortings = new Map();
+
+  function draw() {
+    sortings = new Map(groups.map(({key}) => [key, sortings.get(key) ?? makeSorting(draw)]));
+    // Update in place, so that a refresh preserves the scroll position.
+    renew(element, isCut && notice("info", `First ${wholeNumber(MOST_ROWS)} rows. Use CSV for all. `,
+      groups[0].rows.length <= MOST_ROWS && "Sorting applies only to these rows."),
+    groups.map((group) => tableElement(group, sortings.get(group.key))));
   }
-  return {series, count, warnings, isCut: false};
-}
 
-function add(series, next) {
-  const last = series.at(-1);
-  const isSame = last && last.statement === next.statement && last.name === next.name &&
-    JSON.stringify([last.tags, last.columns]) === JSON.stringify([next.tags, next.columns]);
-  if (isSame) last.values.push(...next.values);
-  else series.push(next);
-}
-
-/** Yields the non-empty lines of a response as they arrive. */
-export async function* lines(response) {
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  for (;;) {
-    const {done, value} = await reader.read();
-    const parts = (rest + (value ?? "")).split("\n");
-    rest = parts.pop();
-    yield* parts.filter(Boolean);
-    if (done) break;
+  function show(found) {
+    [groups, isCut] = [groupsOf(found.series), Boolean(found.isCut)];
+    draw();
   }
-  if (rest.trim()) yield rest;
+
+  document.addEventListener("timezone", draw, {signal});
+  return {element, show, reset: () => show({series: []})};
 }
 
-/** Returns the tables for a result. Series with the same columns share a table, which has a column for each tag. */
-export function tables({series}) {
+/** Series with the same columns share a table, which has a column for each tag. */
+function groupsOf(series) {
   const groups = new Map();
   for (const one of series) {
     const tags = Object.keys(one.tags ?? {});
     const key = JSON.stringify([one.statement, one.name, tags, one.columns]);
-    const group = groups.get(key) ?? {name: one.name, columns: [...tags, ...one.columns], rows: [], numeric: one.numeric};
-    groups.set(key, group);
-    group.rows.push(...one.values.map((values) => [...tags.map((tag) => one.tags[tag]), ...values]));
+    if (!groups.has(key)) groups.set(key, {key, name: one.name, columns: [...tags, ...one.columns], rows: [], kinds: one.kinds});
+    for (const values of one.values) groups.get(key).rows.push([...tags.map((tag) => one.tags[tag]), ...values]);
   }
-  return [...groups.values()].map(tableElement);
+  return [...groups.values()].map((group) => ({...group, kinds: group.kinds ?? kindsOf(group)}));
 }
 
-function tableElement({name, columns, rows, numeric}) {
-  numeric ??= columns.map((_, at) => rows.some((row) => typeof row[at] === "number" || /^-?\d{16,}$/.test(row[at])));
-  return h("section", {class: "scroll", tabindex: "0", role: "region", "aria-label": name || "rows"},
-    h("table", {}, h("caption", {}, [name, counted(rows.length, "row")].filter(Boolean).join(" · ")),
-      h("thead", {}, h("tr", {}, columns.map((column, at) =>
-        h("th", {scope: "col", class: numeric[at] ? "number" : ""}, column)))),
-      h("tbody", {}, rows.map((row) => h("tr", {}, row.map((value, at) => h("td",
-        {class: numeric[at] ? "number" : value === null ? "hint" : columns[at] === "time" ? "time" : "text"},
-        typeof value === "object" ? JSON.stringify(value) : String(value))))))));
+/** Infers the kinds of the columns of an InfluxQL result. */
+function kindsOf({columns, rows}) {
+  return columns.map((name, at) => {
+    if (rows.some((row) => typeof row[at] === "number" || BIG_INTEGER.test(row[at]))) return "number";
+    const mayBeTime = columns.includes("time") ? name === "time" : !NAME_COLUMN.test(name);
+    return mayBeTime && rows.some((row) => TIMESTAMP.test(row[at])) ? "time" : "text";
+  });
+}
+
+function tableElement({key, name, columns, rows, kinds}, sorting) {
+  const shown = sorting.sorted(rows, (row, at) => sortValue(row[at], kinds[at])).slice(0, MOST_ROWS);
+  return h("section", {class: "scroll", tabindex: "0", role: "region", "aria-label": name || "rows", "data-key": key},
+    h("table", {}, h("caption", {}, [name, counted(shown.length, "row")].filter(Boolean).join(" · ")),
+      h("thead", {}, h("tr", {}, columns.map((column, at) => sorting.header(at, column, kinds[at] === "number")))),
+      h("tbody", {}, shown.map((row) => h("tr", {}, row.map((value, at) =>
+        h("td", {class: `${kinds[at]}${value === null ? " null" : ""}`}, cellText(value, kinds[at]))))))));
+}
+
+function sortValue(value, kind) {
+  if (value === null) return null;
+  if (kind === "text") return cellText(value, kind);
+  if (kind === "number") return BIG_INTEGER.test(value) ? BigInt(value) : numberOf(value);
+  const time = timestampOf(value);
+  return time && BigInt(time.ms) * 1_000_000n + BigInt(time.fraction.slice(1).padEnd(9, "0"));
+}
+
+/** Timestamps keep their nanoseconds and have an offset, so that they are unambiguous and can be pasted into a query. */
+function cellText(value, kind) {
+  const time = kind === "time" && timestampOf(value);
+  if (!time) return typeof value === "object" ? JSON.stringify(value) : String(value);
+  const offset = Math.round(offsetAt(time.ms) / 60_000) * 60_000;
+  const suffix = offset ? `${offset < 0 ? "-" : "+"}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}` : "Z";
+  return `${new Date(time.ms + offset).toISOString().slice(0, -5)}${time.fraction}${suffix}`;
+}
+
+function timestampOf(text) {
+  const [, second, fraction = "", offset] = TIMESTAMP.exec(text) ?? [];
+  const ms = Date.parse(second + offset);
+  return Number.isNaN(ms) ? null : {ms, fraction};
 }

@@ -4,14 +4,14 @@ import {curvesOf} from "../../charts/curves.js";
 import {counted} from "../../format.js";
 import {query, rows, sendQuery, WARNING_HEADER, warningsOf} from "../../server.js";
 import {candidates, wordAt} from "../completion.js";
-import {changesNames, fieldQuery, hasRange, inRange, isSelect, newestPoint, withTag} from "../influxql.js";
-import {firstRows} from "../table.js";
+import {fieldQuery, hasRange, inRange, isSelect, tagFilter} from "../influxql.js";
+import {firstRows} from "../rows.js";
 
 export const influxql = {
   label: "InfluxQL",
   placeholder: 'SELECT "field" FROM "measurement" WHERE $timeFilter',
   hint: "Use $timeFilter in the WHERE clause to apply the time range above.",
-  hasRange, withTag, prepare,
+  hasRange, tagFilter, prepare,
   fieldQuery: (policy, measurement, {fieldKey}) => fieldQuery(policy, measurement, fieldKey),
   async complete(text, cursor, names, {db}) {
     const place = wordAt(text, cursor);
@@ -21,19 +21,17 @@ export const influxql = {
 
 function prepare({q, db, range}) {
   const text = inRange(q, range);
-  const last = hasRange(q) && newestPoint(q);
   return {
-    text, path: "query", params: {db, q: text}, changesNames: changesNames(text),
-    nothing: isSelect(text) ? "No points." : "Done. The result has no rows.",
+    text, path: "query", params: {db, q: text},
+    nothing: isSelect(text) ? "No points match the query." : "Done. The result has no rows.",
     read: async (options, points) =>
       (points && isSelect(text) && await chart(text, {db, ...options}, points)) || firstRows(text, {db, ...options}),
     async csv(options) {
       const response = await sendQuery(text, {db, ...options, accept: "text/csv", escape_formulas: "true"});
       return {response, warnings: [response.headers.get(WARNING_HEADER)]};
     },
-    plan: isSelect(text) && (async (signal) => (await rows(`EXPLAIN ANALYZE ${text.replace(/;\s*$/, "")}`, {db, signal}))
+    plan: isSelect(text) && (async (signal) => (await rows(`EXPLAIN ANALYZE ${text}`, {db, read_only: "true", signal}))
       .map((line) => line["EXPLAIN ANALYZE"]).join("\n")),
-    newest: last && (async (signal) => (await rows(last, {db, epoch: "ms", signal}))[0]?.time),
   };
 }
 

@@ -2,7 +2,9 @@
  * The query languages of the Explore view. Each language is an object with these properties:
  *
  * - `label`, `placeholder`, and `hint`, which is shown if `hasRange(text)` is false;
- * - `fieldQuery(policy, measurement, field, tags)` and `withTag(text, key, value)` for clicks in the schema tree;
+ * - `fieldQuery(policy, measurement, field, tags)`, which returns the query for a field in the schema tree;
+ * - `tagFilter(text, key, measurement)`, which returns the `values` of a tag that a query selects, and
+ *   `withValues(values)` for the query that selects others. It returns null if the query does not read the measurement;
  * - `complete(text, cursor, names, state)`, which returns `{word, offered}`;
  * - `prepare(state)`, which returns a query.
  *
@@ -12,8 +14,7 @@
  * - `read(options, points)` returns `{warnings, curves, facts}` for a chart with room for that many points. If
  *   `points` is 0 or the result cannot be charted, it returns `{warnings, series, count, isCut}` for a table;
  * - `csv(options)` returns `{warnings, response}`;
- * - optionally, `plan(signal)` returns the query plan, `newest(signal)` the time of the newest point, and
- *   `errorOffset(error)` the position of an error in `text`.
+ * - optionally, `plan(signal)` returns the query plan, and `errorOffset(error)` the position of an error in `text`.
  */
 
 import {influxql} from "./influxql.js";

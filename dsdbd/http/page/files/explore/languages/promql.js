@@ -3,10 +3,10 @@
 import {counted, duration} from "../../format.js";
 import {prometheusPath, send, ServerError} from "../../server.js";
 import {MOST_OFFERED} from "../completion.js";
-import {curveOf, errorOffset, fieldQuery, labelName, needsInstant, requestOf, seriesName, seriesOf, withTag, wordAt}
+import {curveOf, errorOffset, fieldQuery, labelName, needsInstant, requestOf, seriesName, seriesOf, tagFilter, wordAt}
   from "../promql.js";
 import {boundsOf} from "../range.js";
-import {MOST_ROWS} from "../table.js";
+import {MOST_ROWS} from "../rows.js";
 
 const COLUMNS = ["series", "time", "value"];
 export const FUNCTIONS = ("rate irate increase sum avg min max count topk bottomk quantile stddev count_values abs absent " +
@@ -20,11 +20,11 @@ export const promql = {
   placeholder: 'sum by (job) (rate(metric{label="value"}[5m]))',
   hint: "A range vector or a string is evaluated once, at the end of the time range.",
   hasRange: (text) => !needsInstant(text),
-  fieldQuery, withTag, prepare, complete,
+  fieldQuery, tagFilter, prepare, complete,
 };
 
-function prepare({q, db, rp, range}) {
-  const {route, params} = requestOf(q, range, boundsOf(range));
+function prepare({q, db, rp, range, as}) {
+  const {route, params} = requestOf(q, range, boundsOf(range), as === "table");
   const path = prometheusPath(db, rp, route);
 
   async function evaluate(signal) {
@@ -35,38 +35,39 @@ function prepare({q, db, rp, range}) {
   }
 
   return {
-    text: params.query, path, params, nothing: "No series match in this time range.",
+    text: params.query, path, params,
+    nothing: as === "table" && !needsInstant(q)
+      ? "No series match at the end of the time range. Select Chart to see earlier values."
+      : "No series match in this time range.",
     async read({signal}, points) {
       const {all, isString, warnings} = await evaluate(signal);
       const count = all.reduce((sum, {samples}) => sum + samples.length, 0);
       const facts = [counted(count, "sample"), counted(all.length, "series", "series"),
         params.step && `step ${duration(params.step)}`];
       if (points && count && !isString) return {warnings, facts, curves: all.map((one) => curveOf(one, params))};
-      const values = rowsOf(all, MOST_ROWS);
-      const series = count ? [{columns: COLUMNS, values, numeric: [false, false, !isString]}] : [];
-      return {warnings, facts, series, isCut: count > MOST_ROWS};
+      // A range vector has several samples per series. Its row has the latest sample and the number of samples.
+      const width = count > all.length ? 4 : 3;
+      const table = {
+        columns: [...COLUMNS, "samples"].slice(0, width), kinds: ["text", "time", isString ? "text" : "number", "number"],
+        values: all.map(({name, samples}) => [...rowOf(name, samples.at(-1)), samples.length].slice(0, width)),
+      };
+      return {warnings, facts, series: count ? [table] : [], isCut: all.length > MOST_ROWS};
     },
     async csv({signal}) {
       const {all, isString, warnings} = await evaluate(signal);
       // Only a string result can start with a character that makes a spreadsheet evaluate it.
       const safe = (text) => (isString ? text.replace(/^[=+\-@\t\r]/, "'$&") : text);
       const cell = (text) => (/[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text);
-      const rows = [COLUMNS, ...rowsOf(all, Infinity)].map((row) => `${row.map(safe).map(cell).join(",")}\n`);
+      const rows = [COLUMNS, ...all.flatMap(({name, samples}) => samples.map((one) => rowOf(name, one)))]
+        .map((row) => `${row.map(safe).map(cell).join(",")}\n`);
       return {warnings, response: new Response(new Blob(rows, {type: "text/csv"}))};
     },
     errorOffset: ({message}) => errorOffset(message, params.query),
   };
 }
 
-function rowsOf(all, most) {
-  const rows = [];
-  for (const {name, samples} of all) {
-    for (const [time, value] of samples) {
-      if (rows.length === most) return rows;
-      rows.push([name, new Date(Math.round(time * 1000)).toISOString().replace(".000", ""), value]);
-    }
-  }
-  return rows;
+function rowOf(name, [time, value]) {
+  return [name, new Date(Math.round(time * 1000)).toISOString().replace(".000", ""), value];
 }
 
 async function complete(text, cursor, names, {db, rp}) {

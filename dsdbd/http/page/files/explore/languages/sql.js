@@ -4,8 +4,8 @@ import {counted, wholeNumber} from "../../format.js";
 import {partOf} from "../../repeat.js";
 import {parseExact, send, ServerError, WARNING_HEADER} from "../../server.js";
 import {candidates, wordAt} from "../completion.js";
-import {curvesOfRows, fieldQuery, identifier, inRange, literal, withTag} from "../sql.js";
-import {lines, MOST_ROWS} from "../table.js";
+import {curvesOfRows, fieldQuery, identifier, inRange, literal, NUMBER_TYPE, tagFilter} from "../sql.js";
+import {lines, MOST_ROWS} from "../rows.js";
 import {influxql} from "./influxql.js";
 
 const MAX_CHART_ROWS = 100_000;
@@ -21,7 +21,7 @@ export const sql = {
   placeholder: "SELECT time, tag, field FROM measurement WHERE $timeFilter",
   hint: influxql.hint,
   hasRange: influxql.hasRange,
-  fieldQuery, withTag, prepare,
+  fieldQuery, tagFilter, prepare,
   async complete(text, cursor, names, {db}) {
     const place = wordAt(text, cursor);
     // In SQL, ON precedes a join condition and not a database, and GROUP BY also accepts fields.
@@ -59,8 +59,13 @@ async function read(params, signal, isChart) {
     return {warnings: [warning, cut], curves, facts: [counted(charted.length, "row"), counted(curves.length, "series", "series")]};
   }
   const values = rows.slice(0, MOST_ROWS);
-  const series = values.length ? [{columns: columns.map(({name}) => name), values}] : [];
+  const series = values.length ? [{columns: columns.map(({name}) => name), kinds: columns.map(kindOf), values}] : [];
   return {warnings: [warning], series, count: values.length, isCut: rows.length > MOST_ROWS};
+}
+
+function kindOf({type}) {
+  if (type === "timestamp with time zone") return "time";
+  return NUMBER_TYPE.test(type) && type !== "boolean" ? "number" : "text";
 }
 
 /** Reads up to `most` rows, and then cancels the statement. The response has two header lines and one line per row. */
