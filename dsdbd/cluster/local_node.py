@@ -71,6 +71,8 @@ class LocalNode(msgspec.Struct, dict=True):
     """The peers that are asked to confirm this node's changed address before the node acts as a member."""
     announced: dict[str, str] = msgspec.field(default_factory=dict)
     """The new addresses that peers have announced but not registered yet, by UUID."""
+    pgsql_addresses: list[tuple[str, int]] = msgspec.field(default_factory=list)
+    """The hosts and ports on which this node accepts PostgreSQL clients."""
     refused_peers: RefusedPeers = msgspec.field(default_factory=lambda: RefusedPeers(time.monotonic))
     statistics: Statistics = msgspec.field(default_factory=Statistics)
     health: HealthRegistry = msgspec.field(default_factory=HealthRegistry)

@@ -114,6 +114,7 @@ class PgsqlListener:
                     log.warning("address not served", address=text, setting=wanted.setting, reason=reason)
                 continue
             self._servers.append(await start_server(lambda: ClientLink(self._serve), sock))
+            self._node.pgsql_addresses.append(address)
             log.info("listening", address=text, services="pgsql")
 
     async def stop(self) -> None:

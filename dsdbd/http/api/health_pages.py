@@ -1,4 +1,4 @@
-"""The status endpoints: ``/ping``, ``/health``, ``/ready``, ``/metrics`` and ``/cluster/status``."""
+"""The status endpoints: ``/ping``, ``/health``, ``/ready``, ``/metrics``, ``/listeners`` and ``/cluster/status``."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from dsdbd.cluster.health import FAIL, PASS, WARN, Check
+from dsdbd.config.optional_listeners import pgsql_address
 from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.server.base_url import BASE_URLS
@@ -60,6 +61,7 @@ class HealthPages:
             web.get("/ready", self._ready),
             *(web.get(path, check) for path, check in self._below_base_urls().items()),
             web.get("/metrics", self._metrics),
+            web.get("/listeners", self._listeners),
             web.get("/cluster/status", self._cluster),
             web.post("/api/v2/query", self._flux),
         ]
@@ -183,6 +185,14 @@ class HealthPages:
         if self._page is None:
             self._page = await asyncio.to_thread(_metrics_page, self._services)
         return self._page
+
+    async def _listeners(self, request: web.Request) -> web.StreamResponse:
+        """Tell any user where PostgreSQL clients can connect. An enabled listener may have failed to bind its port."""
+        if await self._auth.user_of(request, {}) is None:
+            await self._auth.require_admin(request)
+        enabled = pgsql_address(self._node.config) is not None
+        addresses = [{"host": host, "port": port} for host, port in self._node.pgsql_addresses]
+        return json_response({"pgsql": {"enabled": enabled, "addresses": addresses}})
 
     async def _cluster(self, request: web.Request) -> web.StreamResponse:
         await self._auth.require_admin(request)

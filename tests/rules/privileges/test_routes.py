@@ -55,6 +55,7 @@ TABLE = {
     "GET /status": Rule(ANYONE, 204),
     "GET /health": Rule(ANYONE),
     "GET /ready": Rule(ANYONE),
+    "GET /listeners": Rule(USERS),
     "GET /metrics": Rule(ANYONE),
     "* /api/{generation}/{path}": Rule(ANYONE, 404),
     "POST /api/v2/query": Rule(ANYONE, 403),

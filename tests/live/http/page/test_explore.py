@@ -116,6 +116,7 @@ def test_a_delete_is_previewed(daemon: Daemon, page: Page) -> None:
     daemon.query("CREATE DATABASE preview")
     assert daemon.write("m v=1 1", db="preview").status == 204
     page.open(daemon.url("/#explore?db=preview&q=EXPLAIN+DELETE+FROM+m"))
+    page.choose("#zone", "UTC")
     page.wait_text("1970-01-01T00:00:00.000000001Z")
     assert len(daemon.rows("SELECT v FROM m", db="preview")) == 1
 

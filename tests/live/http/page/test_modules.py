@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import random
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -23,6 +26,15 @@ def call(page: Page, module: str, function: str, *arguments: Any) -> Any:
     """Call a function of a web UI module and return its result."""
     texts = ", ".join(json.dumps(one) for one in arguments)
     return page.js(f"import('./page/{module}.js').then((module) => module.{function}({texts}))")
+
+
+def toggle(page: Page, language: str, query: str, measurement: str, key: str, value: str) -> Any:
+    """Return a query after a click on a tag value, or None if the query cannot be filtered."""
+    return page.js(
+        f"Promise.all([import('./page/explore/{language}.js'), import('./page/explore/conditions.js')]).then("
+        f"([one, other]) => {{ const found = one.tagFilter(...{json.dumps([query, key, measurement])});"
+        f"return found && other.toggled(found, {json.dumps(value)}); }})"
+    )
 
 
 @pytest.fixture(scope="module")
@@ -83,11 +95,11 @@ def test_integers_beyond_javascript_safe_range_remain_exact(modules: Page) -> No
 @pytest.mark.parametrize("name", ['a"b', "a\\b", "a b", "sélect", "a\nb", "/x/"])
 def test_any_name_can_be_used_in_query(modules: Page, name: str) -> None:
     query = call(modules, "explore/influxql", "fieldQuery", "", name, name)
-    narrowed = call(modules, "explore/influxql", "withTag", query, name, name)
+    narrowed = toggle(modules, "influxql", query, name, name, name)
     text = call(modules, "explore/influxql", "inRange", narrowed, {"last": "1h"})
     (statement,) = parse(text)
     assert statement.sources[0].name == name  # type: ignore[attr-defined]
-    assert call(modules, "explore/influxql", "withTag", narrowed, name, name) == query
+    assert toggle(modules, "influxql", narrowed, name, name, name) == query
 
 
 def test_time_range_is_substituted_into_query(modules: Page) -> None:
@@ -161,8 +173,8 @@ def test_non_finite_values_do_not_affect_the_value_axis(modules: Page) -> None:
 )
 def test_promql_selector_for_a_field(modules: Page, measurement: str, field: str, selector: str, filtered: str) -> None:
     assert call(modules, "explore/promql", "fieldQuery", "", measurement, {"fieldKey": field}) == selector
-    assert call(modules, "explore/promql", "withTag", selector, "a b", '"$&') == filtered
-    assert call(modules, "explore/promql", "withTag", filtered, "a b", '"$&') == selector
+    assert toggle(modules, "promql", selector, measurement, "a b", '"$&') == filtered
+    assert toggle(modules, "promql", filtered, measurement, "a b", '"$&') == selector
 
 
 def test_sql_rows_become_lines_in_time_order(modules: Page) -> None:
@@ -178,3 +190,56 @@ def test_sql_rows_become_lines_in_time_order(modules: Page) -> None:
         {"name": "n", "times": [1000], "values": [2**53]},
         {"name": "host=a", "times": [1500, 2000], "values": [None, 2]},
     ]
+
+
+@pytest.mark.parametrize(
+    ("language", "query", "expected"),
+    [
+        ("influxql", "select v from m -- where", "select v from m WHERE B -- where"),
+        ("influxql", "select v from m where k = 'b' limit 1", "select v from m limit 1"),
+        ("influxql", "select v from m where (k::tag='a' and v/2>1/3)", "select v from m where v/2>1/3 AND (A OR B)"),
+        ("influxql", "select v from m where v=1 or v=2 fill(0)", "select v from m where (v=1 or v=2) AND B fill(0)"),
+        ("influxql", "select v from (select v from m where k =~ /'a/)", "select v from (select v from m where B)"),
+        ("influxql", "select m from other", None),
+        ("influxql", "delete from m where k = 'b'", None),
+        ("sql", "from m where k in ('a') and v between 1 and 2", "from m where v between 1 AND 2 AND (A OR B)"),
+        ("sql", "select extract(hour from time) from m;", "select extract(hour from time) from m WHERE B;"),
+        ("promql", "sum by (m) (rate(m_v[5m])) / m_w", 'sum by (m) (rate(m_v{k="b"}[5m])) / m_w{k="b"}'),
+        ("promql", "m{k='a.', j=\"},\"}", r'm{j="},", k=~"a\\.|b"}'),
+        ("promql", 'm{k=~"a.*"}', 'm{k="b"}'),
+        ("promql", "more", None),
+    ],
+)
+def test_tag_value_filters_a_typed_query(modules: Page, language: str, query: str, expected: str | None) -> None:
+    found = toggle(modules, language, query, "m", "k", "b")
+    assert (found and found.replace("\"k\" = 'a'", "A").replace("\"k\" = 'b'", "B")) == expected
+
+
+def test_statements_are_split_as_the_node_splits_them(modules: Page) -> None:
+    deletes = [r"delete from /a;'\/--/", "DROP/*;*/series FROM m WHERE k = ';\\''", "DELETE\u00a0FROM \u201ca;b\u201d"]
+    others = ['SELECT a / 2 FROM "; DELETE "', "SHOW MEASUREMENTS WITH MEASUREMENT = /;/", "EXPLAIN DELETE FROM m"]
+    separators = [";", " ;;\n", "; -- it's; \n", " /* ; ' */ ;", "; -- c\r"]
+    rng = random.Random(1)
+    for _ in range(50):
+        statements = rng.choices(deletes + others, k=4)
+        text = "".join(one + rng.choice(separators) for one in statements)
+        steps = call(modules, "explore/influxql", "stepsOf", text)
+        assert [parse(step["text"])[0] for step in steps] == list(parse(text))
+        assert [step["hasPreview"] for step in steps] == [one in deletes for one in statements]
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin", "America/St_Johns", "Australia/Lord_Howe"])
+def test_time_zones_agree_with_zoneinfo(modules: Page, zone: str) -> None:
+    hours_s = range(1_704_067_200, 1_735_689_600, 3600)
+    local = [datetime.fromtimestamp(one, ZoneInfo(zone)) for one in hours_s]
+    call(modules, "zone", "setZone", zone)
+    try:
+        found = modules.js(
+            "Promise.all([import('./page/zone.js'), import('./page/format.js')]).then(([zone, {timeText}]) =>"
+            f"{list(hours_s)}.map((s) => [timeText(s * 1000), zone.instantOf(+zone.wallClock(s * 1000)) / 1000]))"
+        )
+        ticks = call(modules, "charts/ticks", "timeTicks", hours_s[0] * 1000, hours_s[-1] * 1000, 400)
+    finally:
+        call(modules, "zone", "setZone", "")
+    assert found == [[f"{one:%F %T}", one.replace(fold=0).timestamp()] for one in local]
+    assert {f"{datetime.fromtimestamp(tick['ms'] / 1000, ZoneInfo(zone)):%T}" for tick in ticks} == {"00:00:00"}

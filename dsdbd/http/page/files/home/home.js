@@ -4,7 +4,7 @@ import {h, notice, put} from "../dom.js";
 import {duration} from "../format.js";
 import {renew} from "../renew.js";
 import {repeat} from "../repeat.js";
-import {connections} from "./connect.js";
+import {makeConnections} from "./connect.js";
 import {databaseTable} from "./databases.js";
 import {askContents, askNames, askNode, INTERNAL} from "./facts.js";
 import {administratorForm, invitation} from "./first_steps.js";
@@ -26,7 +26,8 @@ export function show(root, params, signal) {
   });
   const stored = h("section", {class: "card", hidden: true},
     h("div", {class: "row title"}, h("h2", {}, "Databases"), search), list);
-  put(root, h("h1", {}, location.host), node, trouble, first, stored);
+  const connections = makeConnections(signal);
+  put(root, h("h1", {}, location.host), node, trouble, first, stored, connections.element);
   let names = null;
   let contents = new Map();
   let shown = "";
@@ -58,7 +59,7 @@ export function show(root, params, signal) {
     if (signal.aborted) return;
     const isSame = String(found) === String(names);
     if (isSame && performance.now() < due) return;
-    if (!names) root.append(connections());
+    connections.show(found);
     names = found;
     draw();
     const began = performance.now();
