@@ -24,7 +24,14 @@ export function put(element, ...children) {
 }
 
 function nodes(children) {
-  return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false);
+  return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false)
+    .map((child) => (typeof child === "string" ? visible(child) : child));
+}
+
+/** Escapes control characters other than tabs and line breaks, and characters that would reorder the text. */
+function visible(text) {
+  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (one) =>
+    `\\${one > "\xff" ? "u" : "x"}${one.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }
 
 /** Returns a button that copies the result of `read()` to the clipboard and shows a confirmation. */

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.helpers.tools import require
+from tests.helpers.tools import needs
 from tests.live.daemons import free_port, wait_until
 from tests.live.http.page.test_login import ROOT, log_in
 
@@ -41,9 +41,9 @@ def shell(command: str) -> str:
     return subprocess.check_output(["sh", "-ec", command], env=environ, text=True, timeout=60)
 
 
+@pytest.mark.debian
+@needs("curl", "psql", "prometheus")
 def test_snippets_work_in_real_clients(cluster: Cluster, page: Page, tmp_path: Path) -> None:
-    for program in ("curl", "psql", "prometheus"):
-        require(program)
     node = cluster.add(pgsql_port=free_port(), settings={"http": ["auth-enabled = true"]}).start()
     node.query(f"CREATE USER root WITH PASSWORD '{ROOT['p']}' WITH ALL PRIVILEGES")
     page.open(node.url("/"))

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 TABLE = {"as": "table"}
 LANGUAGES = ["influxql", "sql", "promql"]
 SLOW = {
-    "influxql": "SELECT holt_winters(mean(v), 10, 50) FROM many WHERE time >= 0 AND time < 500s GROUP BY time(1s), *",
+    "influxql": "SELECT holt_winters(first(v), 10, 2000) FROM many WHERE time < 5h GROUP BY time(1s) fill(0);" * 20,
     "sql": "SELECT sum(hash(range)) AS many FROM range(1000000000000)",
     "promql": " + ".join(f"sum(quantile_over_time(0.{n}, many_v[1h:100ms]))" for n in range(1, 60)),
 }
@@ -35,7 +35,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         lines = [f"many,k={k} v={(k + n * n) % 17 + 1} {n * 10**9}" for k in range(100) for n in range(500)]
         lines += [f"cpu,host={host} v={v} {time.time_ns() - 10**10}" for v, host in enumerate(("a.b", "c|'d", "axb"))]
         lines += ["old n=9007199254740993i 0", "old n=-5i 1", "old n=9007199254740992i 20", "old n=-10i 1000000000"]
-        lines += ['old s="1970-01-01T00:00:00Z" 2000000000', 'text s="<b>\x1b[2J" 0']
+        lines += ['old s="1970-01-01T00:00:00Z" 2000000000', 'text s="<b>\x1b[2J" 0', "text2 v=1 0"]
         assert made.write("\n".join(lines), db="data").status == 204
         yield made
     finally:
@@ -72,6 +72,15 @@ def test_empty_result_blames_the_time_range_only_if_it_is_the_cause(daemon: Daem
     page.click_text("old")
     page.click_text("Show it")
     wait_column(page, "td.number", -10)
+
+
+def test_completions_do_not_cover_run_and_control_characters_are_visible(daemon: Daemon, page: Page) -> None:
+    explore(page, daemon, lang="influxql")
+    page.click("textarea")
+    page.write("SELECT s FROM text")
+    page.until("document.querySelector('[role=option]')", "completions are offered")
+    page.click_text("Run")
+    page.wait_text(r"<b>\x1b[2J")
 
 
 @pytest.mark.parametrize("view", ["curves", "csv"])

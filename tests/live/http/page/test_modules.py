@@ -225,7 +225,7 @@ def test_statements_are_split_as_the_node_splits_them(modules: Page) -> None:
         text = "".join(one + rng.choice(separators) for one in statements)
         steps = call(modules, "explore/influxql", "stepsOf", text)
         assert [parse(step["text"])[0] for step in steps] == list(parse(text))
-        assert [step["hasPreview"] for step in steps] == [one in deletes for one in statements]
+        assert [step["isDelete"] for step in steps] == [one in deletes for one in statements]
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin", "America/St_Johns", "Australia/Lord_Howe"])

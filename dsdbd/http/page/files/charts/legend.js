@@ -28,7 +28,7 @@ export function makeLegend(tell, onToggle, onEmphasize) {
     make: (curves) => put(list, curves.map(entry)),
     /** Shows the values at `time`, or the latest values if it is null, and highlights the line named `near`. */
     tell(time, values, hidden, near) {
-      when.textContent = time === null ? "" : [timeText(Math.round(time)), near].filter(Boolean).join(" · ");
+      put(when, time !== null && [timeText(Math.round(time)), near].filter(Boolean).join(" · "));
       values.forEach(({name, value}, number) => {
         const button = list.children[number].firstChild;
         button.lastChild.textContent = (value ?? null) === null ? "–" : tell(value);

@@ -122,6 +122,7 @@ export function makeAnswer(on, leaving) {
     showNotice("info", "Preparing the preview. Nothing has been changed yet.");
     showDetails(query);
     if (isDestructive(query.text)) {
+      // The run remains open for Cancel, but it waits for the user.
       element.setAttribute("aria-busy", "false");
       await confirmChange(content, query.params, signal, cancel);
       element.setAttribute("aria-busy", "true");

@@ -11,7 +11,7 @@ import {makeTables} from "./table.js";
 export async function confirmChange(place, {db, q}, signal, cancel) {
   const steps = stepsOf(q);
   const parts = [];
-  for (const step of steps) parts.push(h("pre", {}, step.text), step.hasPreview && await preview(step, db, signal));
+  for (const {text, isDelete} of steps) parts.push(h("pre", {}, text), isDelete && await preview(text, db, signal));
   signal.throwIfAborted();
   return new Promise((resolve, reject) => {
     signal.addEventListener("abort", () => reject(signal.reason));
@@ -28,14 +28,14 @@ export async function confirmChange(place, {db, q}, signal, cancel) {
   });
 }
 
-async function preview({text: statement, isDelete}, db, signal) {
+async function preview(statement, db, signal) {
   try {
     const found = await firstRows(`EXPLAIN ${statement}`, {db, read_only: "true", signal});
-    const [total] = isDelete ? rowsOf({series: found.series.filter(({name}) => name === "total")}) : [];
+    const [total] = rowsOf({series: found.series.filter(({name}) => name === "total")});
     const tables = makeTables(signal);
-    tables.show({...found, series: found.series.filter(({name, values}) => values.length && !(total && name === "total"))});
+    tables.show({...found, series: found.series.filter(({name, values}) => values.length && name !== "total")});
     return [
-      total && h("p", {}, h("b", {}, `Deletes ${counted(total.points, "point")} from ${counted(total.series, "series", "series")}.`)),
+      h("p", {}, h("b", {}, `Deletes ${counted(total.points, "point")} from ${counted(total.series, "series", "series")}.`)),
       found.warnings.map((text) => notice("warning", text)), tables.element,
     ];
   } catch (error) {

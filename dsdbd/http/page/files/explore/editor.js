@@ -137,5 +137,9 @@ export function readHistory(lang) {
 function remember(lang, text) {
   if (!text || /password/i.test(text)) return;
   const texts = [text, ...readHistory(lang).filter((one) => one !== text)];
-  localStorage.setItem(historyKey(lang), JSON.stringify(texts.slice(0, MOST_KEPT)));
+  try {
+    localStorage.setItem(historyKey(lang), JSON.stringify(texts.slice(0, MOST_KEPT)));
+  } catch {
+    // A full storage must not prevent the query from running.
+  }
 }

@@ -56,18 +56,17 @@ export function isSelect(text) {
 
 /**
  * Returns whether a query that makes changes needs confirmation. The words also count in strings and comments, so that
- * no difference from the node's parser can hide a statement.
+ * no difference from the node's parser can hide a statement. Neither can an invisible character within a word.
  */
 export function isDestructive(text) {
-  return /\b(?:delete|drop|alter|revoke)\b/i.test(text.replace(/\p{Cf}/gu, "") + " " + text);
+  return [text, text.replace(/\p{Cf}/gu, "")].some((one) => /(?<!^explain +)\b(?:delete|drop|alter|revoke)\b/i.test(one));
 }
 
-/** Returns the statements as `{text, isDelete, hasPreview}`. EXPLAIN accepts those that have a preview. */
+/** Returns the statements as `{text, isDelete}`. EXPLAIN can preview a delete. */
 export function stepsOf(text) {
   return splitAt(tokensOf(text, SYNTAX), ";").map((tokens) => {
     const words = tokens.map(({word}) => word).join(" ");
-    const isDelete = /^(?:DELETE|DROP SERIES) /.test(words);
-    return {text: textOf(text, tokens), isDelete, hasPreview: isDelete || /^ALTER RETENTION .* DOWNSAMPLE TO /.test(words)};
+    return {text: textOf(text, tokens), isDelete: /^(?:DELETE|DROP SERIES) /.test(words)};
   });
 }
 
