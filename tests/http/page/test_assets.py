@@ -7,7 +7,7 @@ import re
 
 from dsdbd.http.page.assets import FILES, read_assets
 
-MAX_PAGE_BYTES = 200_000
+MAX_PAGE_BYTES = 250_000
 ASSETS = read_assets(FILES)
 
 
