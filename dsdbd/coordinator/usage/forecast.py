@@ -17,9 +17,9 @@ class Change(NamedTuple):
     bytes_per_day: float = 0.0
 
 
-def steady_growth(bytes_per_day: float, first_day: float, last_day: float) -> list[Change]:
+def steady_growth(bytes_per_day: float, last_day: float) -> list[Change]:
     """Return the changes for growth at a constant rate. ``last_day`` may be infinite."""
-    return [Change(first_day, 0.0, bytes_per_day), Change(max(first_day, last_day), 0.0, -bytes_per_day)]
+    return [Change(0.0, 0.0, bytes_per_day), Change(max(0.0, last_day), 0.0, -bytes_per_day)]
 
 
 def days_until_full(room_bytes: float, changes: Iterable[Change]) -> float | None:

@@ -16,10 +16,14 @@ from dsdbd.coordinator.usage.forecast import Change, steady_growth
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from dsdbd.meta.state import RetentionPolicy, ShardGroup
     from dsdbd.storage import Shard, Store
+    from dsdbd.storage.usage.amounts import Usage
+
+    UsageOf = Callable[[Shard], Usage]
+    """Returns the usage of a shard, which is counted only once per report even if writes continue."""
 
 DAY_NS = 86_400 * 10**9
 _MIN_HISTORY_NS = 30 * 60 * 10**9
@@ -49,7 +53,8 @@ class Growth:
         known_bytes: The recent bytes of all other measurements.
     """
 
-    def __init__(self, store: Store, policy: RetentionPolicy, now_ns: int) -> None:
+    def __init__(self, store: Store, usage_of: UsageOf, policy: RetentionPolicy, now_ns: int) -> None:
+        self._usage_of = usage_of
         self._store, self._policy, self._now_ns = store, policy, now_ns
         self._groups = [group for group in policy.shard_groups if self._shards(group)]
         summarized = [group for group in self._groups if group.downsampled_ns][-1:] if policy.downsampling else []
@@ -95,8 +100,8 @@ class Growth:
         life_ns = policy.duration_ns or math.inf
         raw_ns = life_ns if self._raw_ns == policy.duration_ns else self._raw_ns + keep_ns
         # Shard groups expire whole, so the peak is one group above the retention period.
-        found = steady_growth(self._raw_rate, 0.0, (raw_ns + group_ns) / DAY_NS)
-        found += steady_growth(self._summary_rate, 0.0, (life_ns - self._raw_ns + group_ns) / DAY_NS)
+        found = steady_growth(self._raw_rate, (raw_ns + group_ns) / DAY_NS)
+        found += steady_growth(self._summary_rate, (life_ns - self._raw_ns + group_ns) / DAY_NS)
         for group in self._groups:
             if math.isfinite(end_ns := group.end_ns + (life_ns if group.downsampled_ns else raw_ns)):
                 found.append(Change(max(0, end_ns - self._now_ns) / DAY_NS, -file_bytes(self._shards(group))))
@@ -109,7 +114,7 @@ class Growth:
         """Return the age of the oldest point, up to the window. A long gap before the window starts a new history."""
         start_ns, first_ns = self._now_ns - 2 * window_ns, self._now_ns
         for group in lookups.groups_overlapping(self._policy, start_ns, self._now_ns):
-            for amounts in (self._store.usage.of(shard).amounts for shard in self._shards(group)):
+            for amounts in (self._usage_of(shard).amounts for shard in self._shards(group)):
                 first_ns = int(amounts.min_ns[amounts.max_ns >= start_ns].min(initial=first_ns))
         return min(window_ns, self._now_ns - first_ns)
 
@@ -117,7 +122,7 @@ class Growth:
         """Return the measurements with points in a half-open time range."""
         found: dict[str, _Stored] = {}
         for group in lookups.groups_overlapping(self._policy, start_ns, end_ns - 1):
-            for usage in map(self._store.usage.of, self._shards(group)):
+            for usage in map(self._usage_of, self._shards(group)):
                 amounts = usage.amounts
                 share = amounts.share_between(start_ns, min(end_ns, group.end_ns)) * (amounts.points > 0)
                 flushed = amounts.points * (amounts.unflushed_bytes == 0)

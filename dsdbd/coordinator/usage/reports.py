@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import socket
 from collections import Counter
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -24,10 +25,13 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
+    from dsdbd.coordinator.usage.growth import UsageOf
     from dsdbd.storage import Store
     from dsdbd.storage.usage.amounts import Usage
 
 PATH = "/internal/usage"
+_SHARDS_PER_REPORT = 16
+"""The number of shards whose usage a report keeps for reuse."""
 Subject = Literal["storage", "tags", "disks"]
 
 
@@ -104,12 +108,12 @@ def local_report(node: LocalNode, storage: LocalStore, request: Request) -> Repo
         raise ShardUnavailable(f"{node.addresses.tcp} cannot read its shards: {error}; check its disk") from error
 
 
-def _usages(store: Store, listed: ShardList) -> Iterator[Usage]:
+def _usages(store: Store, usage_of: UsageOf, listed: ShardList) -> Iterator[Usage]:
     """Yield the usage of the local shards. The total of those that rarely change is cached."""
     settled = []
     for shard in filter(None, map(store.shard, listed.shard_ids)):
         if listed.is_current or listed.last_visible_ns is not None or shard.head_bytes:
-            yield store.usage.of(shard)
+            yield usage_of(shard)
         else:
             settled.append(shard)
     if settled:
@@ -117,15 +121,17 @@ def _usages(store: Store, listed: ShardList) -> Iterator[Usage]:
 
 
 def _tags(store: Store, lists: Sequence[ShardList]) -> DatabaseReport:
-    return DatabaseReport(SketchUnion(usage.tags for listed in lists for usage in _usages(store, listed)).result())
+    tags = (usage.tags for listed in lists for usage in _usages(store, store.usage.of, listed))
+    return DatabaseReport(SketchUnion(tags).result())
 
 
 def _storage(node: LocalNode, store: Store, name: str, lists: Sequence[ShardList]) -> DatabaseReport:
     series, active, points = SketchUnion(), SketchUnion(), list[dict[str, int]]()
     files, unflushed, growth, unknown = Counter[str](), Counter[str](), Counter[str](), set[str]()
+    usage_of = lru_cache(_SHARDS_PER_REPORT)(store.usage.of)
     for listed in lists:
-        points.append(own := Counter())
-        for usage in _usages(store, listed):
+        points.append(own := Counter[str]())
+        for usage in _usages(store, usage_of, listed):
             (active if listed.is_current else series).add(usage.series)
             amounts = usage.amounts
             if listed.last_visible_ns is not None:
@@ -136,7 +142,7 @@ def _storage(node: LocalNode, store: Store, name: str, lists: Sequence[ShardList
                 total.update(dict(zip(usage.names, values.tolist(), strict=True)))
     database = node.metadata.state.databases.get(name)
     for policy in database.policies.values() if database else ():
-        one = Growth(store, policy, node.clock.now_ns())
+        one = Growth(store, usage_of, policy, node.clock.now_ns())
         growth.update({measurement: round(rate) for measurement, rate in one.net.items()})
         unknown.update(one.unknown)
     series.add(active.result())
@@ -160,7 +166,7 @@ def _disks(node: LocalNode, storage: LocalStore) -> Iterator[DiskReport]:
 def _add_growth(report: DiskReport, node: LocalNode, store: Store) -> None:
     state, now_ns = node.metadata.state, node.clock.now_ns()
     for policy in (policy for database in state.databases.values() for policy in database.policies.values()):
-        growth = Growth(store, policy, now_ns)
+        growth = Growth(store, lru_cache(_SHARDS_PER_REPORT)(store.usage.of), policy, now_ns)
         report.bytes_per_day += sum(growth.net.values())
         report.known_bytes += growth.known_bytes
         report.unknown_bytes += growth.unknown.total()

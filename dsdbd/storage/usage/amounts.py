@@ -61,6 +61,12 @@ class Usage(NamedTuple):
         """The amounts, whose measurements are indexes into ``names``."""
         return Amounts(*np.frombuffer(self.table, "<i8").reshape(len(Amounts._fields), -1))
 
+    def with_file_amounts(self) -> Usage:
+        """Return a copy whose amounts omit the unflushed rows."""
+        table = np.array(self.amounts, "<i8")
+        table[Amounts._fields.index("points") :, self.amounts.unflushed_bytes > 0] = 0
+        return self._replace(table=table.tobytes())
+
     @property
     def size_bytes(self) -> int:
         """The approximate memory used by this object."""

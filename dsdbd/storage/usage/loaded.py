@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -34,7 +34,7 @@ class Contents(NamedTuple):
     catalog: SeriesCatalog
     indexed: list[Segment | SharedSegment]
     unindexed: list[Segment]
-    rows: list[tuple[str, Rows]]
+    rows: list[tuple[str, list[Rows]]]
     values: list[ValueTable]
     tombstones: tuple[Tombstone, ...]
     removals: int
@@ -49,7 +49,7 @@ class Contents(NamedTuple):
                 state.catalog,
                 [*(one for one in segments if one not in unindexed), *(state.shared if state.loaded else ())],
                 list(unindexed),
-                [(name, rows) for head in heads for name, table in head.dense.items() for rows in table.all_rows()],
+                [(name, rows) for head in heads for name, table in head.dense.items() if (rows := table.all_rows())],
                 [part for head in heads for part in head.values.parts()],
                 state.tombstones.all,
                 state.other_changes,
@@ -103,6 +103,10 @@ class LoadedUsage:
         return self._usage
 
 
+def _joined(parts: Sequence[tuple[Int64s, ...]]) -> tuple[Int64s, ...]:
+    return parts[0] if len(parts) == 1 else tuple(map(np.concatenate, zip(*parts, strict=True)))
+
+
 class _Counter:
     """Counts rows, and marks their series in ``is_live``, which is ordered by measurement ID and series ID."""
 
@@ -126,16 +130,18 @@ class _Counter:
         return runs.of_file(self._mark(runs), file.size_bytes, is_shared=isinstance(file, SharedSegment))
 
     def of_memory(self) -> list[Amounts]:
-        parts = [
-            (*self._of_columns(one.column), one.time_ns, one.version, np.full(len(one), _VALUE_BYTES))
-            for one in self._contents.values
-        ]
-        for name, rows in self._contents.rows:
-            sizes = np.full(len(rows), _TIME_BYTES + sum(map(column_bytes, rows.fields.values())) // max(1, len(rows)))
-            parts.append((*self._of_series(name, rows.series), rows.time_ns, rows.version, sizes))
+        # Under load, each array operation may have to wait for the GIL, so the batches are combined first.
+        parts = []
+        if values := self._contents.values:
+            columns, time_ns, versions = _joined([(one.column, one.time_ns, one.version) for one in values])
+            parts.append((*self._of_columns(columns), time_ns, versions, np.full(len(columns), _VALUE_BYTES)))
+        for name, batches in self._contents.rows:
+            series, time_ns, versions = _joined([(one.series, one.time_ns, one.version) for one in batches])
+            size = sum(column_bytes(column) for one in batches for column in one.fields.values()) // len(series)
+            parts.append((*self._of_series(name, series), time_ns, versions, np.full(len(series), _TIME_BYTES + size)))
         if not parts:
             return []
-        measurements, series, time_ns, versions, sizes = map(np.concatenate, zip(*parts, strict=True))
+        measurements, series, time_ns, versions, sizes = _joined(parts)
         left = self._mark(Runs(measurements, series, np.ones_like(series), time_ns, time_ns, versions))
         found = Amounts(measurements, time_ns, time_ns, left, left * 0, sizes * left).by_measurement()
         # The fields of a point may be separate values, and a point may have been written twice.

@@ -171,7 +171,8 @@ def _firsts(sizes: Int64s, most: Any = _EXAMPLES) -> Bools:
 def _positions(wanted: Int64s, known: Int64s) -> Int64s:
     """Return a position in ``known`` for each wanted number."""
     candidates: Int64s = np.flatnonzero(np.asarray(pc.is_in(known, pa.array(wanted))))
-    return candidates[np.asarray(pc.index_in(wanted, pa.array(known[candidates])))]
+    places: Int64s = np.asarray(pc.index_in(wanted, pa.array(known[candidates])), np.int64)
+    return candidates[places]
 
 
 def _sketched(names: Sequence[str], key: str, measurements: Int64s, hashes: UInt64s) -> Sketches:

@@ -6,6 +6,7 @@ import contextlib
 import threading
 import weakref
 from collections.abc import Callable, Hashable, Sequence
+from typing import NamedTuple
 
 import msgspec
 import numpy as np
@@ -25,14 +26,21 @@ from dsdbd.storage.usage.loaded import Contents, LoadedUsage
 _NOTE = "usage.1"
 
 
+class _Progress(NamedTuple):
+    """The size of a shard's catalog, and its counters of changes."""
+
+    series: int = 0
+    writes: int = 0
+    files: int = 0
+
+
 class StoreUsage:
     """Counts shards without loading them. All methods are thread-safe, and may raise OSError or a DSDBError."""
 
     def __init__(self, cache: SizedCache) -> None:
         self._cache = cache
         self._locks: weakref.WeakKeyDictionary[Shard, threading.Lock] = weakref.WeakKeyDictionary()
-        self._followed: weakref.WeakKeyDictionary[ShardState, tuple[int, int]] = weakref.WeakKeyDictionary()
-        """The number of series in the catalog, and of points written, when ``follow`` last counted a shard."""
+        self._followed: weakref.WeakKeyDictionary[ShardState, _Progress] = weakref.WeakKeyDictionary()
 
     def total(self, shards: Sequence[Shard]) -> Usage:
         """Return the usage of shards, with one element of the amounts for each measurement."""
@@ -51,26 +59,33 @@ class StoreUsage:
         return self._cached(shard.shard_id, _version(shard), lambda: self._count(shard, bool))
 
     def follow(self, shard: Shard, is_stopped: Callable[[], bool]) -> None:
-        """Count a shard that may have gained many series, so that few are left for the next request."""
+        """Count a large shard during writes, so that few series are left for the next request or after a crash."""
         state = shard.state
-        if state.is_resident and state.is_numbered and shard.points >= SERIES_PER_STEP:
-            series, points = self._followed.get(state, (0, 0))
-            count = state.catalog.series_count
-            # A new shard also receives series that the catalog already has.
-            if count >= series + SERIES_PER_STEP or (count >= SERIES_PER_STEP and shard.points >= 2 * points):
-                self._followed[state] = count, shard.points
-                with contextlib.suppress(Interrupted):
-                    self._count(shard, is_stopped)
+        if not (state.is_resident and state.is_numbered and _is_written(state)):
+            return
+        now = _Progress(state.catalog.series_count, state.write_changes, state.file_changes)
+        if now.series < SERIES_PER_STEP:
+            return
+        last = self._followed.get(state, _Progress())
+        # Updating the manifest is too slow to repeat after each flush if shared segments have many series.
+        is_flushed = now.files != last.files and sum(len(file.columns) for file in state.shared) < SERIES_PER_STEP
+        # A new shard also receives series that the catalog already has.
+        if is_flushed or now.series >= last.series + SERIES_PER_STEP or now.writes >= 2 * last.writes:
+            self._followed[state] = now
+            with contextlib.suppress(Interrupted):
+                (self.prepare if is_flushed else self._count)(shard, is_stopped)
 
     def prepare(self, shard: Shard, is_stopped: Callable[[], bool]) -> None:
-        """Store the usage of a large shard without unflushed rows in its manifest."""
-        version, basis = _version(shard), shard.manifest.current().fingerprint
-        is_due = shard.state in self._followed or is_worth_preparing(shard)
-        if is_due and shard.oldest_wal() is None and not shard.manifest.note(_NOTE, basis):
+        """Store the usage of a large shard's files in its manifest.
+
+        The sketches may include unflushed series, which can only disappear in ways that invalidate the note.
+        """
+        version, basis = shard.disk_files.version(), shard.manifest.current().fingerprint
+        if (shard.state in self._followed or is_worth_preparing(shard)) and not shard.manifest.note(_NOTE, basis):
             with contextlib.suppress(Interrupted):
                 usage = self._count(shard, is_stopped)
-                if version == _version(shard) and not shard.manifest.note(_NOTE, basis):
-                    _store(shard, basis, usage)
+                if version == shard.disk_files.version() and not shard.manifest.note(_NOTE, basis):
+                    _store(shard, basis, usage.with_file_amounts())
 
     def _cached(self, key: Hashable, version: object, count: Callable[[], Usage]) -> Usage:
         known: tuple[object, Usage] | None = self._cache.get((Usage, key))
@@ -93,8 +108,8 @@ class StoreUsage:
 
     def _count_once(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
         state, builder = shard.state, UsageBuilder()
-        # A flush holds ``files_lock``, so the manifest of a shard that is being written is not used.
-        if _is_written(state):
+        # A flush holds ``files_lock``, so the manifest of a shard that is being written is avoided.
+        if _is_written(state) and (state.is_numbered or not _has_note(shard)):
             contents = Contents.of(state)
             if paths := [one.path for one in contents.unindexed]:
                 deletes, version = by_measurement(contents.tombstones), (paths, contents.removals)
@@ -129,6 +144,16 @@ class StoreUsage:
 
 def _is_written(state: ShardState) -> bool:
     return state.loaded and state.write_changes > 0
+
+
+def _has_note(shard: Shard) -> bool:
+    """Return True if the manifest has a current note that can be read without waiting."""
+    if not shard.state.files_lock.acquire(blocking=False):
+        return False
+    try:
+        return shard.manifest.note(_NOTE, shard.manifest.current().fingerprint) is not None
+    finally:
+        shard.state.files_lock.release()
 
 
 def _version(shard: Shard) -> Hashable:

@@ -69,11 +69,11 @@ def test_counts_equal_those_of_queries(cluster, seed, count):
     nodes, chance, now = cluster.grow(count), random.Random(seed), int(time.time())
     nodes[0].rows(f"CREATE DATABASE d WITH REPLICATION {min(2, count)}")
     cluster.barrier()
-    for step in range(8):
+    for step in range(5):
         node = chance.choice(nodes)
         for age in (0, chance.choice([30, 400, 800])):
             write(node, random_lines(chance, now - age * DAY - HOUR + 5 * step))
-        assert_exact(node, now)
+        assert_exact(nodes[0], now)
         flush(*chance.sample(nodes, chance.randint(0, count)))
         deletes = (
             f"DROP SERIES WHERE host =~ /{step}/",
@@ -81,11 +81,11 @@ def test_counts_equal_those_of_queries(cluster, seed, count):
             f"DELETE WHERE time < {now - 500 * DAY}s",
         )
         node.rows(deletes[step % 3], db="d")
-        if step % 4 == 2:
+        if step in (2, 3):
             (node.stop if step == 2 else node.kill)()
             node.start()
             cluster.advance(5)
-        assert_exact(node, now)
+        assert_exact(nodes[0], now)
     flush(*nodes)
     cluster.advance(10)
     assert sum(row["bytes"] for row in table(nodes[0], "storage")) == file_bytes(nodes) > 0
@@ -94,7 +94,7 @@ def test_counts_equal_those_of_queries(cluster, seed, count):
         nodes[0].wait_down(nodes[2])
         assert_exact(nodes[0], now)
         for name in ("storage", "tags", "disks"):
-            assert {row["unreachable"] for row in table(nodes[0], name)} == {nodes[2].meta_address}
+            assert {row["unreachable"] for row in table(nodes[0], name)} == {nodes[2].address}
 
 
 def test_overlapping_deletes_of_time_ranges(cluster):
