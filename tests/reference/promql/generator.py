@@ -110,8 +110,11 @@ class Generator:
 
     def subquery(self, inner: Expression, *, at: bool = True) -> Expression:
         # Version rule: Prometheus 3 excludes the start of a window. With 250 ms more, it never is a subquery step.
-        window = f"{self.one_of('40s', '2m', '5m', '9m')}250ms:{self.one_of('', '13s', '30s', '1m', '150s')}"
-        return _compose(f"(#0)[{window}]{self.modifiers(at=at)}", inner)
+        length, resolution = self.one_of("40s", "2m", "5m", "9m"), self.one_of("", "13s", "30s", "1m", "150s")
+        # If a window has no step, Prometheus still returns a sample of an expression with @, after the window's end.
+        if "@" in inner.text and (length, resolution) in (("40s", ""), ("40s", "1m"), ("40s", "150s"), ("2m", "150s")):
+            resolution = "30s"
+        return _compose(f"(#0)[{length}250ms:{resolution}]{self.modifiers(at=at)}", inner)
 
     def window(self, depth: int, exact: bool, *, at: bool = True) -> Expression:
         if self.choose.random() < (0.6 if depth else 0.15):
@@ -144,6 +147,9 @@ class Generator:
             f"min without (disk) (#0) OP ignoring (disk) group_right {side} #1",
             "#0 OP on () group_left () max(#1)",
         )
+        if operator in COMPARISONS and "group_" not in template:
+            # Version rule: Prometheus 3 also rejects duplicates that the filter removes, as 2.42 does only with bool.
+            template += f"« or ({template.replace('OP', 'OP bool')}) > 1»"
         return _compose(f"({template.replace('OP', operator)})", left, right)
 
     def vector_or_scalar(self, operator: str, left: Expression, right: Expression, depth: int) -> Expression:
