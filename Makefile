@@ -3,6 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
+RUN_STAMP := $(VENV)/.run-stamp
 TOOLS := build/tools
 
 .PHONY: help setup run test test-system check lint types layers reference mutation soak fault containers bench docs format dependencies deb dist distcheck clean
@@ -12,24 +13,30 @@ help:            ## list the targets
 
 # If a C++ compiler and the Python headers are installed, this also builds the native extensions.
 # Bytecode is compiled in advance, because an environment that forbids caching it would slow down every startup.
-$(STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
+$(RUN_STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
 	@echo "Installing DSDB and its dependencies into $(VENV). This takes a few minutes."
 	@$(PYTHON) -m venv --without-pip $(VENV)
-	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev]'
+	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable .
 	@$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
 	@touch $@
 
+# Installing '.[dev]' instead would compile the extensions again.
+$(STAMP): $(RUN_STAMP)
+	@echo "Installing the development tools into $(VENV)."
+	@$(BIN)/python -c 'import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"]["dev"], sep="\n")' \
+		< pyproject.toml > $(VENV)/tools.txt
+	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --requirement $(VENV)/tools.txt
+	@touch $@
+
 # The virtual environment is filled by the system's pip, so the ensurepip module is not required.
-setup: $(STAMP)  ## create .venv with the dsdbd and dsdb commands
+# `make run` does not need the development tools.
+setup: $(if $(filter-out run clean,$(MAKECMDGOALS)),$(STAMP),$(RUN_STAMP)) ## create .venv with dsdbd, dsdb and the development tools
 
 # For the full log, use `DSDB_LOG_LEVEL=info make run`.
-run: setup       ## run one node on http://localhost:8088, with its data in ./var
-	@$(BIN)/python packaging/announce.py http://localhost:8088/ $$$$ & \
-	DSDB_META_DIR=$(CURDIR)/var/meta DSDB_DATA_DIR=$(CURDIR)/var/data \
-	DSDB_DATA_WAL_DIR=$(CURDIR)/var/wal DSDB_HINTED_HANDOFF_DIR=$(CURDIR)/var/hh \
-	DSDB_BIND_ADDRESS=localhost:8088 DSDB_META_BIND_ADDRESS=localhost:8088 \
-	DSDB_META_HTTP_BIND_ADDRESS=localhost:8091 DSDB_HTTP_BIND_ADDRESS=localhost:8088 \
-	DSDB_LOGGING_LEVEL=$${DSDB_LOGGING_LEVEL:-warning} exec $(BIN)/dsdbd
+run: setup       ## run one node on localhost:8088 or a free port, with its data in ./var
+	@DSDB_META_DIR="$(CURDIR)/var/meta" DSDB_DATA_DIR="$(CURDIR)/var/data" \
+	DSDB_DATA_WAL_DIR="$(CURDIR)/var/wal" DSDB_HINTED_HANDOFF_DIR="$(CURDIR)/var/hh" \
+	DSDB_LOGGING_LEVEL=$${DSDB_LOGGING_LEVEL:-warning} exec $(BIN)/python packaging/run_node.py
 
 docs: setup      ## build the manual as a website in build/site; fails on a broken link
 	$(BIN)/zensical build --clean --strict

@@ -48,16 +48,6 @@ def free_base_port() -> int:
     raise AssertionError("no six free ports in a row of hundreds")
 
 
-def recipe_of_run() -> str:
-    """The commands of `make run`, as make prints them, without the preparation of .venv."""
-    lines = subprocess.run(
-        ["make", "--dry-run", "--no-print-directory", "run"], cwd=REPOSITORY, capture_output=True, text=True, check=True
-    ).stdout
-    start = lines.find(".venv/bin/python packaging/announce.py")
-    assert start >= 0, lines
-    return lines[start:]
-
-
 @dataclass
 class Tour:
     """Runs the commands of the tour, with the ports and directories of this test instead of those on the page."""
@@ -82,8 +72,7 @@ class Tour:
         """Start a command that runs until Ctrl-C, and wait until its last node is ready."""
         self.end()
         is_demo = "demo" in step.command
-        script = self.own(step.command if is_demo else recipe_of_run())
-        script = script.replace(f"{REPOSITORY}/var", str(self.directory))
+        script = self.own(step.command) if is_demo else f"make -o setup run CURDIR={self.directory}"
         with (self.directory / "terminal.log").open("wb") as log:
             self.terminal = subprocess.Popen(
                 ["bash", "-c", script],
@@ -95,6 +84,9 @@ class Tour:
                     **os.environ,
                     # An empty variable would count as not set; the address of the API needs no other port.
                     "DSDB_HTTP_ALIAS_BIND_ADDRESS": f"localhost:{self.base}",
+                    "DSDB_BIND_ADDRESS": f"localhost:{self.base}",
+                    "DSDB_HTTP_BIND_ADDRESS": f"localhost:{self.base}",
+                    "DSDB_META_HTTP_BIND_ADDRESS": f"localhost:{self.base + META_PORT_OFFSET}",
                     "DSDB_ADMIN_ENABLED": "false",
                     "TMPDIR": str(self.directory),
                 },
