@@ -5,10 +5,12 @@ from __future__ import annotations
 import atexit
 import contextlib
 import os
+import shlex
 import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,6 +29,7 @@ from dsdb_cli.commands.demo_plan import (
     plan_ports,
     welcome_lines,
 )
+from dsdb_cli.commands.demo_sample import SampleWriter
 from dsdb_cli.dispatch import find_daemon
 from dsdb_cli.errors import ShellError, UsageError
 from dsdb_cli.flags import parse_flags
@@ -37,7 +40,7 @@ from dsdbd.text.flags import Kind
 
 USAGE = """\
 Usage of dsdb demo:
-  dsdb demo [-nodes 3] [-base-port P] [-keep]
+  dsdb demo [-nodes 3] [-base-port P] [-keep] [-sample=false]
 
 Starts a cluster of dsdbd processes on 127.0.0.1 with data in a temporary directory. Ctrl-C stops the cluster and
 removes the data, unless you pass -keep. The nodes use ports 8088 and 8091, 8188 and 8191 … if they are free.
@@ -45,11 +48,13 @@ removes the data, unless you pass -keep. The nodes use ports 8088 and 8091, 8188
   -nodes N       number of nodes to start (default 3)
   -base-port P   HTTP port of the first node; each further node uses a port that is 100 higher
   -keep          keep the data directory on exit
+  -sample        write live sample data to the database "sample" (default true)
 """
 FLAGS: Mapping[str, Kind] = {
     "nodes": Kind.INTEGER,
     "base-port": Kind.INTEGER,
     "keep": Kind.SWITCH,
+    "sample": Kind.SWITCH,
     "h": Kind.SWITCH,
     "help": Kind.SWITCH,
 }
@@ -85,7 +90,7 @@ def run_demo(args: Sequence[str]) -> int:
         # Kill the daemons even if the interpreter exits without running the finally block below.
         atexit.register(cluster.kill)
         try:
-            return _run(cluster, signals, keep=keep)
+            return _run(cluster, signals, keep=keep, sample=parsed.switch("sample") or "sample" not in parsed.values)
         finally:
             cluster.stop()
             atexit.unregister(cluster.kill)
@@ -95,11 +100,16 @@ def run_demo(args: Sequence[str]) -> int:
                 shutil.rmtree(directory, ignore_errors=True)
 
 
-def _run(cluster: Cluster, signals: Signals, *, keep: bool) -> int:
+def _run(cluster: Cluster, signals: Signals, *, keep: bool, sample: bool) -> int:
     print(f"Starting {counted(len(cluster.plans))} …", flush=True)
     cluster.start()
+    if sample and not signals.count:
+        SampleWriter(cluster.endpoints).start(Endpoint(HOST, cluster.plans[0].port))
     if not signals.count:
-        print("\n".join(welcome_lines(cluster.plans, cluster.process_ids, keep)), flush=True)
+        shell = "dsdb" if shutil.which("dsdb") else shlex.quote(sys.argv[0])
+        print(
+            "\n".join(welcome_lines(cluster.plans, cluster.process_ids, keep, sample=sample, shell=shell)), flush=True
+        )
     while not signals.count:
         for message in cluster.ended():
             print(message, flush=True)
@@ -143,6 +153,10 @@ class Cluster:
     def running(self) -> bool:
         """True if at least one node is still running."""
         return any(node.process.poll() is None for node in self._nodes)
+
+    def endpoints(self) -> list[Endpoint]:
+        """Return the addresses of the nodes that are not known to have exited."""
+        return [Endpoint(HOST, node.plan.port) for node in self._nodes if node.process.returncode is None]
 
     def start(self) -> None:
         """Start the nodes in order and wait until each node lists all members, or until a signal arrives.

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from dsdb_cli.commands.demo_sample import DATABASE, STEP_S
 from dsdb_cli.errors import UsageError
 from dsdb_cli.output.results import Response
 from dsdb_cli.output.table import table_lines
@@ -131,7 +132,9 @@ def counted(nodes: int) -> str:
     return "one node" if nodes == 1 else f"{nodes} nodes"
 
 
-def welcome_lines(plans: Sequence[NodePlan], process_ids: Sequence[int], keep: bool) -> list[str]:
+def welcome_lines(
+    plans: Sequence[NodePlan], process_ids: Sequence[int], keep: bool, *, sample: bool = False, shell: str = "dsdb"
+) -> list[str]:
     """Return the addresses, log paths and example commands that are printed once the cluster is running."""
     rows = [("node", "http", "join address", "process", "log")]
     rows += [
@@ -140,15 +143,21 @@ def welcome_lines(plans: Sequence[NodePlan], process_ids: Sequence[int], keep: b
     ]
     lines = [f"A cluster of {counted(len(plans))} is running.", "", *table_lines(rows)]
     first, last = plans[0], plans[-1]
+    lines += ["", f"Web UI: http://{first.address}/"]
+    if sample:
+        lines += [
+            f'The database "{DATABASE}" receives live sample data every {STEP_S} seconds:',
+            f"  {shell} -port {first.port} -database {DATABASE} -execute 'SELECT last(usage) FROM cpu GROUP BY host'",  # noqa: S608
+        ]
     lines += [
         "",
         "Things to try, from another terminal:",
-        f"  dsdb -port {first.port}",
-        f"  dsdb -port {first.port} -execute 'CREATE DATABASE demo'",
+        f"  {shell} -port {first.port}",
+        f"  {shell} -port {first.port} -execute 'CREATE DATABASE demo'",
         f"  curl -i -XPOST 'http://{first.address}/write?db=demo' --data-binary 'cpu,host=a value=0.64'",
-        f"  dsdb -port {last.port} -database demo -execute 'SELECT * FROM cpu'",  # noqa: S608 - only printed
-        f"  dsdb -port {last.port} -execute 'SHOW SERVERS'",
-        f"  dsdb status -port {first.port}",
+        f"  {shell} -port {last.port} -database demo -execute 'SELECT * FROM cpu'",  # noqa: S608 - only printed
+        f"  {shell} -port {last.port} -execute 'SHOW SERVERS'",
+        f"  {shell} status -port {first.port}",
     ]
     if len(plans) > 1:
         lines.append(f"  kill -9 {process_ids[-1]}    # then run dsdb status again")

@@ -41,7 +41,7 @@ _dsdb_describe() {
         ;;
     'dsdb demo')
         operands=''
-        switches='-keep -h -help'
+        switches='-keep -sample -h -help'
         values=([-nodes]='' [-base-port]='')
         ;;
     'dsdb start' | 'dsdb run' | 'dsdbd run')

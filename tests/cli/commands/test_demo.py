@@ -256,6 +256,17 @@ def test_demo_starts_three_node_cluster(install: Install, shell_environment: Any
         done = dsdb("-port", http_ports[2], "-format", "csv", "-execute", "SHOW SERVERS")
         assert done.stdout.count("\ndata_nodes,") + done.stdout.startswith("data_nodes,") == 3
         assert done.stdout.count("\nmeta_nodes,") == 3
+        assert f"Web UI: http://127.0.0.1:{http_ports[0]}/\n" in log.read_text()
+
+        def sample(condition: str) -> str:
+            return dsdb(
+                "-port", http_ports[2], "-execute", f"SELECT count(usage) FROM sample..cpu WHERE {condition}"
+            ).stdout
+
+        poll(lambda: "count" in sample("time < now() - 5h"))
+        os.kill(int(re.findall(r"^1 +\S+ +\S+ +(\d+)", log.read_text(), re.MULTILINE)[0]), signal.SIGKILL)
+        killed_ns = time.time_ns()
+        poll(lambda: "name: cpu" in sample(f"time > {killed_ns}"))
     finally:
         demo.terminate()
         demo.wait(DEADLINE_S)
