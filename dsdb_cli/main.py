@@ -16,7 +16,7 @@ from dsdb_cli.shell import help_texts
 from dsdb_cli.shell.options import SHELL_FLAGS, ShellOptions, parse_shell
 from dsdb_cli.shell.session import Session, Settings, check_consistency, check_format, check_precision
 from dsdb_cli.shell.statements import group_lines, lines_of
-from dsdb_cli.terminal import shown_lines
+from dsdb_cli.terminal import shown, shown_lines
 from dsdbd.text.typed_text import normalize_args, unix_lines
 from dsdbd.version import VERSION
 
@@ -101,6 +101,7 @@ def run_shell(options: ShellOptions) -> int:
         database=options.database,
         output_format=check_format(options.output_format),
         precision=check_precision(options.precision),
+        has_precision=options.has_precision,
         consistency=check_consistency(options.consistency),
         pretty=options.pretty,
     )
@@ -142,7 +143,7 @@ def _run_statements(session: Session, statements: Iterable[str]) -> int:
 def _interact(client: Client, version: str, settings: Settings) -> int:
     from dsdb_cli.shell.interactive import run_interactive
 
-    print(f"Connected to {client.endpoint.url} version {version}")
+    print(f"Connected to {client.endpoint.url} version {shown(version)}")
     print(f"DSDB shell {VERSION}")
     return run_interactive(client, settings)
 

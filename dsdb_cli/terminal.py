@@ -1,16 +1,18 @@
 r"""Escapes terminal control characters, such as \x1b, in text from a server before it is shown to the user.
 
-Machine-readable output (CSV and JSON) is not escaped.
+Machine-readable output (CSV and JSON) is escaped only on a terminal.
 """
 
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Mapping
 from typing import Any
 
-# Control characters, and the Unicode characters that change the text direction.
-_CONTROL_CHARACTERS = r"\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069"
+LAYOUT_CHARACTERS = "\u2028\u2029\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069"
+"""The Unicode characters that break a line or change the text direction."""
+_CONTROL_CHARACTERS = rf"\x00-\x1f\x7f-\x9f{LAYOUT_CHARACTERS}"
 _IN_CELL = re.compile(f"[{_CONTROL_CHARACTERS}]")
 _IN_LINES = re.compile(rf"(?![\n\t])[{_CONTROL_CHARACTERS}]")
 _NAMED = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
@@ -24,6 +26,11 @@ def shown(text: str) -> str:
 def shown_lines(text: str) -> str:
     """Escape the control characters in ``text``, except newlines and tabs."""
     return _IN_LINES.sub(_escape, text)
+
+
+def print_json(text: str) -> None:
+    """Print a JSON document. On a terminal, also escape the control characters that JSON allows in strings."""
+    print(_IN_LINES.sub(lambda match: f"\\u{ord(match[0]):04x}", text) if sys.stdout.isatty() else text, flush=True)
 
 
 def shown_document(value: Any) -> Any:

@@ -17,7 +17,7 @@ from dsdb_cli.output.table import counted, duration_text, size_text, table_lines
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.cluster_status import process_number
 from dsdb_cli.server.connect import open_client
-from dsdb_cli.terminal import shown_document
+from dsdb_cli.terminal import print_json, shown_document
 
 Post = Callable[[str], Any]
 """A function that sends an empty POST request to a path and returns the JSON response. Raises ShellError."""
@@ -166,7 +166,7 @@ def _progress_printer() -> Callable[[str], None]:
 def _list(client: Client, options: NodeOptions) -> int:
     document = _require_document(client, *client.get_document("/cluster/nodes", TIMEOUT_S))
     if options.output_format == "json":
-        print(exact_json.encode(document, "    "))
+        print_json(exact_json.encode(document, "    "))
         return 0
     print("\n".join(node_lines(shown_document(document["nodes"]))))
     return 0
@@ -231,7 +231,7 @@ class PlacementChange:
             self._request["lower_replication"] = True
             plan = self._retry(lambda: self._post("/cluster/plan"))
         if self._options.dry_run and self._options.output_format == "json":
-            print(exact_json.encode(plan, "    "))
+            print_json(exact_json.encode(plan, "    "))
         elif (
             self._options.command not in _MOVE_NOTHING or self._options.dry_run or plan.get("notes") or plan["refusals"]
         ):

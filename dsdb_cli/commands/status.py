@@ -14,7 +14,7 @@ from dsdb_cli.output.table import counted, duration_text, join_cells, padded_row
 from dsdb_cli.server.cluster_status import STATUS_PATH, process_number, status_error_message
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
-from dsdb_cli.terminal import shown_document, shown_lines
+from dsdb_cli.terminal import print_json, shown_document, shown_lines
 
 USAGE = """\
 Usage of dsdb status:
@@ -68,7 +68,7 @@ def run_status(args: Sequence[str], environ: Mapping[str, str]) -> int:
         print(shown_lines(status_error_message(url, code, document)), file=sys.stderr)
         return EXIT_UNREACHABLE
     if options.output_format == "json":
-        print(exact_json.encode(document, "    "))
+        print_json(exact_json.encode(document, "    "))
     else:
         colours = sys.stdout.isatty() and not environ.get("NO_COLOR") and environ.get("TERM") != "dumb"
         print("\n".join(status_lines(shown_document(document), colours=colours)))

@@ -12,6 +12,7 @@ from dsdb_cli.flags import parse_flags
 from dsdb_cli.output import exact_json
 from dsdb_cli.server.connect import open_client
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, reject_arguments, server_options, text_or_json
+from dsdb_cli.terminal import print_json
 from dsdb_cli.top.cluster import ClusterSource
 from dsdb_cli.top.screen import TIME_FORMAT, View, plain_text, screen_lines
 from dsdbd.text.flags import Kind
@@ -103,7 +104,7 @@ def _print(source: ClusterSource, options: TopOptions) -> None:
             time.sleep(options.interval_s)
         cluster = source.read()
         if options.output_format == "json":
-            print(exact_json.encode(source.document), flush=True)
+            print_json(exact_json.encode(source.document))
         else:
             lines = map(plain_text, screen_lines(cluster, View(time.strftime(TIME_FORMAT)), None, None))
             print(*(["", ""] if number else []), *lines, sep="\n", flush=True)

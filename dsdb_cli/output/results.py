@@ -38,13 +38,14 @@ class Response:
     """The response to one request.
 
     ``error`` is set if the whole request failed, and ``hint`` is advice for the user. If ``document`` is set, the json
-    format prints it instead of the results.
+    format prints it instead of the results. ``status`` is the HTTP status of a SQL request.
     """
 
     results: list[Result] = field(default_factory=list)
     error: str | None = None
     hint: str | None = None
     document: Mapping[str, Any] | None = None
+    status: int | None = None
 
     def first_column(self) -> list[str]:
         """Return the first value of every row, such as the names that a SHOW statement lists."""

@@ -163,7 +163,7 @@ class Client:
         columns = [column["name"] for column in document.get("columns", ())]
         messages = [("warning", warning)] if (warning := http_response.headers.get("X-DSDB-Warning")) else []
         results = [Result([Series("", {}, columns, document["rows"])], messages)] if columns else []
-        return Response(results, document.get("error"))
+        return Response(results, document.get("error"), status=status)
 
     def promql(
         self, route: str, parameters: Mapping[str, str], *, database: str, retention_policy: str, epoch: str | None

@@ -26,7 +26,7 @@ class PlainCommand:
 
 @dataclass(frozen=True, slots=True)
 class ValueCommand:
-    """A command with a value, which may be missing: connect, format, precision, consistency, clear, chunk size."""
+    """A command with a value, which may be missing, such as connect, format, chunk size or storage."""
 
     name: str
     value: str
@@ -125,6 +125,8 @@ _PLAIN_COMMANDS = {
 }
 _VALUE_COMMANDS = frozenset({"connect", "format", "precision", "consistency", "clear"})
 COMMAND_WORDS = tuple(sorted({*_PLAIN_COMMANDS, *_VALUE_COMMANDS, "auth", "chunk", "insert", "use"}))
+REPORT_WORDS = ("events", "queries", "storage")
+"""Commands that are also common names. Unlike COMMAND_WORDS, they do not end the statement on the previous line."""
 
 
 def first_word(line: str) -> str:
@@ -147,7 +149,7 @@ def parse_command(line: str) -> Command:
         return Sql(argument)
     if word in _PLAIN_COMMANDS:
         return PlainCommand(_PLAIN_COMMANDS[word])
-    if word in _VALUE_COMMANDS:
+    if word in _VALUE_COMMANDS or word in REPORT_WORDS:
         return ValueCommand(word, plain_text(argument))
     if word == "chunk":
         _, _, size = argument.partition("size")

@@ -59,10 +59,14 @@ Shell commands:
   insert into [<db>.]<rp> <point>
                         write a point to the given retention policy, and make that retention policy current
   sql <statement>       run a SQL statement instead of InfluxQL
+  sql                   type a SQL statement over several lines, up to ";" or an empty line
   promql [time=<time>] <expression>
                         run a PromQL instant query; a time is now, -1h, a date, RFC 3339 or Unix seconds
   promql start=<time> [end=<time>] [step=<duration>] <expression>
                         run a PromQL range query
+  storage [<rows>]      show the largest databases and measurements, the tags with the most values, and the disks
+  queries [<rows>]      show the statements that took the most time in total
+  events [<rows>]       show the latest cluster events, and who ordered them
   format <format>       print results as json, csv or column
   pretty                toggle indentation of JSON output
   precision <unit>      print and insert timestamps as h, m, s, ms, u or ns, or print them as rfc3339
@@ -106,6 +110,10 @@ GOPHER = r"""
               \_  _____  __/
                (__)   (__)
 """
+
+NO_ROWS = "(no rows)"
+
+CONTINUATION_NOTE = 'End the statement with ";" or an empty line. Ctrl-C discards it.'
 
 INSERT_NOTE = "ERR: INSERT takes a point in line protocol, such as: INSERT cpu,host=a value=0.64"
 

@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from dsdb_cli.shell import promql, sql_lines
 from dsdb_cli.shell.command_parser import first_word
-from dsdb_cli.shell.promql import without_comments
 from dsdbd.text.typed_text import plain_text
 
 FILE_NAME = ".dsdb_history"
@@ -30,8 +30,9 @@ def holds_secret(line: str) -> bool:
 
 def history_entry(line: str) -> str | None:
     """Return the input as a single-line history entry, or None if it must not be stored."""
-    # On a single line, a PromQL comment would hide the rest of the expression.
-    text = without_comments(line) if "\n" in line and first_word(line) == "promql" else line
+    # On a single line, a comment would hide the rest of the statement.
+    strip = {"promql": promql.without_comments, "sql": sql_lines.without_comments}.get(first_word(line))
+    text = strip(line) if strip and "\n" in line else line
     entry = " ".join(text.split("\n")).strip()
     if not entry or len(entry) > MAX_ENTRY_CHARS or holds_secret(line):
         return None

@@ -5,19 +5,23 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import prompt_user
+from dsdb_cli.shell import help_texts, sql_lines
 from dsdb_cli.shell.command_parser import first_word
 from dsdb_cli.shell.completion import MAX_NAMES, Names, complete, complete_promql
 from dsdb_cli.shell.history import HistoryFile, default_path
 from dsdb_cli.shell.session import Session, Settings
-from dsdb_cli.shell.statements import group_lines
+from dsdb_cli.shell.statements import MAX_STATEMENT_CHARS, group_lines
+from dsdb_cli.shell.terminal_session import TerminalSession
+from dsdb_cli.terminal import LAYOUT_CHARACTERS, shown
 from dsdbd.text.typed_text import unix_lines
 
 PROMPT = "> "
+CONTINUATION_PROMPT = "... "
 NAMES_AGE_S = 10.0
 """The age after which the cached database and measurement names for tab completion are fetched again."""
 NAMES_TIMEOUT_S = 1.0
@@ -29,44 +33,48 @@ MAX_METRICS = 20_000
 def run_interactive(client: Client, settings: Settings) -> int:
     """Read and run input until the user exits, then return exit status 0."""
     history = HistoryFile(default_path())
-    session = Session(client, settings, sys.stdout, ask=prompt_user, history=lambda: history.entries)
-    if os.environ.get("TERM", "dumb") in ("", "dumb"):
-        read = _plain_reader(history)
-    else:
-        read = _editing_reader(session, history)
+    session = TerminalSession(client, settings, sys.stdout, ask=prompt_user, history=lambda: history.entries)
+    read = input if os.environ.get("TERM", "dumb") in ("", "dumb") else _editing_reader(session, history)
     try:
         while not session.finished:
             try:
-                text = read()
+                statements = _read_statements(read, history)
             except KeyboardInterrupt:
                 continue
             except EOFError:
                 print()
                 break
-            _run_all(session, text)
+            _run_all(session, statements)
     finally:
         session.client.close()
     return 0
 
 
-def _run_all(session: Session, text: str) -> None:
+def _read_statements(read: Callable[[str], str], history: HistoryFile) -> list[str]:
+    """Read one input and add it to the history. If it ends with incomplete SQL, also read the remaining lines."""
+    text = unix_lines(read(PROMPT))
+    statements = list(group_lines(text.split("\n")))
+    if statements and first_word(statements[-1]) == "sql" and sql_lines.is_incomplete(statements[-1][len("sql") :]):
+        print(help_texts.CONTINUATION_NOTE)
+        while not sql_lines.is_terminated(statements[-1]) and len(text) < MAX_STATEMENT_CHARS:
+            line = unix_lines(read(CONTINUATION_PROMPT))
+            if not line.strip() and not sql_lines.is_in_quotes(statements[-1]):
+                break
+            statements[-1] += f"\n{line}"
+            text += f"\n{line}"
+    history.add(text)
+    return statements
+
+
+def _run_all(session: Session, statements: Iterable[str]) -> None:
     """Run the statements in one input, which may be several pasted lines, until a statement fails."""
-    for statement in group_lines(unix_lines(text).split("\n")):
+    for statement in statements:
         try:
             if not session.run(statement) or session.finished:
                 break
         except KeyboardInterrupt:
             print("Interrupted; the server may still be running the statement.")
             break
-
-
-def _plain_reader(history: HistoryFile) -> Callable[[], str]:
-    def read() -> str:
-        line = input(PROMPT)
-        history.add(line)
-        return line
-
-    return read
 
 
 class NameCache:
@@ -122,25 +130,23 @@ def _metric_names(session: Session) -> list[str]:
         client.close()
 
 
-def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]:
+def _editing_reader(session: Session, history: HistoryFile) -> Callable[[str], str]:
     # Imported here because the import takes longer than a whole `dsdb -execute`.
     from prompt_toolkit import PromptSession
     from prompt_toolkit.completion import CompleteEvent, Completer, Completion, ThreadedCompleter
     from prompt_toolkit.document import Document
-    from prompt_toolkit.history import History
+    from prompt_toolkit.history import DummyHistory
+    from prompt_toolkit.layout.screen import Char
 
-    class _History(History):
-        def load_history_strings(self) -> Iterable[str]:
-            return list(reversed(history.entries))
+    # A completed name may contain these characters. The editor already escapes the other control characters.
+    Char.display_mappings.update({character: shown(character) for character in LAYOUT_CHARACTERS})
 
-        def append_string(self, string: str) -> None:
-            # The base class would keep every line in memory, including lines with passwords.
-            entry = history.add(string)
-            if entry is not None:
-                self._loaded_strings.insert(0, entry)
+    class _History(DummyHistory):
+        """Offers the entries of the history file. The editor must not record lines, which may contain passwords."""
 
-        def store_string(self, string: str) -> None:
-            raise AssertionError(f"{string!r} must be stored through append_string")
+        async def load(self) -> AsyncGenerator[str, None]:
+            for entry in history.entries[::-1]:
+                yield entry
 
     cache = NameCache(session)
 
@@ -151,10 +157,9 @@ def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]
             is_promql = first_word(text) == "promql" and not text.lower().endswith("promql")
             found = complete_promql(text, _metric_names(session)) if is_promql else complete(text, cache.names())
             for candidate in found.candidates:
-                yield Completion(candidate, start_position=-found.replaces)
+                yield Completion(candidate, start_position=-found.replaces, display=shown(candidate))
 
     prompt: PromptSession[str] = PromptSession(
-        PROMPT,
         history=_History(),
         completer=ThreadedCompleter(_Completer()),
         complete_while_typing=False,

@@ -38,6 +38,7 @@ class ShellOptions:
     promql: str | None
     output_format: str
     precision: str
+    has_precision: bool
     consistency: str
     pretty: bool
     import_file: bool
@@ -62,6 +63,7 @@ def parse_shell(args: Sequence[str], environ: Mapping[str, str]) -> ShellOptions
         promql=parsed.text("promql") if "promql" in parsed.values else None,
         output_format=parsed.text("format", "column"),
         precision=parsed.text("precision", "ns") or "ns",
+        has_precision=bool(parsed.text("precision")),
         consistency=parsed.text("consistency", "any") or "any",
         pretty=parsed.switch("pretty"),
         import_file=parsed.switch("import"),

@@ -16,8 +16,9 @@ from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client, Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_hosts
-from dsdb_cli.shell import help_texts, promql
+from dsdb_cli.shell import help_texts, promql, reports
 from dsdb_cli.shell.command_parser import (
+    REPORT_WORDS,
     Auth,
     Insert,
     PlainCommand,
@@ -44,6 +45,8 @@ class Settings:
     retention_policy: str = ""
     output_format: str = "column"
     precision: str = "ns"
+    has_precision: bool = False
+    """True if the user has chosen the precision."""
     consistency: str = "any"
     pretty: bool = False
     chunked: bool = True
@@ -105,7 +108,7 @@ class Session:
             if isinstance(command, Query):
                 self._query(command.text)
             elif isinstance(command, Sql):
-                self._show(self.client.sql(command.text, database=self.settings.database, epoch=self._epoch()))
+                self._sql(command.text, self._epoch())
             elif isinstance(command, Promql):
                 self._promql(command.argument)
             elif isinstance(command, Insert):
@@ -131,10 +134,12 @@ class Session:
         self._print(message)
 
     def _query(self, text: str) -> None:
-        if not text:
-            return
+        if text:
+            self._show(self._send(text))
+
+    def _send(self, text: str) -> Response:
         settings = self.settings
-        response = self.client.query(
+        return self.client.query(
             text,
             database=settings.database,
             retention_policy=settings.retention_policy,
@@ -144,7 +149,19 @@ class Session:
             # The shell's default, any, must not weaken the level of a retention policy.
             consistency=settings.consistency if settings.consistency != "any" and has_delete(text) else "",
         )
-        self._show(response)
+
+    def _sql(self, text: str, epoch: str | None) -> None:
+        self._show(self.client.sql(text, database=self.settings.database, epoch=epoch))
+
+    def _report(self, command: ValueCommand) -> None:
+        is_readable = self.settings.output_format == "column"
+        epoch = None if is_readable else self._epoch()
+        report = reports.read_report(command.name, command.value, lambda text: self.client.sql(text, epoch=epoch))
+        if is_readable and report.error is None:
+            self._print("\n".join(reports.report_lines(report)))
+        else:
+            self._print_results(report)
+            self._print_error(report, needs_database=False)
 
     def _promql(self, argument: str) -> None:
         settings = self.settings
@@ -167,6 +184,10 @@ class Session:
 
     def _show(self, response: Response) -> None:
         """Print a response, followed by its error, if any."""
+        self._print_results(response)
+        self._print_error(response)
+
+    def _print_results(self, response: Response) -> None:
         settings = self.settings
         is_for_people = settings.output_format == "column" or self._out.isatty()
         for line in render(response, settings.output_format, pretty=settings.pretty):
@@ -174,6 +195,9 @@ class Session:
         if settings.output_format == "csv":
             for warning in response.warnings():
                 print(shown_lines(f"warning: {warning}"), file=sys.stderr)
+
+    def _print_error(self, response: Response, *, needs_database: bool = True) -> None:
+        settings = self.settings
         error = response.first_error()
         if error is None:
             return
@@ -183,7 +207,7 @@ class Session:
         message = f"ERR: {error}"
         if response.hint:
             message += f"\n{response.hint}"
-        if not settings.database:
+        if needs_database and not settings.database:
             message += f"\n{help_texts.QUERY_WARNING}"
         self._fail(message, error)
 
@@ -286,9 +310,11 @@ class Session:
         if command.name == "format":
             settings.output_format = check_format(value)
         elif command.name == "precision":
-            settings.precision = check_precision(value)
+            settings.precision, settings.has_precision = check_precision(value), True
         elif command.name == "consistency":
             settings.consistency = check_consistency(value)
+        elif command.name in REPORT_WORDS:
+            self._report(command)
         elif command.name == "clear":
             self._clear(value)
         elif command.name == "chunk size":

@@ -36,7 +36,7 @@ _AWAITS_STATEMENT = re.compile(
     r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?>(?!\bselect\b).)*+)?)\s*+$",
     re.DOTALL | re.IGNORECASE,
 )
-_DELETE = re.compile(r"(?:^|;)\s*+(?:delete|drop\s++(?:series|measurement))\b", re.IGNORECASE)
+DELETE = re.compile(r"(?:^|;)\s*+(?:delete|drop\s++(?:series|measurement))\b", re.IGNORECASE)
 _BRACKETS = re.compile(r"\([^()]*\)")
 # Matches strings, identifiers, comments and regular expressions, in which quotes and parentheses have no effect. An
 # unterminated token is matched to the end of the text, so that it is scanned only once.
@@ -44,6 +44,10 @@ _QUOTED = re.compile(
     r"""'(?>\\.|[^'\\])*+'|"(?>\\.|[^"\\])*+"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*+/(?>\\.|[^/\\\n])++/"""
     r"""|(?P<unterminated>(?:['"]|/\*).*)""",
     re.DOTALL | re.IGNORECASE,
+)
+# Also matches the regular expressions in lists of fields, sources and dimensions.
+_MASKED = re.compile(
+    rf"(?:\b(?:select|by)|[,(=]|(?<!\d)\.)\s*+/(?!\*)(?>\\.|[^/\\\n])++/|{_QUOTED.pattern}", _QUOTED.flags
 )
 
 _FIRST_WORD_CHARS = 16
@@ -97,7 +101,26 @@ def group_lines(lines: Iterable[str]) -> Iterator[str]:
 
 def has_delete(text: str) -> bool:
     """Return whether any of the InfluxQL statements in ``text`` deletes points."""
-    return _DELETE.search(_QUOTED.sub(" ", text)) is not None
+    return DELETE.search(_QUOTED.sub(" ", text)) is not None
+
+
+def masked(text: str) -> str:
+    """Return InfluxQL text of the same length, with spaces for comments and underscores for quoted characters."""
+
+    def mask(found: re.Match[str]) -> str:
+        token = found[0]
+        if found["unterminated"]:
+            return "_" * len(token)
+        if token.startswith(("--", "/*")):
+            return " " * len(token)
+        return token[: token.index(token[-1]) + 1].ljust(len(token) - 1, "_") + token[-1]
+
+    return _MASKED.sub(mask, text)
+
+
+def split_statements(text: str) -> list[str]:
+    """Split InfluxQL text at its semicolons, and remove the comments and whitespace around each statement."""
+    return [text[found.start() : found.end()] for found in re.finditer(r"[^;\s](?:[^;]*[^;\s])?", masked(text))]
 
 
 def _continues(pending: str, line: str) -> bool:
@@ -107,7 +130,7 @@ def _continues(pending: str, line: str) -> bool:
         or '"' in unquoted
         or "/*" in unquoted
         or unquoted.count("(") > unquoted.count(")")
-        or _AWAITS_STATEMENT.search(_without_brackets(unquoted))
+        or _AWAITS_STATEMENT.search(without_brackets(unquoted))
     ):
         return True
     return not unquoted.endswith(";") and first_word(line) not in _FIRST_WORDS
@@ -119,7 +142,7 @@ def _continues_promql(pending: str, line: str) -> bool:
     return not (promql.is_terminated(pending) or line.startswith("--") or first_word(line) in _FIRST_WORDS)
 
 
-def _without_brackets(text: str) -> str:
+def without_brackets(text: str) -> str:
     """Return the statement without its parenthesized parts, such as the subqueries of a WITH clause."""
     while (shorter := _BRACKETS.sub("", text)) != text:
         text = shorter

@@ -1,0 +1,29 @@
+"""Builds the statements that count what a delete would remove."""
+
+from __future__ import annotations
+
+import re
+
+from dsdb_cli.shell.statements import DELETE, STATEMENT_WORDS, masked, split_statements
+from dsdbd.text.typed_text import plain_text
+
+_DROP_MEASUREMENT = re.compile(r"drop\s+measurement\b", re.IGNORECASE)
+_STATEMENT_WORD = re.compile(rf"\b(?:{'|'.join(STATEMENT_WORDS)})\b", re.IGNORECASE)
+
+
+def previews_of(text: str) -> list[str | None]:
+    """Return an EXPLAIN statement for each delete in InfluxQL text, or None for one that has no safe preview."""
+    return [
+        _preview(statement)
+        for statement in split_statements(text)
+        if any(DELETE.search(plain_text(form)) for form in (statement, masked(statement)))
+    ]
+
+
+def _preview(statement: str) -> str | None:
+    # If the server does not consider this semicolon to be quoted, the preview would run the statement after it.
+    if _STATEMENT_WORD.search(plain_text(statement).partition(";")[2]):
+        return None
+    if found := _DROP_MEASUREMENT.match(masked(statement)):
+        return f"EXPLAIN DROP SERIES FROM {statement[found.end() :].lstrip()}"
+    return f"EXPLAIN {statement}"

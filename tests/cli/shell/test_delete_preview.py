@@ -1,0 +1,33 @@
+"""Previews of deletes, checked with the server's parser."""
+
+import itertools
+
+from dsdb_cli.shell.delete_preview import previews_of
+from dsdbd.influxql import ast
+from  import parse_query
+
+DELETES = (
+    "DELETE FROM m WHERE t = 'a;b'",
+    "/* it's; */ drop\nseries FROM /a;'/",
+    'DROP /* x */ MEASUREMENT "a;b"',
+    "DELETE FROM a, /it's/",
+)
+OTHERS = ("SELECT /it's/ FROM m", "EXPLAIN DELETE FROM m", "DROP DATABASE d", "SHOW SERIES -- delete;\n")
+
+
+def test_every_delete_is_found_and_no_preview_changes_anything() -> None:
+    explain = type(parse_query("EXPLAIN DELETE FROM m")[0])
+    for statements in itertools.product(DELETES + OTHERS, repeat=3):
+        text = "; ".join(statements)
+        has_delete = any(
+            isinstance(one, ast.Delete | ast.DropSeries | ast.DropMeasurement) for one in parse_query(text)
+        )
+        previews = previews_of(text)
+        assert bool(previews) == has_delete, text
+        for preview in filter(None, previews):
+            assert [type(one) for one in parse_query(preview)] == [explain], text
+
+
+def test_each_delete_has_its_own_preview() -> None:
+    previews = previews_of(f"{DELETES[0]}; SHOW SERIES; {DELETES[2]};")
+    assert previews == [f"EXPLAIN {DELETES[0]}", 'EXPLAIN DROP SERIES FROM "a;b"']
