@@ -35,7 +35,7 @@ def checkout(tmp_path: Path) -> Iterator[Path]:
     libc = ctypes.CDLL(None)
     with Path("/proc/thread-self/ns/net").open() as original:
         if libc.unshare(_CLONE_NEWNET):
-            pytest.skip("a network namespace needs root")
+            pytest.skip("this user cannot create a network namespace")
         try:
             subprocess.run([ip, "link", "set", "lo", "up"], check=True)
             yield directory
@@ -107,7 +107,7 @@ def test_address_variables_are_honored(checkout: Path) -> None:
         assert "Open http://localhost:8091/\n" in output
         assert "PostgreSQL" not in output
         assert "127.0.0.2:9091\t127.0.0.2:7001" in execute(checkout, output, "SHOW SERVERS")
-        assert [request(f"http://127.0.0.1:{port}/ping").status for port in (7003, 7004)] == [204, 204]
+        assert [request("GET", f"http://127.0.0.1:{port}/ping").status for port in (7003, 7004)] == [204, 204]
 
 
 @pytest.mark.root

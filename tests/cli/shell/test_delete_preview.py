@@ -3,8 +3,7 @@
 import itertools
 
 from dsdb_cli.shell.delete_preview import previews_of
-from dsdbd.influxql import ast
-from  import parse_query
+from dsdbd.influxql import ast, parse
 
 DELETES = (
     "DELETE FROM m WHERE t = 'a;b'",
@@ -16,16 +15,14 @@ OTHERS = ("SELECT /it's/ FROM m", "EXPLAIN DELETE FROM m", "DROP DATABASE d", "S
 
 
 def test_every_delete_is_found_and_no_preview_changes_anything() -> None:
-    explain = type(parse_query("EXPLAIN DELETE FROM m")[0])
+    explain = type(parse("EXPLAIN DELETE FROM m")[0])
     for statements in itertools.product(DELETES + OTHERS, repeat=3):
         text = "; ".join(statements)
-        has_delete = any(
-            isinstance(one, ast.Delete | ast.DropSeries | ast.DropMeasurement) for one in parse_query(text)
-        )
+        has_delete = any(isinstance(one, ast.Delete | ast.DropSeries | ast.DropMeasurement) for one in parse(text))
         previews = previews_of(text)
         assert bool(previews) == has_delete, text
         for preview in filter(None, previews):
-            assert [type(one) for one in parse_query(preview)] == [explain], text
+            assert [type(one) for one in parse(preview)] == [explain], text
 
 
 def test_each_delete_has_its_own_preview() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.terminals import Terminal
-from tests.live.daemons import Daemon, request
+from tests.live.daemons import Daemon
 from tests.live.preloaded import run_cli
 from tests.live.released import released_environ
 
@@ -28,7 +28,7 @@ def daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         made.query("CREATE DATABASE d")
         lines = f"cpu,host=a v=1 60\ncpu,host=b v=2 120\nevents v=3 60\nodd{CONTROLS},t={CONTROLS} v=1 60"
         assert made.write(lines, db="d", precision="s").status == 204
-        assert request(made.url("/sql", q="SELECT 1"), timeout_s=60).status == 200  # starts the SQL worker
+        assert made.get("/sql", q="SELECT 1", timeout_s=60).status == 200  # starts the SQL worker
         yield made
     finally:
         made.kill()
