@@ -16,6 +16,7 @@ nav:
   - Overview: README.md
   - Getting started:
       - getting-started/quick-start.md
+      - getting-started/influxql.md
       - getting-started/install.md
       - getting-started/form-a-cluster.md
       - getting-started/clients.md
@@ -89,6 +90,7 @@ nav:
       - reference/downsampling.md
       - reference/continuous-queries.md
       - reference/system-tables.md
+      - reference/health-checks.md
       - reference/metrics.md
       - reference/statistics.md
       - reference/log.md

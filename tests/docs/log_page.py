@@ -72,9 +72,16 @@ def events(package: Path, levels: dict[str, str] = LEVELS) -> list[Event]:
     return sorted(found)
 
 
+def around_rows(page: str) -> tuple[str, str, str]:
+    """The text before the rows of the table, the rows, and the sections after them."""
+    before, head, rest = page.partition(TABLE_HEAD)
+    rows, heading, after = rest.partition("\n## ")
+    return before + head, rows, heading + after
+
+
 def advice(page: str) -> dict[tuple[str, str], str]:
     """The advice on the page by component and event."""
-    rows = [re.split(r" *\| *", line.strip("| ")) for line in page.partition(TABLE_HEAD)[2].splitlines()]
+    rows = [re.split(r" *\| *", line.strip("| ")) for line in around_rows(page)[1].splitlines()]
     return {(row[0].strip("`"), row[1].strip("`")): row[3] if len(row) > 3 else "" for row in rows if len(row) > 2}
 
 
@@ -85,7 +92,8 @@ def renewed(page: str) -> str:
         f"| `{event.component}` | `{event.text}` | {event.level} | {known.get(event[:2], '')} |\n"
         for event in events(ROOT / "dsdbd")
     ]
-    return page.partition(TABLE_HEAD)[0] + TABLE_HEAD + "".join(rows)
+    before, _, after = around_rows(page)
+    return before + "".join(rows) + after
 
 
 def main() -> None:

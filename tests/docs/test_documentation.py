@@ -126,7 +126,7 @@ def test_every_health_check_is_explained() -> None:
     source = "\n".join(path.read_text(encoding="utf-8") for path in (REPOSITORY / "dsdbd").rglob("*.py"))
     names = set(re.findall(r'\b(?:Check|register_warnings)\(\s*"([a-z]+)"', source))
     assert len(names) > 10
-    assert named(first_cells(part(page("docs/guides/troubleshoot.md"), "Health checks"))) == names
+    assert named(first_cells(page("docs/reference/health-checks.md"))) == names
 
 
 def test_the_drawing_of_the_packages_matches_the_import_contract() -> None:
@@ -208,7 +208,7 @@ def program_texts() -> str:
     [
         ("reference/log.md", "Normal events"),
         ("guides/troubleshoot.md", "Startup errors"),
-        ("guides/upgrade.md", "Log events"),
+        ("reference/log.md", "Renamed events"),
     ],
 )
 def test_quoted_messages_exist_in_the_source(path: str, title: str) -> None:

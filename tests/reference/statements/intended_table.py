@@ -353,7 +353,9 @@ INTENDED: tuple[Intended, ...] = (
         same_times,
     ),
     Intended("`DELETE`, `DROP SERIES` or `DROP CONTINUOUS QUERY` by a non-admin user", proof=_USERS),
-    Intended("`DELETE` with an [unquoted date](#times)", proof="tests/rules/coordinator/test_delete_safety.py"),
+    Intended(
+        "`DELETE` with an [unquoted date](influxql.md#times)", proof="tests/rules/coordinator/test_delete_safety.py"
+    ),
     Intended("`DROP RETENTION POLICY` by a non-admin user", proof=_USERS),
     Intended("`SET PASSWORD FOR` or `SHOW GRANTS FOR` on your own account", proof=_USERS),
     Intended("`KILL QUERY` by a non-admin user", proof=_USERS),
