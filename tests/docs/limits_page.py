@@ -46,6 +46,7 @@ TASKS = {
     "Run a cluster": """
         MIN_MEMORY_BYTES MIN_METADATA_FREE_BYTES MAX_PROCESSES MAX_NAME_BYTES MAX_SHARDS_PER_GROUP
         MAX_RAFT_SNAPSHOT_BYTES MAX_ZONE_CHARACTERS MAX_PAUSE_S MAX_INVITATIONS""",
+    "Monitor a cluster": "MAX_QUERY_SHAPES MAX_SHAPE_CHARS MAX_EVENTS_PER_KIND MAX_EVENT_CHARACTERS",
 }
 """The limits that a user can reach, by section of the page. The page omits the other constants, which are internal."""
 _UNITS = ((1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"))

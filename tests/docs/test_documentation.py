@@ -190,6 +190,20 @@ def test_every_page_is_linked_from_the_readme() -> None:
     assert [relative(path) for path in PAGES if path not in reached] == []
 
 
+def word_counts(*folders: str) -> dict[str, int]:
+    """The number of words on each page of the folders, as ``wc -w`` counts them."""
+    paths = [relative(path) for folder in folders for path in (DOCS / folder).iterdir() if path.suffix == ".md"]
+    return {path: len(page(path).split()) for path in paths}
+
+
+def test_no_guide_exceeds_its_word_limit() -> None:
+    assert {path: count for path, count in word_counts("guides").items() if count > 2_000} == {}
+
+
+def test_getting_started_concepts_and_guides_stay_within_their_word_limit() -> None:
+    assert sum(word_counts("getting-started", "concepts", "guides").values()) <= 45_000
+
+
 def test_the_version_is_in_the_changelog() -> None:
     from dsdbd.version import VERSION
 
