@@ -149,9 +149,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
 
     ``forward`` is called with the written points that must be sent to subscriptions.
     """
-    node.memory.track(Share.CACHES, LONG_PATTERNS.size_bytes)
-    node.memory.on_pressure(LONG_PATTERNS.clear)
-    node.metadata.on_commit = partial(record_commit, node)
+    _register_callbacks(node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
     versions = VersionClock(node, detector)
@@ -171,8 +169,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     )
     deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types, writer.admission.known)
     cluster_files = ClusterFiles(node, detector)
-    voters = Voters(node)
-    keyring = Keyring(node)
+    voters, keyring = Voters(node), Keyring(node)
     health = HealthChecks(node, storage, detector, cluster_files)
     queries = RunningQueries(node.siblings.number if node.siblings.link else 0)
     activity = Activity(node, writer, queries)
@@ -207,6 +204,12 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         status=ClusterStatus(node, detector, handoff, transfer, health, activity, repair),
         figures=NodeMetrics(node, storage, detector, writer.stats, queries),
     )
+
+
+def _register_callbacks(node: LocalNode) -> None:
+    node.memory.track(Share.CACHES, LONG_PATTERNS.size_bytes)
+    node.memory.on_pressure(LONG_PATTERNS.clear)
+    node.metadata.on_commit = partial(record_commit, node)
 
 
 def leader_jobs(services: Services) -> list[LeaderJob]:
@@ -265,9 +268,8 @@ async def serve(
         await network.start(applications)
         await pgsql.start()
         node.progress.on_change = lambda message: _notify_service_manager(service_manager.status("waiting: " + message))
-        _notify_service_manager(
-            service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster")
-        )
+        status = service_manager.status("serving HTTP; joining the cluster")
+        _notify_service_manager(service_manager.READY + "\n" + status)
         work = {
             "live": _run_member(services, network, applications, inputs, provisioning),
             "loop-lag": node.loop_lag.watch(),

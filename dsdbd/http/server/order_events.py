@@ -18,10 +18,12 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
 
 
-def record_order(local: LocalNode, request: web.Request, kind: str, message: str, **columns: str) -> None:
+def record_order(
+    local: LocalNode, request: web.Request, kind: str, message: str, *, node: str = "", database: str = ""
+) -> None:
     """Record an event that an authorized request has caused."""
     user, address = request.get(USER_NAME) or "", request.remote or "local socket"
-    local.events.record(kind, message, user=user, address=address, **columns)
+    local.events.record(kind, message, user=user, address=address, node=node, database=database)
 
 
 @contextlib.asynccontextmanager

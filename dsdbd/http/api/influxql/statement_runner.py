@@ -99,11 +99,7 @@ class StatementRunner:
                 if (len(statements) == 1 or not can_tell_errors) and error.http_status >= 500:
                     # Report the failure as the HTTP status, so that load balancers and clients notice it.
                     raise
-                reason = (
-                    str(context.cancelled.reason)
-                    if isinstance(error, QueryCancelled)
-                    else visible_in_json(error.message)
-                )
+                reason = _reason(error, context.cancelled)
             finally:
                 call.end_statement(failed=failed or not begun or context.cancelled())
             if not begun:
@@ -125,6 +121,10 @@ class StatementRunner:
         if not isinstance(statement, ast.Select) and self._metadata.state is not before:
             await propagate_metadata(self._services.node, self._services.detector)
         return series
+
+
+def _reason(error: DSDBError, cancelled: Cancellation) -> str:
+    return str(cancelled.reason) if isinstance(error, QueryCancelled) else visible_in_json(error.message)
 
 
 def _chunking(statement: ast.Statement) -> Chunking:
