@@ -136,7 +136,12 @@ class Growth:
 
 def file_bytes(shards: Iterable[Shard]) -> int:
     """Return the size of the segments of shards. Raises OSError."""
-    return sum(
-        sum(file.size_bytes for file in state.files()) if (state := shard.state).loaded else shard.sizes().file_bytes
-        for shard in shards
-    )
+    total = 0
+    for shard in shards:
+        if (state := shard.state).loaded:
+            total += sum(file.size_bytes for file in state.files())
+        else:
+            total += int(
+                (shard.manifest.current() if state.file_changes else shard.manifest.estimate()).file_sizes.sum()
+            )
+    return total

@@ -16,6 +16,9 @@ from dsdbd.errors import CorruptData
 from dsdbd.storage.blocks.tombstone import by_measurement
 from dsdbd.storage.inventory.note import Packed
 from dsdbd.storage.inventory.stored import is_worth_preparing
+from dsdbd.storage.manifest.contents import shard_fingerprint
+from dsdbd.storage.manifest.listing import list_files
+from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE, read_note_index, read_notes
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.sized_cache import SizedCache
@@ -108,8 +111,10 @@ class StoreUsage:
 
     def _count_once(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
         state, builder = shard.state, UsageBuilder()
+        if not state.changes and (note := _note_without_lock(shard)) is not None:
+            return _decoded(note)
         # A flush holds ``files_lock``, so the manifest of a shard that is being written is avoided.
-        if _is_written(state) and (state.is_numbered or not _has_note(shard)):
+        if _is_written(state) and (state.is_numbered or _note_without_lock(shard) is None):
             contents = Contents.of(state)
             if paths := [one.path for one in contents.unindexed]:
                 deletes, version = by_measurement(contents.tombstones), (paths, contents.removals)
@@ -126,7 +131,7 @@ class StoreUsage:
                 stored = usage_of_files(shard, paths, by_measurement(contents.tombstones), is_stopped)
                 _store(shard, manifest.fingerprint, stored)
             else:
-                stored = decode_msgpack(decode_msgpack(note, Packed).array().tobytes(), Usage)
+                stored = _decoded(note)
             if not contents.rows and not contents.values:
                 return stored
             builder.add(stored)
@@ -146,18 +151,22 @@ def _is_written(state: ShardState) -> bool:
     return state.loaded and state.write_changes > 0
 
 
-def _has_note(shard: Shard) -> bool:
-    """Return True if the manifest has a current note that can be read without waiting."""
-    if not shard.state.files_lock.acquire(blocking=False):
-        return False
-    try:
-        return shard.manifest.note(_NOTE, shard.manifest.current().fingerprint) is not None
-    finally:
-        shard.state.files_lock.release()
+def _note_without_lock(shard: Shard) -> bytes | None:
+    """Return the note if it matches the directory. Loading a large shard holds ``files_lock`` for seconds."""
+    path = shard.directory / MANIFEST_FILE
+    if (location := read_note_index(path).get(_NOTE)) is None:
+        return None
+    files = list_files(shard.directory, shard.state.generations.withdrawn()).files
+    is_current = location.basis == shard_fingerprint(files, shard.state.directory.encoded_tombstones())
+    return read_notes(path, {_NOTE: location}).get(_NOTE) if is_current else None
 
 
 def _version(shard: Shard) -> Hashable:
     return shard.changes, shard.disk_files.version()
+
+
+def _decoded(note: bytes) -> Usage:
+    return decode_msgpack(decode_msgpack(note, Packed).array().tobytes(), Usage)
 
 
 def _store(shard: Shard, basis: bytes, usage: Usage) -> None:
