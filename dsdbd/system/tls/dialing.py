@@ -12,7 +12,7 @@ import contextlib
 import enum
 import socket
 import ssl
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import uvloop
 
@@ -126,6 +126,19 @@ async def _start_connection(
     return protocol
 
 
+class _Arrival(asyncio.Protocol):
+    """Passes a new transport to its protocol, and keeps it in case ``create_connection`` does not return it."""
+
+    def __init__(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+        self.transport: asyncio.Transport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+        transport.set_protocol(self._protocol)
+        self._protocol.connection_made(transport)
+
+
 async def _hand_over(
     sock: socket.socket, make_protocol: Callable[[socket.socket], P], **options: Any
 ) -> tuple[asyncio.Transport, P]:
@@ -133,15 +146,21 @@ async def _hand_over(
 
     If the peer disconnects immediately, uvloop closes the descriptor without updating the socket object. The object is
     then detached, because closing it could close another file that has reused the descriptor.
+
+    If the call is cancelled, uvloop may close the TCP transport without telling the TLS layer, which would then log
+    "Fatal error on SSL protocol" when it sends the end of its handshake. Aborting the TLS transport prevents this.
     """
     loop = asyncio.get_running_loop()
+    arrival = _Arrival(protocol := make_protocol(sock))
     transport: asyncio.Transport | None = None
     try:
-        transport, protocol = await loop.create_connection(lambda: make_protocol(sock), sock=sock, **options)
+        transport, _ = await loop.create_connection(lambda: arrival, sock=sock, **options)
         return transport, protocol
     finally:
         if isinstance(loop, uvloop.Loop) and (transport is None or transport.is_closing()):
             sock.detach()
+            if transport is None and arrival.transport is not None:
+                arrival.transport.abort()
 
 
 def _untrusted_message(address: str, error: ssl.SSLCertVerificationError, contexts: NodeContexts) -> str:

@@ -8,12 +8,14 @@ import gc
 import os
 import socket
 import threading
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import uvloop
 
+from dsdbd.cluster.rpc.connection import PeerConnection
 from dsdbd.errors import SecretRejected
 from dsdbd.system.tls.dialing import PREAMBLE_BYTES, NotEncrypted, Purpose, dial
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
@@ -129,6 +131,34 @@ def test_a_broken_handshake_closes_its_own_socket_only(run: Callable[[Coroutine[
             breaking.join()
 
     run(act())
+
+
+def test_a_dial_can_be_cancelled_at_every_step() -> None:
+    """The event loop is so slow that the peer always responds within one iteration."""
+    security, errors = LinkSecurity(SECRET, mode=Mode.ALWAYS), []
+
+    async def connects_within(port: int, steps: int) -> bool:
+        loop = asyncio.get_running_loop()
+        loop.add_writer(writable.fileno(), loop.call_soon, time.sleep, 0.01)  # pauses just before each poll
+        loop.set_exception_handler(lambda _, context: errors.append(context))
+        dialing = asyncio.create_task(dial("127.0.0.1", port, PeerConnection, Purpose.HTTP, security, 10.0))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        dialing.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            (await dialing).close()
+        return not dialing.cancelled()
+
+    async def act() -> None:
+        await security.contexts()
+        async with node(security) as (port, _):
+            steps = 0
+            while not await asyncio.to_thread(uvloop.run, connects_within(port, steps)):
+                steps += 1
+
+    with socket.socket(type=socket.SOCK_DGRAM) as writable:
+        asyncio.run(act())
+    assert not errors
 
 
 @pytest.mark.parametrize(
