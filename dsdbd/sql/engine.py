@@ -23,6 +23,7 @@ from dsdbd.sql.execution.lookup import TableLookup
 from dsdbd.sql.execution.reads import Reads
 from dsdbd.sql.execution.spool import Spool
 from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
+from dsdbd.sql.execution.worker_process import WorkerGone
 from dsdbd.sql.execution.worker_setup import temp_root
 from dsdbd.sql.interface import Description, SqlError, SqlResult
 from dsdbd.sql.parameter_codec import encode_value
@@ -82,8 +83,8 @@ class SqlEngine:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         try:
             return await self._run(command, session, options, is_lazy=True)
-        except ScanInterrupted:
-            # The client has not received any rows, so the statement can start again and use other replicas.
+        except (ScanInterrupted, WorkerGone):
+            # The client has not received any rows, so the statement can start again with other replicas or workers.
             options.begin_statement(stores_result=False)
         return await self._run(command, session, options, is_lazy=False)
 
@@ -112,12 +113,17 @@ class SqlEngine:
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         command = protocol.Describe(text, self._client(session))
         try:
-            with contextlib.ExitStack() as stack:
-                execution = await self._start_execution(text, session, options, stack, is_lazy=False)
-                described, payload = await execution.start(command)
+            with contextlib.suppress(WorkerGone):
+                return await self._describe(command, session, options)
+            return await self._describe(command, session, options)
         except DSDBError:
             self._stats.reject("sql", text, session.database, session.user)
             raise
+
+    async def _describe(self, command: protocol.Describe, session: SqlSession, options: ReadOptions) -> Description:
+        with contextlib.ExitStack() as stack:
+            execution = await self._start_execution(command.text, session, options, stack, is_lazy=False)
+            described, payload = await execution.start(command)
         assert isinstance(described, protocol.Described), "the result of Describe"
         return protocol.decode_description(described, payload)
 

@@ -14,7 +14,8 @@ import structlog
 from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_SQL_SPOOL_BYTES
 from dsdbd.sql import protocol
-from dsdbd.sql.interface import SqlError, memory_limit_error
+from dsdbd.sql.execution.worker_process import WorkerFailed
+from dsdbd.sql.interface import memory_limit_error
 from dsdbd.system.process.query_job import Step
 
 if TYPE_CHECKING:
@@ -134,7 +135,7 @@ class Execution:
         self._scheduler.note_work(self._job, -1)
         error = work.exception()
         if error is not None and not self._cancelled():
-            if isinstance(error, SqlError) and error.kind == "Crash":
+            if isinstance(error, WorkerFailed):
                 log.warning("SQL worker terminated", error=error.message, cause=repr(error.__cause__))
             self._failure = error if isinstance(error, DSDBError) else DSDBError(f"the result was lost: {error}")
         if error is not None or self._conversation.is_complete:

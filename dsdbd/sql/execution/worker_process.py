@@ -27,6 +27,20 @@ _PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY
 """Prefixes of the environment variables that are hidden from SQL workers, as they may hold settings or secrets."""
 _SOCKET_BUFFER_BYTES = 4 << 20
 _STARTUP_TIMEOUT_S = 60.0
+_EXIT_TIMEOUT_S = 10.0
+
+
+class WorkerFailed(SqlError):
+    """A worker process has failed. The same statement may succeed on another worker."""
+
+    http_status = 503
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, "Crash")
+
+
+class WorkerGone(WorkerFailed):
+    """A worker ended without reading the last message, which happens if it is killed while it is idle."""
 
 
 class WorkerProcess:
@@ -111,11 +125,14 @@ class WorkerProcess:
     def kill(self) -> None:
         """Kill the process, which also wakes any thread that is waiting for it."""
         if self._process.returncode is None:
-            with contextlib.suppress(OSError):
-                # Kill the whole process group, because a user-defined function may have started child processes.
-                os.killpg(self._process.pid, signal.SIGKILL)
+            self._kill_group()
         with contextlib.suppress(OSError):
             self._link.shutdown(socket.SHUT_RDWR)
+
+    def _kill_group(self) -> None:
+        """Kill the process and any child processes that user-defined functions have started."""
+        with contextlib.suppress(OSError):
+            os.killpg(self._process.pid, signal.SIGKILL)
 
     def clean_up(self) -> None:
         """Block until the killed process has exited, and remove its files.
@@ -126,24 +143,30 @@ class WorkerProcess:
         self._link.close()
         shutil.rmtree(self.setup.temp_dir, ignore_errors=True)
 
-    def _crash(self, error: Exception) -> SqlError:
-        self.kill()
+    def _crash(self, error: Exception) -> WorkerFailed:
+        if isinstance(error, EOFError | ConnectionError):
+            # Python closes the socket before it exits. Killing the process now would hide its exit status.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._process.wait(_EXIT_TIMEOUT_S)
+        was_alive = self.is_alive
+        self._kill_group()
         status = self._process.wait()
         cause = signal.strsignal(-status) if status < 0 else f"exit status {status}"
+        cause = f"its connection failed: {error!r}" if was_alive else cause
         if self._idle_bytes is None:
             advice = "If DSDB has been upgraded, restart the node"
             cause = f"no response in {_STARTUP_TIMEOUT_S:.0f} s" if isinstance(error, TimeoutError) else cause
             if self.setup.functions and (isinstance(error, TimeoutError) or status != -signal.SIGKILL):
                 self._on_start(protocol.Ready(f"the worker failed while loading the file ({cause})", ""))
                 advice = "Check [sql] functions-file"
-            return SqlError(
-                f"the SQL worker process failed to start ({cause}); see the daemon log for details. {advice}",
-                "Crash",
+            return WorkerFailed(
+                f"the SQL worker process failed to start ({cause}); see the daemon log for details. {advice}"
             )
-        return SqlError(
+        is_killed = status == -signal.SIGKILL and not was_alive
+        advice = "check whether the host is running out of memory" if is_killed else "simplify the statement"
+        return (WorkerGone if isinstance(error, ConnectionError) else WorkerFailed)(
             f"the SQL worker process terminated while running this statement ({cause}); other statements and the "
-            "stored data are not affected. If this happens again, simplify the statement",
-            "Crash",
+            f"stored data are not affected. If this happens again, {advice}"
         )
 
 

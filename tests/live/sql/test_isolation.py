@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -82,6 +83,18 @@ def test_idle_worker_that_died_is_replaced(node):
         lambda: len(list(Path(f"/proc/{pid}/task").iterdir())) == 1 and not process_fields(pid), "the worker is dead"
     )
     assert ask(node, "SELECT 1", **ADMIN).json["rows"] == [[1]]
+
+
+def test_statement_that_a_dying_worker_never_received_runs_on_another(node):
+    assert ask(node, "SELECT 1", **ADMIN).status == 200
+    (pid,) = workers(node.process.pid)
+    os.kill(pid, signal.SIGSTOP)
+    wait_until(lambda: process_fields(pid)[0] == "T", "the worker has stopped")
+    with ThreadPoolExecutor(1) as thread:
+        response = thread.submit(ask, node, "SELECT 'again'", **ADMIN)
+        wait_until(lambda: response.done() or "again" in str(node.rows("SHOW QUERIES", **ADMIN)), "it is sent")
+        os.kill(pid, signal.SIGKILL)
+    assert response.result().json.get("rows") == [["again"]], response.result().body
 
 
 def test_worker_has_no_access_to_the_files_and_secrets_of_the_daemon(node):

@@ -72,7 +72,8 @@ def computing(node, **params):
 def crash(node, number, **params):
     with computing(node, **params) as (response, pid):
         os.kill(pid, number)
-    assert "worker process terminated" in response.result().json["error"]
+    assert response.result().status == 503
+    assert f"terminated while running this statement ({signal.strsignal(number)})" in response.result().json["error"]
 
 
 def cancel(node, **params):

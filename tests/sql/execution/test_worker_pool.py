@@ -10,7 +10,9 @@ from dsdbd.config import load_config
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import Overloaded
 from dsdbd.query.cancel import QueryCancelled
+from dsdbd.sql import protocol
 from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
+from dsdbd.sql.interface import SqlError
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from dsdbd.system.memory.usage import private_memory_bytes
 from dsdbd.system.process.query_job import Tenant
@@ -88,5 +90,18 @@ def test_the_wait_for_memory_ends(tmp_path):
             with pytest.raises(Overloaded, match="an SQL worker process cannot be started"):
                 await request(pool, "viewer")
             assert not pool.slots.held.total
+
+    asyncio.run(scenario())
+
+
+def test_a_worker_that_exits_by_itself_is_not_reported_as_killed(tmp_path):
+    async def scenario():
+        async with small_pool(tmp_path) as (pool, _):
+            lease = await request(pool, "analyst")
+            lease.worker.wait_until_ready()
+            lease.worker.send(protocol.RequestFailed())  # a message out of turn raises an uncaught exception
+            with pytest.raises(SqlError, match="exit status 1"):
+                lease.worker.receive()
+            lease.discard(None)
 
     asyncio.run(scenario())
