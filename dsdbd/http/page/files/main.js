@@ -12,6 +12,9 @@ const VIEWS = {
   explore: {title: "Explore", load: () => import("./explore/explore.js")},
   cluster: {title: "Cluster", load: () => import("./cluster/cluster.js")},
   now: {title: "Now", load: () => import("./now/now.js")},
+  storage: {title: "Storage", load: () => import("./reports/storage.js")},
+  queries: {title: "Queries", load: () => import("./reports/queries.js")},
+  events: {title: "Events", load: () => import("./reports/events.js")},
 };
 const HEALTH_S = 15;
 const root = document.getElementById("view");

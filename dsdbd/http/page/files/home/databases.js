@@ -13,12 +13,13 @@ export function databaseTable(names, contents, part) {
   if (!found.length) return h("p", {class: "hint"}, `No database has "${part}" in its name.`);
   return h("div", {class: "scroll databases"}, h("table", {},
     h("thead", {}, h("tr", {}, h("th", {scope: "col"}, "Database"), h("th", {scope: "col", class: "number"}, "Measurements"),
-      h("th", {scope: "col"}, "Retention"))),
+      h("th", {scope: "col"}, "Retention"), h("th", {scope: "col"}, "Storage"))),
     h("tbody", {}, found.map((name) => h("tr", {"data-key": name},
       h("td", {class: "text"}, h("a", {href: addressOf("explore", {db: name})}, name),
         name === INTERNAL && h("span", {class: "hint"}, " internal statistics")),
       h("td", {class: "number"}, wholeNumber(contents.get(name)?.measurements)),
-      h("td", {}, retention(contents.get(name)?.policies)))))));
+      h("td", {}, retention(contents.get(name)?.policies)),
+      h("td", {}, h("a", {href: addressOf("storage", {database: name})}, "Size and series")))))));
 }
 
 /** Describes the duration of the default retention policy, and the number of other retention policies. */
