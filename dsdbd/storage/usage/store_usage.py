@@ -113,6 +113,9 @@ class StoreUsage:
         state, builder = shard.state, UsageBuilder()
         if not state.changes and (note := _note_without_lock(shard)) is not None:
             return _decoded(note)
+        if not state.loaded:
+            with state.files_lock:  # If the shard is being loaded, its index will be faster to count than its files.
+                state = shard.state
         # A flush holds ``files_lock``, so the manifest of a shard that is being written is avoided.
         if _is_written(state) and (state.is_numbered or _note_without_lock(shard) is None):
             contents = Contents.of(state)
