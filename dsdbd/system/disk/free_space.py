@@ -56,9 +56,8 @@ def warn_below(total_bytes: int, reserve_bytes: int) -> int:
 def space_of(path: Path) -> Space:
     """Return the free and total space of the file system that contains ``path``. Raises OSError."""
     found = os.statvfs(existing_parent(path))
-    # File systems reserve some blocks for the superuser.
-    free = found.f_bavail if os.geteuid() else found.f_bfree
-    return Space(free * found.f_frsize, found.f_blocks * found.f_frsize)
+    # As in df, reserved blocks do not count: they may be reserved for a user other than root.
+    return Space(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize)
 
 
 class Disk(NamedTuple):
