@@ -14,6 +14,7 @@ import numpy as np
 
 from dsdbd.coordinator.usage.forecast import Change, steady_growth
 from dsdbd.meta.state import lookups
+from dsdbd.storage.usage.amounts import Amounts
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -69,8 +70,9 @@ class Growth:
 
     def _add_raw_points(self) -> None:
         now_ns, window_ns = self._now_ns, min(DAY_NS, self._raw_ns or DAY_NS)
-        history_ns, point_bytes = self._history_ns(window_ns), {}
+        histories_ns, point_bytes = self._histories_ns(window_ns), {}
         for name, one in self._between(now_ns - window_ns, now_ns).items():
+            history_ns = histories_ns[name]
             if history_ns < min(window_ns, _MIN_HISTORY_NS) or not one.flushed_points:
                 self.unknown[name] = math.ceil(one.file_bytes + one.unflushed_bytes)
             else:
@@ -110,13 +112,25 @@ class Growth:
     def _shards(self, group: ShardGroup) -> list[Shard]:
         return list(filter(None, (self._store.shard(shard.id) for shard in group.shards)))
 
-    def _history_ns(self, window_ns: int) -> int:
-        """Return the age of the oldest point, up to the window. A long gap before the window starts a new history."""
-        start_ns, first_ns = self._now_ns - 2 * window_ns, self._now_ns
-        for group in lookups.groups_overlapping(self._policy, start_ns, self._now_ns):
-            for amounts in (self._usage_of(shard).amounts for shard in self._shards(group)):
-                first_ns = int(amounts.min_ns[amounts.max_ns >= start_ns].min(initial=first_ns))
-        return min(window_ns, self._now_ns - first_ns)
+    def _histories_ns(self, window_ns: int) -> dict[str, int]:
+        """Return the period that each measurement's recent points represent, up to the window.
+
+        The period starts with the policy's oldest point, or with the measurement's own if the measurement is written
+        continually. A long gap before the window starts a new history.
+        """
+        now_ns, start_ns = self._now_ns, self._now_ns - 2 * window_ns
+        spans: dict[str, tuple[int, int]] = {}
+        for group in lookups.groups_overlapping(self._policy, start_ns, now_ns):
+            for usage in map(self._usage_of, self._shards(group)):
+                recent = Amounts(*np.array(usage.amounts)[:, usage.amounts.max_ns >= start_ns]).by_measurement()
+                for at, first, last in np.stack([recent.measurement, recent.min_ns, recent.max_ns], axis=1).tolist():
+                    known = spans.get(usage.names[at], (first, last))
+                    spans[usage.names[at]] = min(first, known[0]), min(now_ns, max(last, known[1]))
+        oldest_ns, found = min((first for first, _ in spans.values()), default=now_ns), {}
+        for name, (first, last) in spans.items():
+            is_continual = last - first >= max(_MIN_HISTORY_NS, 4 * (now_ns - last))
+            found[name] = min(window_ns, now_ns - (first if is_continual else oldest_ns))
+        return found
 
     def _between(self, start_ns: int, end_ns: int) -> dict[str, _Stored]:
         """Return the measurements with points in a half-open time range."""

@@ -192,3 +192,14 @@ def test_downsampling_leaves_the_growth_of_summaries(cluster):
     assert row["series"] == 1 and 0.4 < row["points"] / raw["points"] < 0.62
     assert 0 < row["bytes_per_day"] < raw["bytes_per_day"] / 2
     assert row["bytes"] + table(node, "disks")[0]["dropped_bytes"] == file_bytes([node])
+
+
+def test_a_new_measurement_is_extrapolated_while_it_is_written(cluster):
+    (node,), now = cluster.grow(1, monitored=False), int(time.time())
+    node.rows("CREATE DATABASE d")
+    write(node, history(2))
+    for name, ages in {"runaway": range(HOUR), "ended": range(HOUR, 2 * HOUR), "burst": range(60)}.items():
+        write(node, [f"{name} v={age} {now - age}" for age in ages])
+    flush(node)
+    factors = {row["measurement"]: row["bytes_per_day"] / row["bytes"] for row in table(node, "storage")}
+    assert [factors[name] for name in ("runaway", "ended", "burst")] == pytest.approx([24, 1, 1], rel=0.05)
