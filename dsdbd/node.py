@@ -68,6 +68,7 @@ from dsdbd.model.literal_lists import (
 from dsdbd.pgsql.listener import PgsqlListener
 from dsdbd.query_tracking.query_stats import QueryStats
 from dsdbd.query_tracking.running_queries import RunningQueries
+from dsdbd.query_tracking.stats_history import current_day, keep_history, save_history
 from dsdbd.replication.handoff.service import HintedHandoff
 from dsdbd.replication.repair.scrub import Scrub
 from dsdbd.replication.repair.service import AntiEntropy
@@ -198,7 +199,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
         schema_changes=SchemaChanges(node, detector, handoff, repair, reader, replicas, writer, deleter, field_types),
         reader=reader,
         queries=queries,
-        query_stats=QueryStats(node.clock.monotonic_s),
+        query_stats=QueryStats(node.clock.monotonic_s, current_day(node)),
         health=health,
         activity=activity,
         status=ClusterStatus(node, detector, handoff, transfer, health, activity, repair),
@@ -392,6 +393,7 @@ async def _run_member(
             services.reader.health.metadata.run(),
             services.late_writes.run(),
             services.event_exchange.run(),
+            keep_history(node, services.query_stats),
             ClusterObserver(node, services.detector).run(),
             applications.descriptions.run(),
             services.schema_changes.run(),
@@ -494,6 +496,7 @@ async def _stop(
         await asyncio.to_thread(store.close, _SHUTDOWN_FLUSH_TIMEOUT_S)
         await asyncio.to_thread(services.late_writes.checkpoint, is_final=True)
     await services.event_journal.close()
+    await save_history(node, services.query_stats)
     await node.peers.close()
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import sys
+from itertools import chain
 from typing import TYPE_CHECKING, Self
 
 import msgspec
 
 from dsdbd.model.memo import LimitedDict, MemoLimit
-from dsdbd.query_tracking.shape_totals import Key, Totals, trimmed
+from dsdbd.query_tracking.shape_totals import Key, Totals, merged, trimmed
 from dsdbd.query_tracking.shapes import CUT, Language, fingerprint, shapes_of
 
 if TYPE_CHECKING:
@@ -22,11 +23,14 @@ _MAX_DATABASE_CHARS = 255
 
 
 class QueryStats:
-    """The query statistics of a node since it started. Must be used on the event loop."""
+    """The query statistics of a node, by day. Must be used on the event loop."""
 
-    def __init__(self, monotonic_s: Callable[[], float]) -> None:
+    def __init__(self, monotonic_s: Callable[[], float], day: int) -> None:
         self.now_s = monotonic_s
-        self._totals: dict[Key, Totals] = {}
+        self.has_history = False
+        """Whether the totals include those that were saved at the last shutdown, if there were any."""
+        self._days: dict[int, dict[Key, Totals]] = {}
+        self.set_day(day)
         self._shapes: LimitedDict[int, tuple[str, ...]] = LimitedDict(MemoLimit(_CACHE_BYTES))
 
     def begin(self, language: Language, text: str, database: str, user: str | None) -> Call:
@@ -43,19 +47,36 @@ class QueryStats:
 
     def totals_of(self, key: Key, now_s: float) -> Totals:
         """Return the totals of a shape, making room for them if the shape is new."""
-        if (totals := self._totals.get(key)) is None:
-            self._totals = trimmed(self._totals, now_s)
-            totals = self._totals[key] = Totals(now_s, now_s)
+        if (totals := self._days[self._day].get(key)) is None:
+            today = self._days[self._day] = trimmed(self._days[self._day], now_s)
+            totals = today[key] = Totals(now_s, now_s)
         return totals
 
-    def report(self, only_user: str) -> Report:
-        """Return a copy of the totals of one user, or of all users if ``only_user`` is empty."""
+    def set_day(self, day: int) -> None:
+        """Count further calls for the given day, and forget all other days except the previous one."""
+        self._day, self._days = day, {number: self._days.get(number, {}) for number in (day - 1, day)}
+
+    def reports(self, only_user: str) -> dict[int, Report]:
+        """Return a copy of each day's totals for one user, or for all users if ``only_user`` is empty."""
         now_s = self.now_s()
-        return [
-            ((language, _encodable(database), user, _encodable(shape)), totals.shifted(-now_s))
-            for (language, database, user, shape), totals in self._totals.items()
-            if only_user in ("", user)
-        ]
+        return {
+            day: [
+                ((language, _encodable(database), user, _encodable(shape)), totals.shifted(-now_s))
+                for (language, database, user, shape), totals in entries.items()
+                if only_user in ("", user)
+            ]
+            for day, entries in self._days.items()
+        }
+
+    def report(self, only_user: str) -> Report:
+        """Return the sum of the ``reports``."""
+        return list(merged(chain.from_iterable(self.reports(only_user).values())).items())
+
+    def restore(self, reports: dict[int, Report], age_s: float) -> None:
+        """Add the ``reports`` that were made ``age_s`` ago, unless their days have been forgotten."""
+        for day, entries in self._days.items():
+            earlier = ((key, totals.shifted(self.now_s() - age_s)) for key, totals in reports.get(day, ()))
+            self._days[day] = merged(chain(entries.items(), earlier))
 
 
 class Call(msgspec.Struct, gc=False):

@@ -14,7 +14,7 @@ from dsdbd.query_tracking.shape_totals import merged
 @pytest.mark.parametrize("count", [1, 99, 100, 101, 5000])
 def test_merged_totals_equal_those_of_all_calls(count):
     rng, now_s, calls = random.Random(count), 0.0, []
-    nodes = [QueryStats(lambda offset_s=offset_s: now_s + offset_s) for offset_s in (0, 5e6, 77)]
+    nodes = [QueryStats(lambda offset_s=offset_s: now_s + offset_s, day=1) for offset_s in (0, 5e6, 77)]
     for number in range(count):
         call = rng.choice(nodes).begin("sql", f"SELECT {number}", "d", "ann")
         duration_s = rng.lognormvariate(-4, 2)
@@ -33,7 +33,7 @@ def test_merged_totals_equal_those_of_all_calls(count):
 
 def test_a_flood_of_shapes_keeps_the_sums_and_the_expensive_shapes():
     now_s = 0.0
-    stats = QueryStats(lambda: now_s)
+    stats = QueryStats(lambda: now_s, day=1)
 
     def run(text, duration_s):
         stats.begin("promql", text, "d", None).end_statement(failed=False, duration_s=duration_s)

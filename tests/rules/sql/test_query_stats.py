@@ -1,6 +1,7 @@
 """``system.query_stats`` counts every statement once, on whichever node and in whichever language it ran."""
 
 import json
+import time
 from http.client import IncompleteRead
 
 import pytest
@@ -66,3 +67,18 @@ def test_postgresql_statements_count_once_with_their_late_errors(cluster):
         ["SELECT if(", 1, 1],
         ["SELECT v A", 1, 0],
     ]
+
+
+def test_totals_survive_a_restart_and_expire_after_the_next_day(cluster):
+    cluster.shift_wall_clocks(86_400 - time.time() % 86_400 + 3600)
+    (node,) = cluster.grow(1, monitored=False)
+    node.rows("CREATE DATABASE d")
+    for calls, expected in ((1, 1), (2, 3), (4, 6)):
+        node.rows(";".join(["SELECT v FROM cpu"] * calls), db="d")
+        node.stop()
+        assert stats(node.start(), "calls") == [[expected]]
+        cluster.shift_wall_clocks(86_400)
+        cluster.advance(11)
+    node.stop()
+    (node.root / "meta/query-stats.json").write_bytes(b'{"\xff')
+    assert stats(node.start(), "calls") == []

@@ -26,7 +26,8 @@ export function show(root, params, signal) {
       ...Object.entries({mean_s: "Mean", p99_s: "p99", max_s: "Max"}).map(([key, label]) => ({key, label, format: duration})),
     ],
   });
-  const hint = h("p", {class: "hint"}, "Statements that differ only in their literals are counted together. ",
+  const hint = h("p", {class: "hint"}, "The totals cover today and yesterday (UTC). ",
+    "Statements that differ only in their literals are counted together. ",
     "Recent load is the average number of running calls in about five minutes. ",
     "Non-administrators see only their own statements. Running queries are listed under ", link("Now", "now"), ".");
 
