@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.services import Services
+    from dsdbd.query_tracking.query_stats import Call
     from dsdbd.sql.interface import SqlSession
 
 _THREADS_PER_SLOT = 4
@@ -71,10 +72,10 @@ class SqlEngine:
         Raises SqlError, QueryCancelled, Forbidden, NotFound or Unavailable.
         """
         call = self._stats.begin("sql", text, session.database, session.user)
-        return await counted(call, self._start(text, session, parameters))
+        return await counted(call, self._start(call, text, session, parameters))
 
     async def _start(
-        self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object]
+        self, call: Call, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object]
     ) -> SqlResult:
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         try:
@@ -82,18 +83,21 @@ class SqlEngine:
         except RecursionError as error:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         try:
-            return await self._run(command, session, options, is_lazy=True)
+            return await self._run(call, command, session, options, is_lazy=True)
         except (ScanInterrupted, WorkerGone):
             # The client has not received any rows, so the statement can start again with other replicas or workers.
             options.begin_statement(stores_result=False)
-        return await self._run(command, session, options, is_lazy=False)
+        return await self._run(call, command, session, options, is_lazy=False)
 
     async def _run(
-        self, command: protocol.Run, session: SqlSession, options: ReadOptions, *, is_lazy: bool
+        self, call: Call, command: protocol.Run, session: SqlSession, options: ReadOptions, *, is_lazy: bool
     ) -> SqlResult:
         with contextlib.ExitStack() as stack:
             execution = await self._start_execution(command.text, session, options, stack, is_lazy=is_lazy)
-            rows, payload = await execution.start(command)
+            try:
+                rows, payload = await execution.start(command)
+            finally:
+                call.started_s += execution.startup_s  # Otherwise, every occasional statement would look expensive.
             assert isinstance(rows, protocol.Rows), "the result of Run"
             schema, first_batches = protocol.decode_rows(payload)
             cleanup = stack.pop_all()

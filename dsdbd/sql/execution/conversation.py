@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -35,12 +36,16 @@ class Conversation:
         self.reads = reads
         self._scans: dict[int, Generator[protocol.Frame, None, None]] = {}
         self._failure = DSDBError(_INTERNAL_ERROR)
+        self.startup_s = 0.0
+        """How long the statement has waited for its worker process to start."""
         self.is_complete = False
         """Whether the statement has finished and the worker is ready for the next statement."""
 
     def start(self, command: protocol.Command) -> protocol.Frame:
         """Send a statement to the worker process and return the first part of its result. Raises DSDBError."""
+        began_s = time.monotonic()
         self._worker.wait_until_ready()
+        self.startup_s = time.monotonic() - began_s
         self._worker.send(command)
         return self.next_result()
 

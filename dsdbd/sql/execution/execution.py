@@ -87,6 +87,11 @@ class Execution:
         self._paused_since_s: float | None = None
         self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
 
+    @property
+    def startup_s(self) -> float:
+        """How long the statement has waited for its worker process to start."""
+        return self._conversation.startup_s
+
     async def start(self, command: protocol.Command) -> protocol.Frame:
         """Send the statement to the worker process and return the first part of its result. Raises DSDBError."""
         frame = await self._wait(self._in_thread(self._conversation.start, command))
