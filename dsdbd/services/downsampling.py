@@ -20,6 +20,7 @@ from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, TOLERANCE_NS, Stabl
 from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.coordinator.downsampling.reopening import reopen_backfilled_groups, restore_raw_points
 from dsdbd.coordinator.downsampling.requests import run_step
+from dsdbd.coordinator.events.commits import record_group
 from dsdbd.errors import DSDBError, Unavailable
 from dsdbd.meta.commands import FinishDownsampling, FreeDropped, StartDownsampling
 from dsdbd.meta.state.downsampling import due_groups, find_attempt, premature_groups
@@ -134,6 +135,9 @@ class Downsampling(LeaderJob):
             else:
                 self.counters["groupsDownsampled"] += 1
                 log.info("shard group downsampled", database=database.name, policy=policy.name, group=group.id)
+                record_group(
+                    self._node, "downsampling", database.name, policy.name, group, "were replaced by summaries"
+                )
 
     def _require_upgraded(self) -> None:
         if self._node.metadata.state.feature_level < 8:

@@ -10,7 +10,7 @@ from dsdbd.meta.state import INTERNAL_DATABASE, lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state import MetaState, ShardGroup
 
 
 def record_commit(node: LocalNode, command: commands.Command, before: MetaState) -> None:
@@ -49,8 +49,11 @@ def _record_expiry(node: LocalNode, command: commands.DeleteShardGroup, before: 
     policy = lookups.find_policy(before, command.database, command.policy)
     group = next((one for one in (() if policy is None else policy.shard_groups) if one.id == command.id), None)
     if group is not None:
-        message = (
-            f"The points of {command.database}.{command.policy} from {time_text(group.start_ns)} to "
-            f"{time_text(group.end_ns)} expired (shard group {group.id})."
-        )
-        node.events.record("retention", message, database=command.database)
+        record_group(node, "retention", command.database, command.policy, group, "expired")
+
+
+def record_group(node: LocalNode, kind: str, database: str, policy: str, group: ShardGroup, outcome: str) -> None:
+    """Record what has happened to the points of a shard group."""
+    period = f"from {time_text(group.start_ns)} to {time_text(group.end_ns)}"
+    message = f"The points of {database}.{policy} {period} {outcome} (shard group {group.id})."
+    node.events.record(kind, message, database=database)

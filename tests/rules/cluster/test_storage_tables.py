@@ -189,6 +189,7 @@ def test_downsampling_leaves_the_growth_of_summaries(cluster):
     wait_until(lambda: not any(one["pending"] for one in node.status()["downsampling"]), "downsampling", 120, 0.5)
     flush(node)
     (row,) = table(node, "storage")
+    assert {one["database"] for one in table(node, "events") if one["kind"] == "downsampling"} == {"d"}
     assert row["series"] == 1 and 0.4 < row["points"] / raw["points"] < 0.62
     assert 0 < row["bytes_per_day"] < raw["bytes_per_day"] / 2
     assert row["bytes"] + table(node, "disks")[0]["dropped_bytes"] == file_bytes([node])
