@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import uuid
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -106,7 +107,13 @@ class EventHistory:
         if len(known) > MAX_EVENTS_PER_KIND:
             # Events from a clock that was far ahead go first, because they would otherwise displace all later events.
             latest_ns = self._clock.now_ns() + _FUTURE_NS
-            for event in sorted(self._sorted(kind), key=lambda one: one.time_ns < latest_ns)[:-MAX_EVENTS_PER_KIND]:
+            events = sorted(self._sorted(kind), key=lambda one: one.time_ns < latest_ns)[::-1]
+            # The newest events fill half of the room. The rest is shared, so that one job cannot displace all others.
+            seen, ranks, half = Counter[tuple[str, str]](), {}, MAX_EVENTS_PER_KIND // 2
+            for event in events:
+                seen[event.user, event.database] += 1
+                ranks[event.key] = event.time_ns >= latest_ns, seen[event.user, event.database]
+            for event in sorted(events[half:], key=lambda one: ranks[one.key])[MAX_EVENTS_PER_KIND - half :]:
                 del known[event.key]
 
 

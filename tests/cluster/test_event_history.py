@@ -20,6 +20,13 @@ def test_a_flood_displaces_only_the_oldest_of_its_kind():
     assert {one.message for one in history.since()} == {"rare", *map(str, range(600 - MAX_EVENTS_PER_KIND, 600))}
 
 
+def test_a_flood_spares_the_events_of_other_users():
+    history = EventHistory(SystemClock())
+    for number in range(600):
+        history.record("delete", "", time_ns=number, user="admin" if number < 4 else "job")
+    assert {one.time_ns for one in history.since()} == {*range(4), *range(604 - MAX_EVENTS_PER_KIND, 600)}
+
+
 def test_texts_are_short_encodable_and_without_secrets():
     history = EventHistory(SystemClock())
     history.record("backup", "x" * 470 + " https://me:Sesame" + "e" * 99 + "@host/" + "y" * 9999, database="\ud800")
