@@ -42,7 +42,10 @@ async def _query_stats(services: Services, session: SqlSession) -> Iterable[Row]
     own, now_us = services.query_stats.report(only_user), node.clock.now_ns() // NS_PER_US
     others = (one.tcp_addr for one in node.metadata.state.nodes if one.uuid != node.uuid)
     reports, unreachable = await gather(node.peers, others, PATH, only_user, Report)
-    return with_unreachable(await asyncio.to_thread(_rows, [own, *reports.values()], now_us), unreachable)
+    rows = await asyncio.to_thread(_rows, [own, *reports.values()], now_us)
+    return with_unreachable(
+        (row for row in rows if not row["database"] or session.may_read(row["database"])), unreachable
+    )
 
 
 def _rows(reports: list[Report], now_us: int) -> list[Row]:

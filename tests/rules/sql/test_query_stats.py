@@ -50,6 +50,8 @@ def test_users_see_only_their_own_statements(cluster):
         roles.ask(node, user, "SELECT v FROM cpu")
     assert stats(node, "user_name, errors", **roles.login("admin")) == [["admin", 0], ["reader", 0], ["writer", 1]]
     assert stats(node, "user_name", **roles.login("reader")) == [["reader"]]
+    roles.administer(node, "REVOKE READ ON d FROM reader")
+    assert stats(node, "user_name", **roles.login("reader")) == []
 
 
 def test_postgresql_statements_count_once_with_their_late_errors(cluster):
