@@ -56,7 +56,7 @@ def _measurement_rows(reports: Sequence[DatabaseReport]) -> list[Row]:
     # A replica can lack recent points, so the one with the most points counts.
     points = _added(reduce(or_, map(Counter, some)) for some in zip(*(one.points for one in reports), strict=True))
     unflushed, growth = _added(one.unflushed_bytes for one in reports), _added(one.bytes_per_day for one in reports)
-    unknown = set[str]().union(*(one.unknown_growth for one in reports)) - growth.keys()
+    unknown = set[str]().union(*(one.unknown_growth for one in reports))
     rows: list[Row] = [
         {
             "measurement": name,

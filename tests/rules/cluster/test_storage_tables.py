@@ -204,3 +204,13 @@ def test_a_new_measurement_is_extrapolated_while_it_is_written(cluster):
     flush(node)
     factors = {row["measurement"]: row["bytes_per_day"] / row["bytes"] for row in table(node, "storage")}
     assert [factors[name] for name in ("runaway", "ended", "burst")] == pytest.approx([24, 1, 1], rel=0.05)
+
+
+def test_growth_is_unknown_until_every_replica_has_flushed(cluster):
+    first, second = cluster.grow(2, monitored=False)
+    first.rows("CREATE DATABASE d WITH REPLICATION 2")
+    write(first, history(0.5))
+    flush(first)
+    assert growth(first)[0] is None
+    flush(second)
+    assert growth(first)[0] > 0
