@@ -1,4 +1,4 @@
-"""Builds the statements that count what a delete would remove."""
+"""Finds the statements that remove data, and builds those that count what a delete would remove."""
 
 from __future__ import annotations
 
@@ -8,15 +8,28 @@ from dsdb_cli.shell.statements import DELETE, STATEMENT_WORDS, masked, split_sta
 from dsdbd.text.typed_text import plain_text
 
 _DROP_MEASUREMENT = re.compile(r"drop\s+measurement\b", re.IGNORECASE)
+_DROP = re.compile(
+    r"(?:^|;)\s*+(?:drop\s++(?:database|retention|shard|dropped)|alter\s++measurement\b.*\bdrop\s++field)\b",
+    re.IGNORECASE | re.DOTALL,
+)
 _STATEMENT_WORD = re.compile(rf"\b(?:{'|'.join(STATEMENT_WORDS)})\b", re.IGNORECASE)
 
 
 def previews_of(text: str) -> list[str | None]:
     """Return an EXPLAIN statement for each delete in InfluxQL text, or None for one that has no safe preview."""
+    return [_preview(statement) for statement in _matching(DELETE, text)]
+
+
+def drops_of(text: str) -> list[str]:
+    """Return the statements in InfluxQL text that remove data and that EXPLAIN does not support."""
+    return _matching(_DROP, text)
+
+
+def _matching(pattern: re.Pattern[str], text: str) -> list[str]:
     return [
-        _preview(statement)
+        statement
         for statement in split_statements(text)
-        if any(DELETE.search(plain_text(form)) for form in (statement, masked(statement)))
+        if any(pattern.search(plain_text(form)) for form in (statement, masked(statement)))
     ]
 
 

@@ -41,7 +41,7 @@ _TABLES = {
     ),
     "disks": _Table(
         "Disks",
-        "tcp_addr, total_bytes, free_bytes, bytes_per_day, days_until_full, path",
+        "tcp_addr, total_bytes, free_bytes, dropped_bytes, bytes_per_day, days_until_full, path",
         "system.disks ORDER BY days_until_full NULLS LAST, free_bytes, tcp_addr",
     ),
     "queries": _Table(
@@ -51,7 +51,7 @@ _TABLES = {
     ),
     "events": _Table(
         "Events, newest first",
-        "time, kind, node, user_name, address, message",
+        "time, kind, node, database, user_name, address, message",
         "system.events ORDER BY time DESC",
     ),
 }
@@ -95,9 +95,17 @@ def report_lines(report: Response) -> Iterator[str]:
         header = [_COLUMNS.get(column, (column,))[0].upper() for column in series.columns]
         rows = [list(map(_cell_text, series.columns, row)) for row in series.values]
         yield from table_lines([header, *rows]) if rows else [NO_ROWS]
+        if series.name == "disks":
+            yield from _dropped_note(series)
         yield ""
     for warning in report.warnings():
         yield f"warning: {shown(warning)}"
+
+
+def _dropped_note(disks: Series) -> Iterator[str]:
+    column = disks.columns.index("dropped_bytes")
+    if size := sum(int(row[column] or 0) for row in disks.values):
+        yield f"These disks also keep {size_text(size)} of dropped data for UNDROP. SHOW DROPPED lists when it expires."
 
 
 def _cell_text(column: str, cell: Cell) -> str:
@@ -137,6 +145,7 @@ _COLUMNS: Mapping[str, tuple[str, Callable[[str], str]]] = {
     "bytes": ("size", _size),
     "total_bytes": ("size", _size),
     "free_bytes": ("free", _size),
+    "dropped_bytes": ("dropped", _size),
     "bytes_per_day": ("per day", _size),
     "days_until_full": ("full in", _days),
     "tcp_addr": ("node", str),

@@ -6,7 +6,7 @@ from dsdb_cli.errors import ShellError
 from dsdb_cli.output.formats import column_lines
 from dsdb_cli.output.results import Response, Result
 from dsdb_cli.shell import suggestions
-from dsdb_cli.shell.delete_preview import previews_of
+from dsdb_cli.shell.delete_preview import drops_of, previews_of
 from dsdb_cli.shell.help_texts import NO_ROWS
 from dsdb_cli.shell.session import Session
 from dsdb_cli.shell.statements import split_statements
@@ -25,6 +25,8 @@ class TerminalSession(Session):
     def _query(self, text: str) -> None:
         if previews := previews_of(text):
             self._confirm_delete(previews)
+        for drop in drops_of(text):
+            self._confirm(f"{shown(drop)} removes data. Run it?")
         response = self._send(text)
         if not self._is_for_reading:
             self._show(response)
@@ -66,13 +68,15 @@ class TerminalSession(Session):
 
     def _confirm_delete(self, previews: list[str | None]) -> None:
         """Show what the deletes would remove. Raises ShellError unless the user confirms them."""
-        assert self._ask is not None
         try:
             is_complete = all([self._preview(statement) for statement in previews])  # noqa: C419 - shows every preview
         except KeyboardInterrupt:
             self._print("The preview was interrupted.")
             is_complete = False
-        question = "Delete permanently?" if is_complete else "Run the delete without a preview?"
+        self._confirm("Delete permanently?" if is_complete else "Run the delete without a preview?")
+
+    def _confirm(self, question: str) -> None:
+        assert self._ask is not None
         if self._ask(f"{question} [y/N] ", False).strip().lower() not in ("y", "yes"):
             raise ShellError("Cancelled; nothing was deleted.")
 

@@ -2,7 +2,7 @@
 
 import itertools
 
-from dsdb_cli.shell.delete_preview import previews_of
+from dsdb_cli.shell.delete_preview import drops_of, previews_of
 from dsdbd.influxql import ast, parse
 
 DELETES = (
@@ -23,6 +23,20 @@ def test_every_delete_is_found_and_no_preview_changes_anything() -> None:
         assert bool(previews) == has_delete, text
         for preview in filter(None, previews):
             assert [type(one) for one in parse(preview)] == [explain], text
+
+
+def test_drops_that_remove_data_are_found() -> None:
+    drops = [
+        'drop /* x */ database "a;b" NOW',
+        "DROP RETENTION POLICY p ON d",
+        "DROP SHARD 1",
+        "DROP DROPPED 1",
+        'ALTER MEASUREMENT "a b"\nDROP FIELD f',
+    ]
+    others = [*DELETES, "UNDROP DATABASE d", "ALTER MEASUREMENT m RENAME FIELD f TO g", 'SELECT "drop shard" FROM m']
+    text = "; ".join(others + drops)
+    assert len(parse(text)) == len(others + drops)
+    assert drops_of(text) == drops
 
 
 def test_each_delete_has_its_own_preview() -> None:

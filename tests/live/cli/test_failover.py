@@ -84,6 +84,8 @@ def test_hosts_of_different_clusters_are_not_mixed(cluster: Cluster, tmp_path: P
         assert "The hosts belong to different clusters" in done.stderr
         own.kill()
         terminal.send("DROP DATABASE d\n")
+        terminal.expect("[y/N] ")
+        terminal.send("y\n")
         terminal.expect(f"{foreign.address} belongs to cluster")
     assert ["d"] in foreign.rows("SHOW DATABASES")
 

@@ -20,7 +20,7 @@ def execute(node: Daemon, command: str, *flags: str) -> str:
 
 def test_reports_are_readable_and_name_unreachable_nodes(cluster: Cluster) -> None:
     first, _, last = cluster.grow(3)
-    first.query("CREATE DATABASE d; CREATE DATABASE old; DROP DATABASE old")
+    first.query("CREATE DATABASE d WITH REPLICATION 3; CREATE DATABASE old; DROP DATABASE old")
     lines = [*(f"requests,id=r{number} v=1" for number in range(20)), "odd\x1b[2J,t=\x9b v=1"]
     assert first.write("\n".join(lines), db="d", consistency="all").status == 204
     first.query("SELECT v FROM requests WHERE id = 'r7'", db="d")
@@ -34,9 +34,14 @@ def test_reports_are_readable_and_name_unreachable_nodes(cluster: Cluster) -> No
     assert "warning" not in storage
     assert re.search(r"^measurements,d,requests,\d+,", execute(first, "storage", "-format", "csv"), re.MULTILINE)
     assert re.search(r"\d m?s 1 0 .* d influxql SELECT v FROM requests", execute(first, "queries 99"), re.IGNORECASE)
-    assert re.search(r"^[\d-]{10} [\d:]{8} .*\bold\b", execute(first, "events 99"), re.MULTILINE)
+    assert re.search(r"^[\d-]{10} [\d:]{8} drop_database - old ", execute(first, "events 99"), re.MULTILINE)
     assert "there are more events" in execute(first, "events 1")
     assert "Invalid number of rows" in run_cli("-host", first.address, "-execute", "events all").stderr
+
+    assert "UNDROP" not in storage
+    last.stop()  # flushes the points
+    last.start().query("DROP DATABASE d")
+    wait_until(lambda: "B of dropped data for UNDROP" in execute(first, "storage"), "the dropped data")
 
     last.kill()
     first.wait_down(last)

@@ -95,6 +95,14 @@ def test_deletes_are_previewed_and_confirmed(shell: Terminal, daemon: Daemon) ->
     assert len(daemon.rows("SELECT v FROM old", db="d")) == 1
 
 
+def test_drops_are_confirmed(shell: Terminal, daemon: Daemon) -> None:
+    daemon.query("CREATE DATABASE spare")
+    for answer, is_kept in (("", True), ("y", False)):
+        enter(shell, "SHOW USERS; drop database spare", "drop database spare removes data.", "[y/N] ")
+        enter(shell, answer)
+        assert (["spare"] in daemon.rows("SHOW DATABASES")) == is_kept
+
+
 def test_control_characters_are_shown_as_text(shell: Terminal) -> None:
     shell.send("SELECT * FROM od\t")
     shell.expect(r"\u202e")
@@ -122,6 +130,7 @@ events
 sql SELECT v FROM cpu WHERE v = 9
 insert gone v=1 1
 DELETE FROM gone
+DROP DATABASE missing
 SELECT v FROM gone
 SELECT avg(v) FROM cpu
 """
