@@ -30,8 +30,13 @@ function nodes(children) {
 
 /** Escapes control characters other than tabs and line breaks, and characters that would reorder the text. */
 function visible(text) {
-  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (one) =>
-    `\\${one > "\xff" ? "u" : "x"}${one.charCodeAt(0).toString(16).padStart(2, "0")}`);
+  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, escaped);
+}
+
+/** Returns the escape sequence of a character, such as \x1b or \u202e. */
+export function escaped(character) {
+  const code = character.charCodeAt(0).toString(16);
+  return character > "\xff" ? `\\u${code.padStart(4, "0")}` : `\\x${code.padStart(2, "0")}`;
 }
 
 /** Returns a button that copies the result of `read()` to the clipboard and shows a confirmation. */
@@ -69,6 +74,12 @@ export function snippet(text, label) {
 /** Returns a message box. `kind` is "error", "warning" or "info". */
 export function notice(kind, ...content) {
   return h("div", {class: `notice ${kind}`, role: kind === "error" ? "alert" : "status"}, ...content);
+}
+
+/** Returns a warning that names the nodes that did not respond, or false if there are none. */
+export function unreachableNotice(addresses) {
+  return addresses.length > 0 && notice("warning",
+    `This view may be incomplete, because ${addresses.join(", ")} did not respond. `, h("a", {href: "#cluster"}, "View the cluster"));
 }
 
 /** Returns a bar filled to the fraction `part` (0 to 1), labelled `text`. `isFull` highlights excessive usage. */

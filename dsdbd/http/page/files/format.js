@@ -2,7 +2,7 @@
 
 import {wallClock} from "./zone.js";
 
-const BINARY = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const SIZES = ["B", "kB", "MB", "GB", "TB"];
 const SHORT = [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]];
 const SPANS = [[31_536_000, "y"], [86_400, "d"], [3600, "h"], [60, "min"], [1, "s"]];
 
@@ -25,14 +25,15 @@ export function wholeNumber(value) {
   return typeof value === "number" ? value.toLocaleString("en-US", {maximumFractionDigits: 6}) : String(value ?? "–");
 }
 
+/** Formats a size in decimal units, as the shell does. */
 export function bytes(value) {
   if (value === null || value === undefined) return "–";
   let unit = 0;
-  while (value >= 1023.5 && unit < BINARY.length - 1) {
-    value /= 1024;
+  while (value >= 1000 && unit < SIZES.length - 1) {
+    value /= 1000;
     unit += 1;
   }
-  return `${value < 9.95 && unit ? value.toFixed(1) : Math.round(value)} ${BINARY[unit]}`;
+  return `${value.toFixed(unit ? 1 : 0)} ${SIZES[unit]}`;
 }
 
 /** Formats a duration using its two largest units, such as "3 d 4 h" or "250 ms". */

@@ -22,7 +22,8 @@ export function makeSorting(onChange, initial = null) {
     header: (key, label, isNumber = false) => h("th", {
       scope: "col", role: "columnheader", class: isNumber && "number", "data-key": `${key} ${isNumber}`,
       "aria-sort": order?.key === key && (order.isDescending ? "descending" : "ascending"),
-    }, h("button", {type: "button", class: "sort", onclick: () => choose(key, isNumber)}, label)),
+      onclick: () => choose(key, isNumber),
+    }, h("button", {type: "button", class: "sort"}, label)),
 
     /** Returns the rows in the selected order. Missing values and NaN are always last. */
     sorted(rows, valueOf = (row, key) => row[key]) {

@@ -82,6 +82,7 @@ def test_completions_do_not_cover_run_and_control_characters_are_visible(daemon:
     page.until("document.querySelector('[role=option]')", "completions are offered")
     page.click_text("Run")
     page.wait_text(r"<b>\x1b[2J")
+    page.wait_text("Use $timeFilter")
 
 
 @pytest.mark.parametrize("view", ["curves", "csv"])
@@ -103,7 +104,8 @@ def test_run_makes_a_change_once_while_refreshing(daemon: Daemon, page: Page, vi
         ("-- it's\nDELETE FROM m WHERE time < 3", "Deletes 2 points from 1 series.", 1),
         ("SHOW DATABASES; drop /* ; */ series where k = 'b;'", "Deletes 1 point from 1 series.", 2),
         ("DELETE FROM m WHERE k = 'none'", "Deletes 0 points from 0 series.", 3),
-        ("/**/DROP MEASUREMENT m", "can remove data", 0),
+        ("/**/DROP MEASUREMENT m", "Deletes 3 points from 2 series.", 0),
+        ("DROP DATABASE missing", "can remove data", 3),
     ],
 )
 def test_removal_needs_confirmation(daemon: Daemon, page: Page, query: str, preview: str, left: int) -> None:
@@ -112,6 +114,7 @@ def test_removal_needs_confirmation(daemon: Daemon, page: Page, query: str, prev
     page.wait_text("This query makes changes")
     page.click_text("Run")
     page.wait_text(preview)
+    assert "$timeFilter" not in page.text()
     page.press("Enter")
     page.wait_text("Cancelled. Nothing was changed.")
     assert len(daemon.rows("SELECT v FROM m", db="data")) == 3
@@ -119,6 +122,7 @@ def test_removal_needs_confirmation(daemon: Daemon, page: Page, query: str, prev
     page.click(".confirmation .danger")
     page.until("document.querySelector('.answer:not([aria-busy]) .facts').innerText")
     assert len(daemon.rows("SELECT v FROM m", db="data")) == left
+    assert ("The change was applied." in page.text()) != query.startswith("SHOW")
 
 
 @pytest.mark.parametrize("lang", LANGUAGES)
@@ -141,7 +145,7 @@ def test_tables_are_sorted_exactly_and_follow_the_time_zone(daemon: Daemon, page
     wait_column(page, "td.number", -10, -5, 2**53, 2**53 + 1, "null")
     page.choose("#zone", "Asia/Tokyo")
     page.wait_text("1970-01-01T09:00:02+09:00\tnull\t1970-01-01T00:00:00Z")
-    page.click_text("time", "th button")
+    page.click_text("time", "th")
     wait_column(page, "td.number", 2**53 + 1, -5, 2**53, -10, "null")
     assert page.js("document.querySelector('[aria-label=To]').value") == "1970-01-01T10:00"
     page.js("document.querySelector('[aria-label=From]').value = '1970-01-01T09:00:01'")

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from dsdb_cli.output.table import size_text
 from dsdbd.influxql import parse
 from dsdbd.influxql.parser.lexer import KEYWORDS
 
@@ -67,13 +68,9 @@ def test_numbers_sizes_and_durations_are_human_readable(modules: Page) -> None:
         "-1.20e-4",
         "–",
     ]
-    assert [text("bytes", one) for one in (0, 1023, 1536, 5 * 2**30, None)] == [
-        "0 B",
-        "1023 B",
-        "1.5 KiB",
-        "5.0 GiB",
-        "–",
-    ]
+    for size in (0, 999, 1000, 1536, 27_699_838, 5 * 2**30, 2**52):
+        assert text("bytes", size) == size_text(size)
+    assert text("bytes", None) == "–"
     assert [text("duration", one) for one in (0.25, 3, 61, 3600, 90_000, 90_061)] == [
         "250 ms",
         "3 s",
@@ -225,7 +222,7 @@ def test_statements_are_split_as_the_node_splits_them(modules: Page) -> None:
         text = "".join(one + rng.choice(separators) for one in statements)
         steps = call(modules, "explore/influxql", "stepsOf", text)
         assert [parse(step["text"])[0] for step in steps] == list(parse(text))
-        assert [step["isDelete"] for step in steps] == [one in deletes for one in statements]
+        assert [bool(step["explain"]) for step in steps] == [one in deletes for one in statements]
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin", "America/St_Johns", "Australia/Lord_Howe"])

@@ -8,6 +8,7 @@ import pytest
 
 from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import wait_until
+from tests.live.http.page.test_login import ROOT, log_in
 
 if TYPE_CHECKING:
     from tests.helpers.browser import Page
@@ -39,6 +40,16 @@ def test_slow_query_can_be_viewed_copied_and_killed(cluster: Cluster, page: Page
     assert page.js("document.title") != "run"
 
 
+def test_a_reader_is_told_which_node_did_not_respond(cluster: Cluster, page: Page) -> None:
+    first, _, last = cluster.grow(3, settings={"http": ["auth-enabled = true"]})
+    first.query("CREATE USER root WITH PASSWORD 'rootword' WITH ALL PRIVILEGES")
+    first.query("CREATE DATABASE d; CREATE USER ann WITH PASSWORD 'word'; GRANT READ ON d TO ann", **ROOT)
+    last.kill()
+    page.open(first.url("/#now"))
+    log_in(page, "ann", "word")
+    page.wait_text(f"because {last.address} did not respond")
+
+
 def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, page: Page) -> None:
     node = cluster.add(settings={"monitor": ['store-interval = "1s"']}, monitored=False).start()
     page.open(node.url("/#now"))
@@ -48,6 +59,6 @@ def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, pa
     node.monitored = True
     node.start()
     page.until("!document.body.innerText.includes('This node is unreachable.')", "the page reconnects")
-    page.until(f"/{node.address}\\s*\\d+ MiB/.test(document.body.innerText)", "the memory chart shows the node")
+    page.until(f"/{node.address}\\s*[\\d.]+ MB/.test(document.body.innerText)", "the memory chart shows the node")
     page.click_text("15 min")
     page.until("location.hash === '#now?last=15m'", "the URL has the range")

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 VIEWS = ("Storage", "Queries", "Events")
 TAGS = "Tags with the most values"
 PANEL = "SELECT percentile(ms, 99) FROM requests WHERE path != '/secret{}' GROUP BY request_id"
-NAME, SHOWN = "<img/src>\x1b[2J\u202e", "<img/src><U+001B>[2J<U+202E>"
+NAME, SHOWN = "<img/src>\x1b[2J\u202e", r"<img/src>\x1b[2J\u202e"
 
 
 def column(page, table, label):
@@ -54,6 +54,10 @@ def test_each_problem_is_found_within_three_clicks(cluster, page):
     assert column(page, TAGS, "Tag")[0].startswith("request_id")
     assert int(column(page, TAGS, "Values")[0].replace(",", "")) == pytest.approx(5000, rel=0.1)
     assert third.address in column(page, "Disks", "Node")
+    page.click("[name=find]")
+    page.write("request_id")
+    assert column(page, "Measurements", "Measurement") == ["requests"]
+    assert column(page, "Databases", "Points") == ["5,000"]
     page.click_text("request_id")
     page.wait_text("r00007")
 
@@ -64,13 +68,16 @@ def test_each_problem_is_found_within_three_clicks(cluster, page):
     third.kill()
     page.resize(360, 740)
     try:
-        for view in VIEWS:
+        for view in (*VIEWS, "Now"):
             page.click_text(view)
             page.until(f"document.querySelector('h1').innerText === '{view}'")
             page.wait_text(f"because {third.address} did not respond")
             assert page.js("document.documentElement.scrollWidth") == 360
     finally:
         page.resize(1280, 800)
+    first.wait_down(third)
+    page.click_text("Start")
+    page.until(f"document.querySelector('.view-start .node .notice').innerText.includes('{third.address}')")
 
 
 def test_sorting_filtering_and_refreshing(cluster, page):
@@ -111,6 +118,15 @@ def test_sorting_filtering_and_refreshing(cluster, page):
     assert column(page, "History", "Time")[:1] == newest.json["rows"][0]
     page.click_text("Open in Explore")
     page.wait_text("user_name")
+    assert "$timeFilter" not in page.text()
+
+    node.stop()  # flushes the points
+    node.start().query("DROP DATABASE a")
+    wait_until(lambda: ask(node, "FROM system.disks WHERE dropped_bytes > 0").json["rows"], "the shards are dropped")
+    page.click_text("Storage")
+    page.wait_text("B of dropped data for UNDROP")
+    page.click_text("SHOW DROPPED")
+    page.wait_text("kept_until")
 
 
 def test_a_reader_sees_its_own_share_with_names_as_text(cluster, page):

@@ -1,6 +1,6 @@
 /** Draws axes and lines on a canvas. */
 
-import {bytes, shortNumber} from "../format.js";
+import {shortNumber} from "../format.js";
 import {timeTicks, valueTicks} from "./ticks.js";
 
 const LIGHT = ["#0b7a75", "#c8415a", "#3566c2", "#a96a00", "#7b4fa3", "#4a7c1f", "#b8477e", "#5b6770", "#00778a", "#99502b"];
@@ -17,9 +17,7 @@ export function colorOf(number) {
 /** Returns the scale that maps timestamps and values to positions on a canvas of the given size. */
 export function makeScale(context, width, height, [from, to], [least, most], format) {
   context.font = FONT;
-  // Choose byte ticks that are round numbers in their binary unit.
-  const unit = format === bytes ? 1024 ** Math.floor(Math.log2(Math.max(most, 1)) / 10) : 1;
-  const ticks = valueTicks(least / unit, most / unit, Math.max(Math.floor(height / 45), 2)).map((tick) => tick * unit)
+  const ticks = valueTicks(least, most, Math.max(Math.floor(height / 45), 2))
     .filter((tick, at, all) => !at || format(tick) !== format(all[at - 1]));
   const left = Math.ceil(Math.max(...ticks.map((tick) => context.measureText(format(tick)).width), 20)) + 12;
   const inner = {width: Math.max(width - left - ROOM.right, 10), height: Math.max(height - ROOM.top - ROOM.bottom, 10)};

@@ -171,6 +171,10 @@ export function makeAnswer(on, leaving) {
       chart.draw(curves.slice(0, MOST_CURVES), state.zoom ?? bounds);
       return found.facts;
     }
+    if (!series.length && isChanging) {
+      put(content, notice("info", "Done. The change was applied."));
+      return [];
+    }
     if (!series.length) return showNothing(query, options.signal, state);
     // The sort order of an earlier query would override the ORDER BY clause of this one.
     if (tabulated !== state.q) tables.reset();

@@ -11,7 +11,7 @@ import {makeTables} from "./table.js";
 export async function confirmChange(place, {db, q}, signal, cancel) {
   const steps = stepsOf(q);
   const parts = [];
-  for (const {text, isDelete} of steps) parts.push(h("pre", {}, text), isDelete && await preview(text, db, signal));
+  for (const {text, explain} of steps) parts.push(h("pre", {}, text), explain && await preview(explain, db, signal));
   signal.throwIfAborted();
   return new Promise((resolve, reject) => {
     signal.addEventListener("abort", () => reject(signal.reason));
@@ -22,7 +22,7 @@ export async function confirmChange(place, {db, q}, signal, cancel) {
         steps.length > 1 && " A preview does not include the effects of earlier statements."),
       parts,
       h("div", {class: "row"}, decline, h("button", {type: "button", class: "danger", onclick: resolve},
-        steps.every(({isDelete}) => isDelete) ? "Delete" : "Confirm"))));
+        steps.every(({explain}) => explain) ? "Delete" : "Confirm"))));
     // A second press of Enter must not confirm the change.
     decline.focus();
   });
@@ -30,7 +30,7 @@ export async function confirmChange(place, {db, q}, signal, cancel) {
 
 async function preview(statement, db, signal) {
   try {
-    const found = await firstRows(`EXPLAIN ${statement}`, {db, read_only: "true", signal});
+    const found = await firstRows(statement, {db, read_only: "true", signal});
     const [total] = rowsOf({series: found.series.filter(({name}) => name === "total")});
     const tables = makeTables(signal);
     tables.show({...found, series: found.series.filter(({name, values}) => values.length && name !== "total")});

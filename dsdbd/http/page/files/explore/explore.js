@@ -130,7 +130,7 @@ export async function show(root, params, signal) {
       answer.hide();
       return;
     }
-    hint.textContent = hasRange() ? "" : language().hint;
+    hint.textContent = hasRange() ? "" : language().hint(state.q);
     const influxql = state.lang === "influxql" ? state.q : isPicked(state.q) ? pickedQuery(LANGUAGES.influxql) : "";
     const work = async () => {
       const makesChanges = answer.run({...state, influxql}, mayChange);

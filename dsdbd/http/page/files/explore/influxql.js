@@ -62,11 +62,14 @@ export function isDestructive(text) {
   return [text, text.replace(/\p{Cf}/gu, "")].some((one) => /(?<!^explain +)\b(?:delete|drop|alter|revoke)\b/i.test(one));
 }
 
-/** Returns the statements as `{text, isDelete}`. EXPLAIN can preview a delete. */
+/** Returns the statements as `{text, explain}`. `explain` is the statement that previews a delete, or false. */
 export function stepsOf(text) {
   return splitAt(tokensOf(text, SYNTAX), ";").map((tokens) => {
     const words = tokens.map(({word}) => word).join(" ");
-    return {text: textOf(text, tokens), isDelete: /^(?:DELETE|DROP SERIES) /.test(words)};
+    const statement = textOf(text, tokens);
+    const explain = words.startsWith("DROP MEASUREMENT ") ? `EXPLAIN DROP SERIES FROM ${textOf(text, tokens.slice(2))}`
+      : /^(?:DELETE|DROP SERIES) /.test(words) && `EXPLAIN ${statement}`;
+    return {text: statement, explain};
   });
 }
 

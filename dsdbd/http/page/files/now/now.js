@@ -1,7 +1,7 @@
 /** The Now view: current queries, writers and node statistics. */
 
 import {noteAddress} from "../address.js";
-import {h, notice, put} from "../dom.js";
+import {h, notice, put, unreachableNotice} from "../dom.js";
 import {shortNumber, wholeNumber} from "../format.js";
 import {renew} from "../renew.js";
 import {repeat} from "../repeat.js";
@@ -16,6 +16,7 @@ const REFRESH_S = 5;
 
 export function show(root, params, signal) {
   const trouble = h("div", {"aria-live": "polite"});
+  const missing = h("div", {"aria-live": "polite"});
   const sums = h("p", {class: "sums"});
   const parts = {nodes: h("div", {}), measurements: h("div", {}), writers: h("div", {})};
   const running = makeRunningQueries(() => refresh());
@@ -28,11 +29,12 @@ export function show(root, params, signal) {
     noteAddress("now", {last});
     refresh();
   }, signal);
-  put(root, h("div", {class: "row title"}, h("h1", {}, "Now"), sums), trouble,
+  put(root, h("div", {class: "row title"}, h("h1", {}, "Now"), sums), trouble, missing,
     h("div", {class: "halves"}, h("div", {}, card("Running queries", running.element), forAdministrators), history.element));
   let isAdministrator = true;
 
   function draw(status) {
+    renew(missing, unreachableNotice(status.nodes.filter((node) => !node.activity).map((node) => node.tcp_addr)));
     renew(sums, ["points", "writes", "queries"].map((name) =>
       h("span", {}, h("b", {}, shortNumber(total(status, name))), ` ${name}/s`)),
     h("span", {}, h("b", {}, wholeNumber(total(status, "running"))), " running"));
@@ -55,7 +57,10 @@ export function show(root, params, signal) {
         sums.remove();
       }
     }
-    running.update(ownQueries(await askOwn(signal)));
+    const own = await askOwn(signal);
+    // SHOW QUERIES has a row with the ID 0 for each node that did not respond.
+    renew(missing, unreachableNotice(own.filter(({qid}) => !qid).map(({host}) => host)));
+    running.update(ownQueries(own));
   }
 
   async function work() {

@@ -1,13 +1,12 @@
 /** Presents the values of system tables. */
 
 import {addressOf} from "../address.js";
-import {h} from "../dom.js";
+import {escaped, h} from "../dom.js";
 import {timeText} from "../format.js";
 
 /** Spells out control characters, which would be invisible or would reorder the text around them. */
 export function visible(text) {
-  return (text ?? "").replace(/[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu,
-    (found) => `<U+${found.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0")}>`);
+  return (text ?? "").replace(/[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu, escaped);
 }
 
 export function link(text, view, params) {

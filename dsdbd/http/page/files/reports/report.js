@@ -1,7 +1,7 @@
 /** The frame of a view that shows system tables: it reads them, filters their rows and reports failures. */
 
 import {noteAddress} from "../address.js";
-import {h, notice, put} from "../dom.js";
+import {h, notice, put, unreachableNotice} from "../dom.js";
 import {timeText} from "../format.js";
 import {renew} from "../renew.js";
 import {repeat} from "../repeat.js";
@@ -64,8 +64,7 @@ export function showReport(root, params, signal, {view, title, tables, filters, 
       [found, readAt, isDue] = [rows, new Date().setMilliseconds(0), false];
       selectors.forEach(fill);
       put(trouble);
-      put(missing, unreachable.length > 0 && notice("warning",
-        `This view may be incomplete, because ${unreachable.join(", ")} did not respond. `, h("a", {href: "#cluster"}, "View the cluster")));
+      put(missing, unreachableNotice(unreachable));
     } catch (error) {
       if (signal.aborted) return;
       isDue = error.status === 0;

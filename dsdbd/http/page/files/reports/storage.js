@@ -1,6 +1,6 @@
 /** The Storage view: what fills the disks, and which tags create the series. */
 
-import {bar, h} from "../dom.js";
+import {bar, h, notice} from "../dom.js";
 import {bytes, counted, wholeNumber} from "../format.js";
 import {identifier} from "../quoting.js";
 import {renew} from "../renew.js";
@@ -37,26 +37,40 @@ export function show(root, params, signal) {
   const disks = makeTable({title: "Disks", source: "disks", order: "used", empty: "No data nodes responded.", columns: [
     {key: "tcp_addr", label: "Node"}, {key: "path", label: "Path", isMain: true},
     {key: "total_bytes", label: "Capacity", format: bytes}, {key: "free_bytes", label: "Free", format: bytes},
+    {key: "dropped_bytes", label: "Dropped", format: bytes},
     {key: "used", label: "Used", format: usage}, GROWTH, {key: "days_until_full", label: "Full in", format: forecast},
   ]});
   const hint = h("p", {class: "hint"}, "Sizes include all replicas. Large counts and growth are estimates.");
+  const dropped = h("div", {});
   const forbidden = h("p", {class: "hint"}, "Only databases that you may read are shown. Disks are visible only to administrators.");
 
   showReport(root, params, signal, {
     view: "storage", title: "Storage", tables: ["storage", "tags", "disks"], filters: {database: "Databases"},
-    content: [tiles, hint, [databases, tags, measurements, disks].map(({element}) => element), forbidden],
+    content: [tiles, hint, dropped, [databases, tags, measurements, disks].map(({element}) => element), forbidden],
     draw(found, matches) {
-      const rows = found.storage.filter(matches);
+      const tagged = new Set(found.tags.filter(matches).map(measurementKey));
+      const isShown = (row) => matches(row) || tagged.has(measurementKey(row));
+      const rows = found.storage.filter(isShown);
       renew(tiles, totals(rows, AMOUNTS));
+      renew(dropped, droppedNotice(sum(found.disks ?? [], "dropped_bytes")));
       databases.update(byDatabase(rows));
       databases.element.hidden = !rows.length;
       tags.update(found.tags, matches);
-      measurements.update(found.storage, matches);
+      measurements.update(found.storage, isShown);
       disks.update((found.disks ?? []).map((row) => ({...row, used: 1 - row.free_bytes / row.total_bytes || 0})));
       disks.element.hidden = !found.disks;
       forbidden.hidden = Boolean(found.disks);
     },
   });
+}
+
+function measurementKey({database, measurement}) {
+  return JSON.stringify([database, measurement]);
+}
+
+function droppedNotice(size) {
+  return size > 0 && notice("info", `The disks also keep ${bytes(size)} of dropped data for UNDROP. `,
+    link("SHOW DROPPED", "explore", {lang: "influxql", q: "SHOW DROPPED", as: "table"}), " lists when it expires.");
 }
 
 function byDatabase(rows) {

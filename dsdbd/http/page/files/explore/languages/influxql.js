@@ -7,10 +7,13 @@ import {candidates, wordAt} from "../completion.js";
 import {fieldQuery, hasRange, inRange, isSelect, tagFilter} from "../influxql.js";
 import {firstRows} from "../rows.js";
 
+/** Matches an InfluxQL or SQL query of a measurement. */
+const READS_POINTS = /(?:^\s*|\bselect\b[^]*\b)from\s+(?!\s|system\.)/i;
+
 export const influxql = {
   label: "InfluxQL",
   placeholder: 'SELECT "field" FROM "measurement" WHERE $timeFilter',
-  hint: "Use $timeFilter in the WHERE clause to apply the time range above.",
+  hint: (text) => (READS_POINTS.test(text) ? "Use $timeFilter in the WHERE clause to apply the time range above." : ""),
   hasRange, tagFilter, prepare,
   fieldQuery: (policy, measurement, {fieldKey}) => fieldQuery(policy, measurement, fieldKey),
   async complete(text, cursor, names, {db}) {

@@ -1,7 +1,7 @@
 /**
  * The query languages of the Explore view. Each language is an object with these properties:
  *
- * - `label`, `placeholder`, and `hint`, which is shown if `hasRange(text)` is false;
+ * - `label`, `placeholder`, and `hint(text)`, which is shown if `hasRange(text)` is false;
  * - `fieldQuery(policy, measurement, field, tags)`, which returns the query for a field in the schema tree;
  * - `tagFilter(text, key, measurement)`, which returns the `values` of a tag that a query selects, and
  *   `withValues(values)` for the query that selects others. It returns null if the query does not read the measurement;

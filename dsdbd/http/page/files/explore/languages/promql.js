@@ -18,7 +18,7 @@ export const FUNCTIONS = ("rate irate increase sum avg min max count topk bottom
 export const promql = {
   label: "PromQL",
   placeholder: 'sum by (job) (rate(metric{label="value"}[5m]))',
-  hint: "A range vector or a string is evaluated once, at the end of the time range.",
+  hint: () => "A range vector or a string is evaluated once, at the end of the time range.",
   hasRange: (text) => !needsInstant(text),
   fieldQuery, tagFilter, prepare, complete,
 };
