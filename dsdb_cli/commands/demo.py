@@ -175,7 +175,7 @@ class Cluster:
 
     def _launch(self, plan: NodePlan) -> None:
         plan.directory.mkdir(mode=0o750)
-        plan.config_path.write_text(config_text(plan), encoding="utf-8")
+        plan.config_path.write_text(config_text(plan, _free_port()), encoding="utf-8")
         args = [str(self._daemon), "run", "-config", str(plan.config_path)]
         if plan.number > 1:
             args += ["-join", self.plans[0].meta_address]

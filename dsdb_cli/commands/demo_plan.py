@@ -72,7 +72,7 @@ def plan_ports(
     return pairs
 
 
-def config_text(plan: NodePlan) -> str:
+def config_text(plan: NodePlan, pgsql_port: int) -> str:
     """Return the contents of the node's configuration file."""
 
     def directory(name: str) -> str:
@@ -103,7 +103,7 @@ alias-bind-address = ""
 enabled = false
 
 [sql]
-pgsql-bind-address = ""
+pgsql-bind-address = "{HOST}:{pgsql_port}"
 """
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import os
 import re
 import signal
@@ -11,6 +12,7 @@ import subprocess
 import sys
 import time
 import tomllib
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -50,7 +52,7 @@ def test_port_planning() -> None:
 
 def test_configuration_file(tmp_path: Path) -> None:
     plan = NodePlan(2, 8188, 8191, tmp_path / 'a "strange" \\ name')
-    config = tomllib.loads(config_text(plan))
+    config = tomllib.loads(config_text(plan, 9071))
     assert config["bind-address"] == config["meta"]["bind-address"] == config["http"]["bind-address"]
     assert config["http"] == {"bind-address": "127.0.0.1:8188", "alias-bind-address": ""}
     assert config["meta"]["http-bind-address"] == "127.0.0.1:8191"
@@ -61,7 +63,7 @@ def test_configuration_file(tmp_path: Path) -> None:
 
 def test_the_daemon_reads_the_configuration_file(tmp_path: Path) -> None:
     plan = NodePlan(2, 8188, 8191, tmp_path)
-    plan.config_path.write_text(config_text(plan))
+    plan.config_path.write_text(config_text(plan, 9071))
     config = load_config(plan.config_path, {}, Flags(join="127.0.0.1:8091", hostname=""))
     assert config.http.bind_address == config.meta.bind_address == "127.0.0.1:8188"
     assert config.meta.http_bind_address == "127.0.0.1:8191"
@@ -257,6 +259,8 @@ def test_demo_starts_three_node_cluster(install: Install, shell_environment: Any
         assert done.stdout.count("\ndata_nodes,") + done.stdout.startswith("data_nodes,") == 3
         assert done.stdout.count("\nmeta_nodes,") == 3
         assert f"Web UI: http://127.0.0.1:{http_ports[0]}/\n" in log.read_text()
+        with urllib.request.urlopen(f"http://127.0.0.1:{http_ports[2]}/listeners", timeout=DEADLINE_S) as response:
+            assert [bound["host"] for bound in json.load(response)["pgsql"]["addresses"]] == ["127.0.0.1"]
 
         def sample(condition: str) -> str:
             return dsdb(

@@ -62,3 +62,6 @@ def test_statistics_appear_after_restart_enables_monitoring(cluster: Cluster, pa
     page.until(f"/{node.address}\\s*[\\d.]+ MB/.test(document.body.innerText)", "the memory chart shows the node")
     page.click_text("15 min")
     page.until("location.hash === '#now?last=15m'", "the URL has the range")
+    node.query("CREATE DATABASE newer")
+    page.click_text("Explore")
+    page.until("document.querySelector('.tree .branch').dataset.name === 'newer'", "_internal is listed last")

@@ -28,8 +28,8 @@ export function makeSchema(names, {db, rp}, on) {
 
   async function showDatabases(current) {
     chosen = current;
-    const databases = await names.databases();
-    if (!databases.includes(chosen)) chosen = databases.find((name) => name !== "_internal") ?? databases[0] ?? "";
+    const databases = [...await names.databases()].sort((one, other) => (one === "_internal") - (other === "_internal"));
+    if (!databases.includes(chosen)) chosen = databases[0] ?? "";
     put(list, databases.map((name) => h("li", {},
       h("button", {
         type: "button", class: "branch", "aria-expanded": String(name === chosen), "data-name": name,
