@@ -33,7 +33,8 @@ def tables_of(directory: Path, state: MetaState, session: SqlSession, *names: st
 
 def test_every_system_table_can_be_built(tmp_path: Path) -> None:
     state = state_of(Shard(4, (1,)))
-    nodes, shards, *_, settings = tables_of(tmp_path, state, SqlSession(may_read=lambda _: True), *SCHEMAS)
+    tables = dict(zip(SCHEMAS, tables_of(tmp_path, state, SqlSession(may_read=lambda _: True), *SCHEMAS), strict=True))
+    nodes, shards, settings = tables["nodes"], tables["shards"], tables["settings"]
     assert [(one["data_id"], one["roles"], one["state"]) for one in nodes] == [(1, ["data"], "up")]
     assert nodes[0]["started"] < datetime.now(UTC)
     assert [(one["shard_id"], one["database"], one["owners"]) for one in shards] == [(4, "d", [1])]
@@ -65,7 +66,7 @@ def test_users_see_only_their_queries(tmp_path: Path) -> None:
         return [row["query"] for row in table.to_pylist()]
 
     assert asyncio.run(seen()) == ["SELECT 1"]
-    for name in SCHEMAS.keys() - {"queries", "shards"}:
+    for name in SCHEMAS.keys() - {"queries", "shards", "query_stats", "storage", "tags", "events"}:
         with pytest.raises(Forbidden, match=name):
             tables_of(tmp_path, state, session, name)
 
