@@ -70,8 +70,9 @@ def test_late_rejection_does_not_ask_for_the_login_again(daemon: Daemon, page: P
         return response;
       };
     }"""
-    page.command("Page.addScriptToEvaluateOnNewDocument", source=hold_rejection)
+    script = page.command("Page.addScriptToEvaluateOnNewDocument", source=hold_rejection)
     page.open(daemon.url("/#explore?db=seen&lang=sql&q=SELECT+time,v+FROM+m"))
+    page.command("Page.removeScriptToEvaluateOnNewDocument", **script)  # Later tests reuse the tab.
     page.until("window.isHeld", "the query has been rejected")
     log_in(page, *READER)
     page.wait_text("1 series")
