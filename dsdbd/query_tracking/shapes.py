@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import islice
 from typing import Literal
 
 from dsdbd.influxql.parser.lexer import KEYWORDS
 from dsdbd.limits import MAX_SHAPE_CHARS
-from dsdbd.text.scanning import TokenizerStalled
+from dsdbd.text.scanning import TokenizerStalled, nested_comment_end
 from dsdbd.text.typed_text import SMART_QUOTED
 
 Language = Literal["influxql", "sql", "promql"]
@@ -49,7 +48,6 @@ _TOKENS = {
     ),
 }
 _REST_OF_REGEX = re.compile(r"(?>[^/\\]++|\\/?)*+/?")
-_COMMENT_EDGE = re.compile(r"/\*|\*/")
 _BEFORE_VALUE_REGEX = frozenset({"=~", "!~", "="})
 _BEFORE_NAME_REGEX = frozenset({"(", ",", ".", "SELECT", "FROM", "BY"})
 _SQL_WORDS = (
@@ -106,7 +104,8 @@ def _tokens(language: Language, text: str) -> Iterator[str]:
         kind = found.lastgroup or ""
         lexeme, position = found[kind], found.end()
         if kind == "comment":
-            position = _comment_end(text, position) if lexeme == "/*" else position
+            if lexeme == "/*":
+                position = nested_comment_end(text, found.start(kind), len(text), _MAX_TOKENS) or len(text)
             continue
         if kind == "literal":
             is_name = in_selector and (previous in ("{", ",") or (earlier, previous) == ("__name__", "="))
@@ -129,16 +128,6 @@ def _regex_or_division(text: str, position: int, previous: str) -> tuple[str, in
     rest = _REST_OF_REGEX.match(text, position)
     assert rest is not None, "the pattern matches an empty string"
     return "?" if previous in _BEFORE_VALUE_REGEX else "/" + rest[0], rest.end()
-
-
-def _comment_end(text: str, position: int) -> int:
-    """Return the end of the SQL block comment whose content starts at ``position``. Such comments can be nested."""
-    depth = 1
-    for edge in islice(_COMMENT_EDGE.finditer(text, position), _MAX_TOKENS):
-        depth += 1 if edge[0] == "/*" else -1
-        if not depth:
-            return edge.end()
-    return len(text)
 
 
 def _shape(language: Language, tokens: list[str]) -> str:

@@ -24,6 +24,7 @@ SHAPES = {
         'SET PASSWORD FOR ann = "secret"': "SET PASSWORD …",
     },
     "sql": {
+        "select a /*/ x */ from t /* x /* y */ secret": "SELECT a FROM t",
         "select a from t /* x /* y */ z */ where b in (1, -2.5e-3,'it''s') limit $1;": (
             "SELECT a FROM t WHERE b IN (?) LIMIT ?"
         ),

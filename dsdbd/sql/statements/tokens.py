@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
-from dsdbd.text.scanning import TokenizerStalled
+from dsdbd.text.scanning import TokenizerStalled, nested_comment_end
 
 _PATTERN = r"""
     (?P<space>(?>\s++|--[^\n]*+)++)
@@ -27,7 +27,6 @@ TOKEN_OR_PLAIN = re.compile(_PLAIN + _PATTERN, re.VERBOSE | re.DOTALL)
 
 It consumes a whole run of text that cannot end a statement in a single match.
 """
-_COMMENT_EDGE = re.compile(r"/\*|\*/")
 _ESCAPE = re.compile(r"\\(.)|''", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
@@ -71,7 +70,9 @@ def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) ->
         if kind == "word":
             yield Token(Kind.WORD, found.lower(), start, place)
         elif kind == "comment":
-            place = _comment_end(text, start, end)
+            if (after := nested_comment_end(text, start, end)) is None:
+                raise Unterminated("/* comment", start)
+            place = after
         elif kind == "dollars":
             body_start, place = place, text.find(found, place, end) + len(found)
             if place < body_start:
@@ -93,13 +94,3 @@ def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) ->
 
 def _unescaped(match: re.Match[str]) -> str:
     return _ESCAPED.get(match[1], match[1]) if match[1] else "'"
-
-
-def _comment_end(text: str, start: int, end: int) -> int:
-    """Return the end offset of a block comment, which may contain nested comments."""
-    depth = 0
-    for edge in _COMMENT_EDGE.finditer(text, start, end):
-        depth += 1 if edge[0] == "/*" else -1
-        if not depth:
-            return edge.end()
-    raise Unterminated("/* comment", start)
