@@ -3,27 +3,37 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 import structlog
 
+from dsdbd.errors import DSDBError
 from dsdbd.meta.show_tables import duration_text
+from dsdbd.query.cancel import QueryCancelled
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.query_tracking.running_queries import RunningQueries, RunningQuery
 
 log = structlog.get_logger("query")
 
 
+class Cancellable(Protocol):
+    """The work of a query."""
+
+    has_failed: bool
+
+    def cancel(self, reason: str) -> None:
+        """Stop the work."""
+
+    def __call__(self) -> bool:
+        """Return True if the work has been cancelled."""
+
+
 class QueryWatch:
     """A context manager that schedules a running query. On exit, it unregisters it and cancels its ``timers``."""
 
-    def __init__(
-        self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Callable[[], bool]
-    ) -> None:
+    def __init__(self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellable) -> None:
         self.timers: list[asyncio.TimerHandle] = []
         self._node = node
         self._queries = queries
@@ -43,12 +53,17 @@ class QueryWatch:
         """Cancel the query if it is still running after this time."""
         self.timers.append(asyncio.get_running_loop().call_later(timeout_s, self._queries.time_out, self._running))
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         for timer in self.timers:
             timer.cancel()
         self._node.scheduler.end(self._job)
+        has_failed = self._cancelled.has_failed or (
+            isinstance(error, DSDBError) and not isinstance(error, QueryCancelled)
+        )
         clock = self._node.clock
-        self._queries.end(self._running, clock.monotonic_s(), clock.now_ns(), is_broken_off=self._cancelled())
+        self._queries.end(
+            self._running, clock.monotonic_s(), clock.now_ns(), is_broken_off=self._cancelled(), has_failed=has_failed
+        )
 
     def _log_slow(self, threshold_s: float) -> None:
         running, threshold = self._running, duration_text(int(threshold_s * 1e9))

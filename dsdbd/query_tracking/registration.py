@@ -11,7 +11,7 @@ from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
-from dsdbd.query_tracking.query_watch import QueryWatch
+from dsdbd.query_tracking.query_watch import Cancellable, QueryWatch
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
@@ -40,16 +40,6 @@ class QueryClient(Protocol):
 
     def abort(self) -> None:
         """Reset the connection."""
-
-
-class Cancellable(Protocol):
-    """The work of a query."""
-
-    def cancel(self, reason: str) -> None:
-        """Stop the work."""
-
-    def __call__(self) -> bool:
-        """Return True if the work has been cancelled."""
 
 
 def log_statement(text: str, database: str, user: str | None, remote: str, request_id: str) -> None:

@@ -123,12 +123,15 @@ class RunningQueries:
             held.add(holder, count)
         return held.admits(tenant, limit, spare)
 
-    def end(self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False) -> None:
+    def end(
+        self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False, has_failed: bool = False
+    ) -> None:
         """Unregister a query. ``is_broken_off`` indicates that the client did not receive the complete response."""
         if self._queries.pop(query.qid, None) is not None:
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
-            self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
+            outcome = "failed" if has_failed else "broken off" if is_broken_off else "done"
+            self.slow.add(query, _ENDS.get(query.ended_by, outcome), now_s, now_ns)
 
     def process_of(self, qid: int) -> int:
         """Return the number of the process that has issued a query ID, or 0 if the service has one process."""

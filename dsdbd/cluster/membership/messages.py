@@ -163,7 +163,7 @@ class SlowQuery(msgspec.Struct, frozen=True):
     started_ns: int
     duration_s: float
     ended: str
-    """How the query ended: ``done``, ``killed``, ``timed out`` or ``broken off``.
+    """How the query ended: ``done``, ``failed``, ``killed``, ``timed out`` or ``broken off``.
 
     ``broken off`` means that the client did not receive the whole response.
     """

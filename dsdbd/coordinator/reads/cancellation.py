@@ -32,6 +32,8 @@ class Cancellation:
     def __init__(self, options: ReadOptions | None = None) -> None:
         self.options = ReadOptions() if options is None else options
         self.reason: str = StopReason.INTERRUPTED
+        self.has_failed = False
+        """Whether a statement has ended with an error that was not caused by its cancellation."""
         self.points = PointBudget()
         self.fetches = 0
         self.observer: Observer | None = None

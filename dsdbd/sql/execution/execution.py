@@ -163,6 +163,7 @@ class Execution:
         self._timer.cancel()
         self._claim.memory.workers.remove(self._claim)
         self._conversation.cancel()
+        self._cancelled.has_failed = self._failure is not None
         self.on_freed()
         if self._work is not None:
             self._work.add_done_callback(lambda _: self._conversation.close())

@@ -6,6 +6,7 @@ from http.client import IncompleteRead
 
 import pytest
 
+from dsdbd.query_tracking import slow_queries
 from tests.rules.privileges import roles
 from tests.rules.privileges.test_sql import connect
 
@@ -52,6 +53,37 @@ def test_users_see_only_their_own_statements(cluster):
     assert stats(node, "user_name", **roles.login("reader")) == [["reader"]]
     roles.administer(node, "REVOKE READ ON d FROM reader")
     assert stats(node, "user_name", **roles.login("reader")) == []
+
+
+def test_denied_promql_requests_are_errors(cluster):
+    node = roles.start(cluster)
+    for user, database, status in (("reader", "d", 200), ("writer", "d", 403), ("admin", "missing", 404)):
+        assert node.get(f"/prometheus/{database}/api/v1/query", query="cpu", **roles.login(user)).status == status
+    counted = stats(node, "user_name, calls, errors", **roles.login("admin"))
+    assert counted == [["admin", 1, 1], ["reader", 1, 0], ["writer", 1, 1]]
+
+
+def test_failed_statements_are_listed_as_failed_slow_queries(cluster, monkeypatch):
+    monkeypatch.setattr(slow_queries, "SLOW_S", -1)
+    (node,) = cluster.grow(1, monitored=False)
+    node.rows("CREATE DATABASE d")
+    assert node.write("cpu v=1 1", db="d").status == 204
+    expected = {}
+    for path, valid, invalid in (
+        ("/sql", "SELECT 1", "SELECT error('early')"),
+        ("/query", "SELECT v FROM cpu", "SELECT nope(v) FROM cpu"),
+        ("/prometheus/d/api/v1/query", "cpu_v", "rate(cpu_v)"),
+    ):
+        expected |= {valid: "done", invalid: "failed"}
+        for text in (valid, invalid):
+            node.get(path, db="d", q=text, query=text)
+    late = "SELECT if(range < 900000, range, error('late')) FROM range(1000000)"
+    with pytest.raises(IncompleteRead):
+        node.get("/sql", q=late)
+    expected[late] = "failed"
+    (status,) = node.get("/cluster/status", activity="1").json["nodes"]
+    ends = {one["text"]: one["ended"] for one in status["activity"]["slow_queries"]}
+    assert {text: ends[text] for text in expected} == expected
 
 
 def test_postgresql_statements_count_once_with_their_late_errors(cluster):

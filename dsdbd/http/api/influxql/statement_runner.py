@@ -95,7 +95,7 @@ class StatementRunner:
                     finally:
                         await series.aclose()
             except DSDBError as error:
-                failed = True
+                failed, context.cancelled.has_failed = True, not context.cancelled()
                 if (len(statements) == 1 or not can_tell_errors) and error.http_status >= 500:
                     # Report the failure as the HTTP status, so that load balancers and clients notice it.
                     raise

@@ -73,7 +73,7 @@ _MAX_INLINE_CHARS = 1_000
 
 
 class ApiRequest(NamedTuple):
-    """An authorized request. ``route`` is the pattern of its path, and ``endpoint`` the part after ``api/v1/``."""
+    """A request. ``route`` is the pattern of its path, and ``endpoint`` the part after ``api/v1/``."""
 
     route: str
     endpoint: str
@@ -142,13 +142,18 @@ class QueryApi:
         posted = http.clone(client_max_size=self._node.config.http.max_body_size_bytes) if has_form else http
         user, params = await self._login.authenticate(http, posted)
         database, name = http.match_info["db"], http.match_info.get("rp", "")
-        policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, name)
         selectors = http.query.getall("match[]", [])
         if has_form:
             selectors += [one for one in (await posted.post()).getall("match[]", []) if isinstance(one, str)]
         route = _route(BASE_URLS[bool(name)], endpoint)
         label, accept = http.match_info.get("name", ""), http.headers.get("Accept", "")
-        return ApiRequest(route, endpoint, params, (database, policy.name), user, selectors, label, accept)
+        request = ApiRequest(route, endpoint, params, (database, name), user, selectors, label, accept)
+        try:
+            policy = await readable_policy(self._node, self._auth, self._catch_up, user, database, name)
+        except DSDBError:
+            self._stats.reject("promql", _description(request), database, user)
+            raise
+        return request._replace(source=(database, policy.name))
 
     def accept(self, path: str, params: Mapping[str, str], sender: HasCredentials) -> ApiRequest | None:
         """Authorize a query or a request for a list for the fast path. The path must have no escapes.
@@ -175,8 +180,7 @@ class QueryApi:
         params, database = request.params, request.source[0]
         # Alerting rules ignore the warnings in a response.
         cancelled = Cancellation(await self._reader.cluster.begin(params, can_warn=False))
-        is_query = request.endpoint in ("query", "query_range")
-        text = params.get("query", "") if is_query else _description(request)
+        text = _description(request)
         if self._node.config.data.query_log_enabled:
             log_statement(text, database, request.user, client.address or "-", client.request_id)
         with (
@@ -264,7 +268,9 @@ def _route(base: str, endpoint: str) -> str:
 
 
 def _description(request: ApiRequest) -> str:
-    """Return the text that SHOW QUERIES and the logs show for a request that is not a query."""
+    """Return the text that SHOW QUERIES and the logs show for a request."""
+    if request.endpoint in ("query", "query_range"):
+        return request.params.get("query", "")
     return " ".join([request.endpoint.replace("{name}", request.label), *request.selectors])
 
 
