@@ -29,6 +29,7 @@ from dsdb_cli.importing.tables.cells.blocks import default_measurement
 from dsdb_cli.importing.tables.chain import ChainedTable
 from dsdb_cli.importing.tables.existing_fields import open_together, sharing_types
 from dsdb_cli.importing.tables.names import find_columns, flag_value, require_columns
+from dsdb_cli.importing.tables.parquet.source import ParquetTable, reject_unused_flags
 from dsdb_cli.importing.tables.rows import Table
 from dsdb_cli.importing.tables.table_source import TableSource
 from dsdb_cli.output.table import counted
@@ -102,6 +103,8 @@ class FolderSource:
         self._notes = [f"{self._path}: {note}" for note in self._describe(members, [member for member, _ in tables])]
         if not tables:
             return others
+        if all(isinstance(table, ParquetTable) for _, table in tables):
+            reject_unused_flags(self._path, options.table)
         parts = [(member.tag_value, table) for member, table in tables]
         chain = ChainedTable(parts, options.table.file_tag, options.table)
         if find_columns(list(columns), options.tags)[1]:

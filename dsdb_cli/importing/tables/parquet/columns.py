@@ -21,6 +21,7 @@ from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import (
     EXISTING_TAG,
     existing_tags,
+    find_columns,
     require_columns,
     require_tags,
     unused_name,
@@ -83,6 +84,8 @@ class ParquetColumns:
         empty = pa.RecordBatch.from_pylist([], schema=schema)
         sample = flattened(next(file.iter_batches(_SAMPLE_ROWS), empty))
         self._types = dict(zip(sample.schema.names, sample.schema.types, strict=True))
+        if find_columns(list(self._types), options.table.fill_down)[0]:
+            raise SourceError(f"{path}: -fill-down does not apply to Parquet files. Import this file separately.")
         self._time, self.time_names = self._find_time(sample)
         is_typed = (
             len(self.time_names) == 1 and not options.table.period_ns and _is_moment(self._types[self.time_names[0]])

@@ -16,6 +16,7 @@ import pyarrow.parquet as pq
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import InputProblem, SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.existing_fields import ExistingFields, open_together, sharing_types
 from dsdb_cli.importing.tables.parquet.columns import ParquetColumns, flattened
@@ -41,8 +42,25 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
 
 def open_files(root: Path, files: Sequence[Path], options: SourceOptions) -> TableSource:
     """Return the source for the given Parquet files at or below ``root``."""
+    if options.table.columns is None:  # The flags can be meant for the other tables of a folder.
+        reject_unused_flags(root, options.table)
     options = sharing_types(options)
     return TableSource(root, options, lambda: open_together(options, lambda: ParquetTable(root, files, options)))
+
+
+def reject_unused_flags(source: Path, options: TableOptions) -> None:
+    """Raise SourceError for a flag that Parquet files would ignore. Flags that 0.3.0 accepted remain allowed."""
+    for flag, value in {
+        "-fill-down": options.fill_down,
+        "-unpivot": options.unpivot,
+        "-unpivot-start": options.unpivot_start,
+        "-header": options.header_end,
+        "-records": options.records,
+        "-sheet": options.sheet,
+        "-sheet-tag": options.sheet_tag,
+    }.items():
+        if value:
+            raise SourceError(f"{source}: {flag} does not apply to Parquet files. Omit it, or import another format.")
 
 
 def has_parquet(folder: Path) -> bool:

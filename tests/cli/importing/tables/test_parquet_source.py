@@ -150,3 +150,23 @@ def test_files_with_different_types_get_a_common_type(tmp_path):
     for name, value in (("a", 1), ("b", 1.0)):
         pq.write_table(pa.table({"time": [SECOND], "v": [value]}), tmp_path / "air" / f"{name}.parquet")
     assert read(tmp_path / "air")[0] == [f"air v=1 {SECOND}000000000"] * 2
+
+
+@pytest.mark.parametrize("by_file", [(), ("-file-tag", "file")])
+@pytest.mark.parametrize(
+    "flag",
+    ["-fill-down v", "-unpivot v", "-unpivot-start 2026", "-header 1-2", "-records a", "-sheet a", "-sheet-tag a"],
+)
+def test_flags_of_other_formats_are_rejected(tmp_path: Path, flag: str, by_file: tuple[str, ...]) -> None:
+    pq.write_table(pa.table({"time": [SECOND], "v": [1.5]}), tmp_path / "m.parquet")
+    for source in (tmp_path, tmp_path / "m.parquet"):
+        with pytest.raises(SourceError, match=f"{flag.split()[0]} does not apply to Parquet"):
+            read(source, *flag.split(), *by_file)
+
+
+def test_fill_down_can_name_only_the_columns_of_other_tables(tmp_path: Path) -> None:
+    pq.write_table(pa.table({"time": [SECOND], "v": [1.5]}), tmp_path / "m.parquet")
+    (tmp_path / "c.csv").write_text(f"time,v,w\n{SECOND},1.5,2.5\n{SECOND + 1},3.5,\n")
+    assert f"c v=3.5,w=2.5 {SECOND + 1}000000000" in read(tmp_path, "-fill-down", "w")[0]
+    with pytest.raises(SourceError, match="-fill-down does not apply to Parquet"):
+        read(tmp_path, "-fill-down", "v")
