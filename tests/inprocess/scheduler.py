@@ -104,12 +104,17 @@ class Fiber(greenlet):
         saved = [(variables, variables.copy()) for variables in scheduler.thread_locals if variables]
         for variables, _ in saved:
             variables.clear()
+        # Since Python 3.14, the current task belongs to the thread instead of the loop.
+        if task := loop and asyncio.current_task(loop):
+            asyncio._leave_task(loop, task)
         asyncio._set_running_loop(None)
         try:
             scheduler.hub.switch()
         finally:
             self.waits += 1
             asyncio._set_running_loop(loop)
+            if task:
+                asyncio._enter_task(loop, task)
             sys.set_asyncgen_hooks(*hooks)
             for variables, values in saved:
                 variables.update(values)
