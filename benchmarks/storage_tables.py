@@ -1,4 +1,4 @@
-"""Measure the time to read system.storage, system.tags and system.disks, one after the other, at high cardinality.
+"""Measure the time to read system.storage, system.tags and system.disks, as the web UI does, at high cardinality.
 
     python -m benchmarks.storage_tables [--series 1000000] [--measurements 1]
 
@@ -49,7 +49,7 @@ def run_sql(server: Dsdb, statements: list[str]) -> tuple[bytes, tuple[float, fl
 
 def read_tables(server: Dsdb, series: int) -> tuple[float, float]:
     """Read the tables, check the number of series, and return the times of ``run_sql``."""
-    rows, taken = run_sql(server, [f"FROM system.{name}" for name in ("storage", "tags", "disks")])
+    rows, taken = run_sql(server, [f"SELECT * FROM system.{name}" for name in ("storage", "tags", "disks")])
     counted = sum(json.loads(row)["series"] for row in rows.splitlines())
     if not math.isclose(counted, series, rel_tol=_TOLERANCE):
         raise ServerFailed(f"system.storage has {counted} series instead of {series}")
@@ -89,7 +89,6 @@ def measure(server: Dsdb, series: int, measurements: int) -> None:
         for batch in batches:
             write(server, batch, measurements, int(time.time()) - 3600 * hours)
     print("| Situation | Time (s) | Server CPU (s) |\n| --- | ---: | ---: |")
-    report("Start of an SQL worker, which the other rows exclude", run_sql(server, ["SELECT 1"])[1])
     report("First time", read_tables(server, series))
     report("Repeated", read_tables(server, series))
     during = read_during_writes(server, batches, measurements)
@@ -98,7 +97,6 @@ def measure(server: Dsdb, series: int, measurements: int) -> None:
     for name, end in (("`kill -9`", server.kill), ("a clean shutdown", server.stop)):
         end()
         server.start()
-        run_sql(server, ["SELECT 1"])
         report(f"Immediately after a restart from {name}", read_tables(server, series))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import weakref
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,7 @@ from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
 from dsdbd.sql.execution.counting import counted
 from dsdbd.sql.execution.execution import Execution
-from dsdbd.sql.execution.lookup import TableLookup
+from dsdbd.sql.execution.lookup import TableLookup, whole_system_table
 from dsdbd.sql.execution.reads import Reads
 from dsdbd.sql.execution.spool import Spool
 from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.query_tracking.query_stats import Call
     from dsdbd.sql.interface import SqlSession
 
+_BATCH_ROWS = 2_048
 _THREADS_PER_SLOT = 4
 """The number of threads reserved for each SQL statement that may run concurrently.
 
@@ -78,6 +80,8 @@ class SqlEngine:
         self, call: Call, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object]
     ) -> SqlResult:
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
+        if not parameters and (name := whole_system_table(self._node.metadata.state, session, text)):
+            return await self._read_system_table(name, text, session, options)
         try:
             command = protocol.Run(text, self._client(session), encode_value(parameters))
         except RecursionError as error:
@@ -88,6 +92,20 @@ class SqlEngine:
             # The client has not received any rows, so the statement can start again with other replicas or workers.
             options.begin_statement(stores_result=False)
         return await self._run(call, command, session, options, is_lazy=False)
+
+    async def _read_system_table(self, name: str, text: str, session: SqlSession, options: ReadOptions) -> SqlResult:
+        """Return a table without a worker, because workers start slowly, and a busy node may have none to spare."""
+        self._require_enabled()
+        if session.database:
+            lookups.database(self._node.metadata.state, session.database)
+        cancelled = Cancellation()
+        with self._tracked(text, session, cancelled, cancelled.cancel):
+            table = await cancelled.guard(asyncio.ensure_future(self._system.table(name, session)))
+        return SqlResult(table.schema, _batches(table.to_batches(_BATCH_ROWS), None), _nothing, options.message())
+
+    def _require_enabled(self) -> None:
+        if not self._node.config.sql.enabled:
+            raise RequestError("SQL is disabled on this node: [sql] enabled is false")
 
     async def _run(
         self, call: Call, command: protocol.Run, session: SqlSession, options: ReadOptions, *, is_lazy: bool
@@ -160,8 +178,7 @@ class SqlEngine:
         Closing the exit stack ``stack`` stops the statement.
         """
         config = self._node.config
-        if not config.sql.enabled:
-            raise RequestError("SQL is disabled on this node: [sql] enabled is false")
+        self._require_enabled()
         if len(text) > MAX_QUERY_CHARS:
             raise SqlError(f"the statement is longer than the limit of {MAX_QUERY_CHARS} characters", "Too Large")
         cancelled = Cancellation()
@@ -208,12 +225,16 @@ class SqlEngine:
             yield
 
 
-async def _batches(batches: list[Any], execution: Execution) -> AsyncGenerator[Any, None]:
+async def _nothing() -> None:
+    """End a statement that holds no resources."""
+
+
+async def _batches(batches: list[Any], execution: Execution | None) -> AsyncGenerator[Any, None]:
     while True:
         while batches:
             if (batch := batches.pop(0)).num_rows:
                 yield batch
-        payload = await execution.next_payload()
+        payload = None if execution is None else await execution.next_payload()
         if payload is None:
             return
         _, batches = protocol.decode_rows(payload)

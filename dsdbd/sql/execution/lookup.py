@@ -10,7 +10,14 @@ import re2
 from dsdbd.errors import Forbidden
 from dsdbd.query import encode_schema
 from dsdbd.sql import system_tables
-from dsdbd.sql.execution.names import TableLocation, default_schema, locations_of, qualifiers_of, stored_name
+from dsdbd.sql.execution.names import (
+    SYSTEM_SCHEMA,
+    TableLocation,
+    default_schema,
+    locations_of,
+    qualifiers_of,
+    stored_name,
+)
 from dsdbd.sql.protocol import Catalog, ColumnUse, FoundTable, encode_rows
 
 if TYPE_CHECKING:
@@ -19,6 +26,17 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
     from dsdbd.sql.execution.reads import Reads
     from dsdbd.sql.interface import SqlSession
+
+_WHOLE_TABLES = {f"SELECT * FROM {SYSTEM_SCHEMA}.{name}": name for name in system_tables.SCHEMAS}
+
+
+def whole_system_table(state: MetaState, session: SqlSession, text: str) -> str | None:
+    """Return the name of the system table that a statement of the web UI returns unchanged, or None."""
+    name = _WHOLE_TABLES.get(text)
+    if name is None or (session.dialect, session.time_zone) != ("duckdb", "UTC"):
+        return None
+    # A retention policy or a database can also be named "system".
+    return name if locations_of(state, session, [SYSTEM_SCHEMA]) == [TableLocation(session.database, "")] else None
 
 
 class TableLookup:

@@ -45,7 +45,10 @@ def process_fields(pid):
 
 
 def workers(parent_pid):
-    children = Path(f"/proc/{parent_pid}/task/{parent_pid}/children").read_text().split()
+    children = []
+    for thread in Path(f"/proc/{parent_pid}/task").iterdir():
+        with contextlib.suppress(OSError):
+            children += (thread / "children").read_text().split()
     return [int(pid) for pid in children if process_fields(pid)]
 
 

@@ -2,13 +2,17 @@
 
 import asyncio
 import json
+import os
 import random
 import time
 
+import pyarrow as pa
 import pytest
 
+from dsdbd.sql.system_tables import SCHEMAS
 from dsdbd.sql.system_tables.storage import MAX_ROWS
 from tests.live.daemons import wait_until
+from tests.live.sql.workers import workers
 
 HOUR, DAY = 3600, 86400
 
@@ -214,3 +218,33 @@ def test_growth_is_unknown_until_every_replica_has_flushed(cluster):
     assert growth(first)[0] is None
     flush(second)
     assert growth(first)[0] > 0
+
+
+def test_whole_tables_need_no_worker_and_equal_the_results_of_a_worker(cluster):
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d")
+    write(node, random_lines(random.Random(3), 1_000))
+    flush(node)
+
+    def read(statement, **params):
+        answer = node.get("/sql", q=statement, format="arrow", **params)
+        assert answer.status == 200, answer.body
+        return pa.ipc.open_stream(answer.body).read_all()
+
+    def children():
+        return set(workers(os.getpid()))
+
+    before = children()
+    direct = {name: read(f"SELECT * FROM system.{name}") for name in SCHEMAS}
+    assert children() <= before
+    plain = {name: read(f"FROM system.{name}") for name in SCHEMAS}
+    assert children() - before
+    assert {name: one.schema for name, one in direct.items()} == {name: one.schema for name, one in plain.items()}
+    for name in ("storage", "tags", "events"):
+        assert direct[name].num_rows
+        wait_until(lambda name=name: read(f"SELECT * FROM system.{name}") == read(f"FROM system.{name}"), name)
+
+    assert node.get("/sql", q="SELECT * FROM system.tags", db="missing").status == 404
+    node.rows("CREATE DATABASE other WITH NAME system")
+    write(node, ["tags v=1 1"], db="other")
+    assert read("SELECT * FROM system.tags", db="other").column_names == ["time", "v"]

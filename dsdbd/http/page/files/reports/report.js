@@ -77,7 +77,7 @@ export function showReport(root, params, signal, {view, title, tables, filters, 
   const refresh = repeat(signal, RECONNECT_S, work);
 }
 
-/** Reads the tables in turn, because concurrent statements would each start an SQL worker. Throws ServerError. */
+/** Reads the tables with the exact statement that a node answers without an SQL worker. Throws ServerError. */
 async function readTables(names, signal) {
   const rows = {};
   const nodes = new Set();
