@@ -73,4 +73,5 @@ def install(patch: pytest.MonkeyPatch) -> None:
     replace_in_fibers(patch, os, "fdatasync", _sync)
     replace_in_fibers(patch, os, "_exit", _exit)
     replace_in_fibers(patch, os, "setpriority", lambda *_: None)  # all fibers share one thread
+    replace_in_fibers(patch, os, "nice", lambda _: 0)
     replace_in_fibers(patch, subprocess.Popen, "__init__", start_own_child)
