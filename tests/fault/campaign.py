@@ -26,7 +26,14 @@ from tests.fault.checks.points import (
     check_superseded,
 )
 from tests.fault.checks.pruning import check_pruned
-from tests.fault.checks.service import check_alive, check_available, check_bounded, check_counters, check_last
+from tests.fault.checks.service import (
+    check_alive,
+    check_available,
+    check_bounded,
+    check_counters,
+    check_last,
+    check_launches,
+)
 from tests.fault.checks.verdict import Verdict
 from tests.fault.faults.nemesis import Nemesis
 from tests.fault.faults.schedule import CLOCKS, KINDS, schedule
@@ -231,6 +238,7 @@ class Campaign:
             check_registers(history),
             check_declared(history, databases),
             check_available(history, members, self.arguments.unavailable_s),
+            check_launches(history, self.arguments.launch_s),
             check_counters(history),
             check_health(history, members, self.arguments.seen_s, self.arguments.cleared_s),
             check_bounded(history, self._most_resident_bytes, _FILES),
@@ -284,6 +292,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--seen-s", type=float, default=2.0, help="longest time until health pages report a fault")
     parser.add_argument("--cleared-s", type=float, default=5.0, help="longest time after the heal until they clear it")
+    parser.add_argument("--launch-s", type=float, default=10.0, help="longest time until a restarted daemon listens")
     parser.add_argument("--stale-s", type=float, default=3.0, help="longest time of stale reads after a link breaks")
     parser.add_argument("--broken", default="", help="run a broken build: names of tests/fault/broken.py")
     parser.add_argument("--scenario", default="", help="run a scenario of faults/scenarios.py instead")

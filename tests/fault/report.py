@@ -73,6 +73,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         _link_reads(rounds),
         f"registers {total['registers']}, operations on them {total['operations']}",
         f"longest unavailability with a healthy majority: {worst_s:.1f} s",
+        _restarts(rounds),
         "replicas equal after the heal: " + ", ".join(_settled(one) for one in rounds),
         *_balancing(rounds),
         *(f"archive: {one['verdicts']['archive']}" for one in rounds if "archive" in one["verdicts"]),
@@ -83,6 +84,14 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"histories, logs and report.json: {work}",
     ]
     return "\n".join(lines)
+
+
+def _restarts(rounds: list[dict[str, Any]]) -> str:
+    listening, ready = (
+        _spread([value for one in rounds for value in one["verdicts"]["slow launch"][key]])
+        for key in ("launch_s", "ready_s")
+    )
+    return f"restarts, median (longest): listening after {listening}, ready after {ready}"
 
 
 def _link_reads(rounds: list[dict[str, Any]]) -> str:

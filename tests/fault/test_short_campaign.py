@@ -35,6 +35,8 @@ def test_no_fault_loses_data(tmp_path: Path) -> None:
         "5",
         "--seen-s",
         "60",
+        "--launch-s",
+        "60",
         "--cleared-s",
         "60",
     ]

@@ -4,6 +4,9 @@ An endpoint reports a fault if one of its messages mentions the victim or the fa
 ignored. Nodes affected by a concurrent fault are not used as witnesses, and a fault whose message predates it is
 skipped. After the heal, a message that also mentions the victim of another current or recent fault, such as "A cannot
 reach B", is ignored: it persists for as long as that fault, which is checked separately.
+
+A daemon that has not opened its ports is still down, and must be reported. A restart is therefore timed from that
+moment, which precedes the WAL replay. ``check_launches`` limits the time before it.
 """
 
 from __future__ import annotations
@@ -14,12 +17,12 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from tests.fault.checks.verdict import Verdict
-from tests.fault.faults.schedule import CLOCKS
+from tests.fault.faults.schedule import CLOCKS, RESTARTS
 from tests.fault.machine.netns import address
 from tests.fault.nodes.observer import SILENT
 
 PAGES = ("health", "ready", "status")
-_STOPPED = frozenset({"kill", "kill_leader", "pause", "pause_leader", "power_cut", "rename"})
+_STOPPED = RESTARTS | {"pause", "pause_leader"}
 _CUT = frozenset({"isolate", "isolate_leader", "one_way", "bridge", "link"})
 _SLOW = frozenset({"loss", "delay"})
 _DISK = frozenset({"disk_full", "disk_stall"})
@@ -223,7 +226,7 @@ def _detection(
         ]
         if samples and samples[0][1] and samples[0][0] <= fault["begun"]:
             continue
-        reports.append(_report(samples, begun_s, healed_s, until_s))
+        reports.append(_report(samples, begun_s, healed_s + fault.get("launch_s", 0.0), until_s))
     return _combine(result, reports) if reports else result._replace(skipped="reported before it began")
 
 

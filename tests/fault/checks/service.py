@@ -81,6 +81,19 @@ def check_available(history: list[dict[str, Any]], nodes: Iterable[int], limit_s
     return verdict
 
 
+def check_launches(history: Iterable[dict[str, Any]], limit_s: float) -> Verdict:
+    """Check that every restarted daemon opens its ports within ``limit_s``."""
+    restarts = [one for one in history if one["kind"] == "fault" and one.get("launch_s")]
+    verdict = Verdict("slow launch")
+    verdict.problems += [
+        f"{one['name']} at {one['struck']:.3f}: the daemon opened its ports after {one['launch_s']:g} s"
+        for one in restarts
+        if one["launch_s"] > limit_s
+    ]
+    verdict.figures = {key: [one[key] for one in restarts] for key in ("launch_s", "ready_s")}
+    return verdict
+
+
 def check_counters(history: Iterable[dict[str, Any]]) -> Verdict:
     """Check that no counter decreases during the lifetime of a process."""
     verdict = Verdict("counters went down")

@@ -159,3 +159,8 @@ def test_message_at_start_of_next_fault_belongs_to_next_fault() -> None:
     faults = [fault("disk_full", 10, 12, [3]), fault("pause", 30, 34, [3])]
     pages = [page(10.5, 3, "health", said.DISK_FULL), page(12.5, 3, "health"), page(30, 3, "health", "silent")]
     assert detection([*faults, *pages], "health") == (0.5, 0.5, "")
+
+
+def test_restart_is_timed_from_the_opening_of_the_ports() -> None:
+    reports = [one for node in (1, 2) for one in (page(11, node, "health", said.DOWN), page(21, node, "health"))]
+    assert detection([fault("kill", 10, 12, [3]) | {"launch_s": 3}, *reports], "health") == (1.0, 6.0, "")

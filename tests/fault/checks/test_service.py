@@ -10,6 +10,7 @@ from tests.fault.checks.service import (
     check_bounded,
     check_counters,
     check_last,
+    check_launches,
     majority_times,
 )
 
@@ -83,3 +84,9 @@ def test_exits_unready_nodes_and_invented_values_are_detected() -> None:
     assert not check_alive([{"kind": "read", "node": 1, "invented": 5}]).ok
     assert not check_alive([{"kind": "stuck", "why": "drain is not carried out"}]).ok
     assert check_alive([{"kind": "read", "node": 1, "invented": None}]).ok
+
+
+def test_slow_launch_is_found() -> None:
+    kill = {"kind": "fault", "name": "kill", "struck": 1.0, "launch_s": 4.0, "ready_s": 5.0}
+    assert check_launches([kill], 4.0).ok
+    assert check_launches([kill], 3.0).problems == ["kill at 1.000: the daemon opened its ports after 4 s"]

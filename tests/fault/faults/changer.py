@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from tests.fault.faults.nemesis import Nemesis
     from tests.fault.nodes.node import FaultNode
 
+_DISTURBED_S = 45.0
 _FAILURES = (OSError, RuntimeError, subprocess.TimeoutExpired)
 """Errors of a membership change that was not completed; a TimeoutError is an OSError."""
 CHANGES: dict[str, Callable[[Nemesis, FaultNode], list[int]]] = {
@@ -36,6 +37,7 @@ class MembershipChanger:
         self._thread: threading.Thread | None = None
         self._deferred: dict[str, int] = {}
         self._started: set[str] = set()
+        self._started_s = 0.0
 
     def request(self, kind: str, pick: int) -> None:
         """Start a change. If a change is running, defer the request if its kind has never run, or skip it."""
@@ -48,8 +50,14 @@ class MembershipChanger:
         if self._deferred and not self._is_busy():
             kind = next(iter(self._deferred))
             self._started.add(kind)
+            self._started_s = time.monotonic()
             self._thread = threading.Thread(target=self._run, args=(kind, self._deferred.pop(kind)), daemon=True)
             self._thread.start()
+
+    def finish_if_overdue(self) -> None:
+        """Wait for a change that faults keep interrupting, because it prevents other changes, faults and checks."""
+        if time.monotonic() - self._started_s > _DISTURBED_S:
+            self.end()
 
     def _is_busy(self) -> bool:
         return self._thread is not None and self._thread.is_alive()

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from tests.fault.faults.changer import MembershipChanger
-from tests.fault.faults.schedule import ALONE, LINKS, MEMBERSHIP, Fault
+from tests.fault.faults.schedule import ALONE, LINKS, MEMBERSHIP, RESTARTS, Fault
 from tests.fault.machine.netns import Network, between
 from tests.fault.nodes.node import HTTP_PORT, READY_TIMEOUT_S, FaultNode
 from tests.fault.workload.history import History
@@ -98,6 +98,7 @@ class Nemesis:
         Membership changes run concurrently with the faults. All faults are healed on return.
         """
         while time.monotonic() < until_s and self.faults < most and not ending():
+            self.changer.finish_if_overdue()
             self.changer.start_deferred()
             group = [next(faults)]
             if group[0].kind in MEMBERSHIP:
@@ -146,6 +147,10 @@ class Nemesis:
             healed_s = time.monotonic()
             self._heal(fault, victims, links)
             self.count(fault.kind)
+        if fault.kind in RESTARTS:
+            for node in victims:
+                node.wait_listening(READY_TIMEOUT_S)
+        launch_s = time.monotonic() - healed_s if fault.kind in RESTARTS else 0.0
         if fault.kind == "disk_full" and not victims[0].wait_ready(READY_TIMEOUT_S):
             # A node that could not store its vote exits, as documented. That can take a few seconds.
             self.revive()
@@ -162,6 +167,7 @@ class Nemesis:
             begun=round(begun_s, 3),
             struck=round(struck_s, 3),
             healed=round(healed_s, 3),
+            launch_s=round(launch_s, 3),
             ready_s=round(ready_s - healed_s, 3),
             ready=all(ready),
         )

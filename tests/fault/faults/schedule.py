@@ -52,6 +52,8 @@ MEMBERSHIP = frozenset({"join", "replace", "drain", "secret", "concurrent_secret
 """
 ALONE = frozenset({"kill_all", "kill_zone", "power_cut_all", "rolling"})
 """Faults that affect all nodes or a whole zone. They never overlap other faults."""
+RESTARTS = frozenset({"kill", "kill_leader", "power_cut", "rename"})
+"""Faults of one node that are healed by starting its daemon."""
 LINKS = frozenset({"link", "link_one_way"})
 """Single broken links. They are not paired with other faults, because both ends must still reach a third node."""
 CLOCKS = frozenset({"clock", "clock_leader"})

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -258,6 +259,14 @@ class FaultNode:
         failed = [one for one in document.get("checks", ()) if one["status"] != "pass" and one["name"] != "clock"]
         status = "; ".join(sorted({one["status"] for one in failed})) or "pass"
         return status, "; ".join(one["message"] for one in failed)
+
+    def wait_listening(self, timeout_s: float) -> None:
+        """Wait until the daemon accepts connections or exits."""
+        deadline_s = time.monotonic() + timeout_s
+        while self.alive and time.monotonic() < deadline_s:
+            with contextlib.suppress(OSError), socket.create_connection((self.host, HTTP_PORT), 1.0):
+                return
+            time.sleep(0.05)
 
     def wait_ready(self, timeout_s: float) -> bool:
         """Wait until the node is ready. Return False if it exits or ``timeout_s`` elapses."""
