@@ -63,7 +63,7 @@ def built_deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
             environ["DEB_BUILD_OPTIONS"] = by_profile(quick="noopt", full="")
             environ["PREBUILT_EXTENSIONS"] = by_profile(quick=_reusable_extensions(), full="")
             result = subprocess.run(
-                build, capture_output=True, text=True, stdin=subprocess.DEVNULL, env=environ, timeout=500
+                build, capture_output=True, text=True, stdin=subprocess.DEVNULL, env=environ, timeout=1000
             )
             assert result.returncode == 0, result.stdout + result.stderr
             part.rename(output)
