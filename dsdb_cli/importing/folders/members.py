@@ -53,6 +53,8 @@ class Members:
         files: The files that can be imported.
         skipped: The names of the files that contain no data.
         failures: The error for each file that seems to contain data, but cannot be read.
+        optional: The other files in a folder of Parquet files. Version 0.3.0 ignored them, so a failure to read one
+            does not stop the import.
     """
 
     def __init__(self, root: Path, options: SourceOptions) -> None:
@@ -62,6 +64,7 @@ class Members:
         self.files: list[Member] = []
         self.skipped: list[PurePosixPath] = []
         self.failures: dict[PurePosixPath, SourceError] = {}
+        self.optional: set[PurePosixPath] = set()
         self._add(root, PurePosixPath(), ())
 
     def _add(self, path: Path, name: PurePosixPath, archives: tuple[Allowance, ...]) -> None:
@@ -115,6 +118,8 @@ class Members:
                 self.skipped.append(names[path])
             else:
                 self._add(path, names[path], archives)
+        if not archives:
+            self.optional = {*self.failures, *(member.name for member in self.files[1:])}
         return True
 
     def _is_side_file(self, path: Path) -> bool:

@@ -103,7 +103,7 @@ class FolderSource:
         self._notes = [f"{self._path}: {note}" for note in self._describe(members, [member for member, _ in tables])]
         if not tables:
             return others
-        if all(isinstance(table, ParquetTable) for _, table in tables):
+        if not members.failures and all(isinstance(table, ParquetTable) for _, table in tables):
             reject_unused_flags(self._path, options.table)
         parts = [(member.tag_value, table) for member, table in tables]
         chain = ChainedTable(parts, options.table.file_tag, options.table)
@@ -113,11 +113,13 @@ class FolderSource:
         return [TableSource(self._path, options, lambda: chain), *others]
 
     def _check(self, members: Members) -> None:
-        """Raise SourceError if a file cannot be read, or if there is nothing to import."""
-        for error in members.failures.values():
+        """Raise SourceError if a required file cannot be read, or if there is nothing to import."""
+        for failed, error in members.failures.items():
+            if failed in members.optional:
+                continue
             if all(member.name in members.failures for member in members.files):
                 raise error
-            names = [str(name).replace(",", "?") for name in members.failures]
+            names = [str(name).replace(",", "?") for name in members.failures if name not in members.optional]
             flag = flag_value([*self._options.excluded, *names]) if len(names) <= _MAX_LISTED else "and a pattern"
             raise SourceError(
                 f"{self._path}: nothing was written, because {counted(len(names), 'file')} cannot be read. Only if "
@@ -133,6 +135,8 @@ class FolderSource:
         if skipped := members.skipped:
             names = ", ".join(map(str, skipped[:_MAX_LISTED])) + (", …" if len(skipped) > _MAX_LISTED else "")
             yield f"skipped {counted(len(skipped), 'file')} without data in a supported format: {names}"
+        for name, error in members.failures.items():
+            yield f"warning: {name} is not imported with the Parquet files: {error}"
         if self._options.measurement:
             return
         measurements = Counter(default_measurement(Path(member.name)) for member in tables)
@@ -158,7 +162,7 @@ class _PackedBackup(FolderSource):
 
 
 def _open_tables(members: Members) -> list[tuple[Member, Table]]:
-    """Open the members that are tables, and record those that -exclude could leave out without losing rows."""
+    """Open the members that are tables, and record the failures of those that are optional or have no time series."""
     tables = []
     for member in list(members.files):
         if isinstance(member.source, TableSource):
@@ -167,6 +171,10 @@ def _open_tables(members: Members) -> list[tuple[Member, Table]]:
             except EmptyTable:
                 members.files.remove(member)
                 members.skipped.append(member.name)
-            except NoTimeSeries as error:
+            except SourceError as error:
+                if member.name in members.optional:
+                    members.files.remove(member)
+                elif not isinstance(error, NoTimeSeries):
+                    raise
                 members.failures[member.name] = error
     return tables

@@ -210,8 +210,22 @@ def test_the_tables_next_to_a_parquet_dataset_are_imported(tmp_path, pack):
     assert read(pack(path), "-tags", "city")[:2] == (expected, [])
     others = {"a.csv": day(1, 1), "b.json": '[{"time": "2026-01-01", "v": 2}]', "c.txt": day(1, 3), "d.lp": "d v=2 5"}
     folder(tmp_path, others | {"sites.csv": "site,owner\neast,Ann\n"})
-    assert "use -exclude sites.csv." in error_of(pack(path))
+    assert "use -exclude sites.csv." in error_of(packed(path))
     assert read(pack(path), "-exclude", "sites.csv")[0] == expected + [read(path / name)[0][0] for name in others]
+
+
+@pytest.mark.parametrize("flags", [(), ("-time", "time")])
+@pytest.mark.parametrize(
+    ("name", "text"), [("sites.csv", "site,owner\neast,Ann\n"), ("raw.csv", "time,v\n01/02/26,1\n"), ("old.7z", "\0")]
+)
+def test_other_files_do_not_stop_the_import_of_a_parquet_folder(tmp_path, name, text, flags):
+    path = folder(tmp_path, {name: text})
+    pq.write_table(pa.table({"time": [1_767_225_600], "v": [1.5]}), path / "a.parquet")
+    lines, mistakes, notes = read(path, *flags)
+    assert (lines, mistakes) == (["data v=1.5 1767225600000000000"], [])
+    assert f"warning: {name} is not imported" in notes
+    pq.write_table(pa.table({"v": [1.5]}), path / "a.parquet")
+    assert "a.parquet has no" in error_of(path, *flags)
 
 
 def test_a_killed_import_leaves_no_temporary_files(tmp_path):
