@@ -91,16 +91,16 @@ class RunningQueries:
         """Register a query. ``most`` is the maximum number of concurrent queries, or 0 for no limit.
 
         Raises QueryCancelled if that limit is reached. Queries with ``reads_points`` set are also subject to a built-in
-        concurrency limit, and raise Overloaded if it is reached. A user or database whose share of a limit is held by
-        another may exceed that limit.
+        concurrency limit, and raise Overloaded if it is reached. A user or database whose share of the built-in limit
+        is held by another may exceed that limit.
         """
         named = databases() if not database and databases is not None and reads_points else None
         tenant = Tenant(user[:_MAX_USER_CHARS] or address, named[0] if named else database)
-        if most and len(self._queries) >= most and not self._admits(tenant, most, spare=most):
+        if most and len(self._queries) >= most:
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
         is_full = len(self._queries) >= MAX_RUNNING_QUERIES
-        if is_full and reads_points and not self._admits(tenant, MAX_RUNNING_QUERIES, spare=MAX_RUNNING_QUERIES // 4):
+        if is_full and reads_points and not self._admits(tenant):
             self._refused += 1
             raise Overloaded(
                 f"the query was rejected because {MAX_RUNNING_QUERIES} queries are running or waiting on this node "
@@ -117,11 +117,11 @@ class RunningQueries:
         """Whether half of the built-in limit is in use."""
         return 2 * len(self._queries) >= MAX_RUNNING_QUERIES
 
-    def _admits(self, tenant: Tenant, limit: int, spare: int) -> bool:
+    def _admits(self, tenant: Tenant) -> bool:
         held = Holdings()
         for holder, count in Counter(map(attrgetter("tenant"), self._queries.values())).items():
             held.add(holder, count)
-        return held.admits(tenant, limit, spare)
+        return held.admits(tenant, MAX_RUNNING_QUERIES, spare=MAX_RUNNING_QUERIES // 4)
 
     def end(
         self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False, has_failed: bool = False

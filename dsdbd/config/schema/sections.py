@@ -116,8 +116,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-concurrent-queries",
             0,
-            "Maximum concurrent queries on this node; additional queries are rejected, unless another user or "
-            "database holds their share. 0: no limit.",
+            "Maximum concurrent queries on this node; additional queries are rejected. 0: no limit.",
             least=0,
             most=1_000_000,
             unit="queries",

@@ -9,6 +9,7 @@ import pytest
 
 from dsdbd.coordinator.services import Services
 from dsdbd.limits import MAX_PEER_CONNECTIONS
+from dsdbd.query_tracking import running_queries
 from dsdbd.system.process.query_job import Tenant
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
@@ -80,11 +81,15 @@ def test_large_concurrent_responses_arrive_intact(cluster: InProcessCluster, enc
     assert list(cluster.map(results, [node] * 4)) == [expected] * 4
 
 
-def test_one_user_cannot_use_up_the_concurrency_limit(cluster: InProcessCluster) -> None:
-    node = start(cluster, "max-concurrent-queries = 3")
+@pytest.mark.parametrize("is_configured", [False, True])
+def test_another_user_can_exceed_only_the_built_in_limit(
+    cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch, is_configured: bool
+) -> None:
+    monkeypatch.setattr(running_queries, "MAX_RUNNING_QUERIES", 4)
+    node = start(cluster, f"max-concurrent-queries = {4 if is_configured else 0}")
     is_done = node.call(occupy_threads)
-    reports = [cluster.background(succeeds, node, "analyst") for _ in range(3)]
-    wait_for_queries(node, 3)
-    assert [succeeds(node, user) for user in ("analyst", "viewer")] == [False, True]
+    reports = [cluster.background(succeeds, node, "analyst") for _ in range(4)]
+    wait_for_queries(node, 4)
+    assert [succeeds(node, user) for user in ("analyst", "viewer")] == [False, not is_configured]
     node.call(lambda _: is_done.set())
     assert all(report.result() for report in reports)
