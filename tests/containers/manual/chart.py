@@ -128,7 +128,7 @@ def test_service_monitor_selects_only_the_headless_service() -> None:
         ("image.repository=", "image.repository is required"),
         ("env.INFLUXDB_HTTP_HTTPS_ENABLED=true", "use the prefix DSDB_"),
         ("backup.destination=/backup/missing", "does not match pattern"),
-        ("replicas=0", "replicas"),
+        ("replicas=-1", "replicas"),
         ("replicaCount=5", "replicaCount"),
         ("backup.destination=/backup", "backup.existingClaim must be set"),
         ("backup.destination=/var/lib/dsdb", "does not match pattern"),
