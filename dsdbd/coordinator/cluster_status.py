@@ -212,7 +212,7 @@ def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[st
 
 
 def _set_votes(
-    responses: Iterable[StatusResponse | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
+    responses: Collection[StatusResponse | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
 ) -> int | None:
     """Mark the Raft voters in the node status rows, and return how many more can fail without losing quorum.
 
@@ -223,9 +223,10 @@ def _set_votes(
         return None
     # The Raft configuration may still list a voter under its previous address.
     voters, there = {current(one) for one in max(voter_responses, key=lambda one: one.commit_index).voters}, 0
-    for row in rows:
+    for row, response in zip(rows, responses, strict=True):
         row["votes"] = row["tcp_addr"] in voters
-        there += row["votes"] and row["state"] == "up"
+        # A node without a term is not running Raft.
+        there += row["votes"] and isinstance(response, StatusResponse) and response.term > 0
     return failures_tolerated(len(voters), there)
 
 

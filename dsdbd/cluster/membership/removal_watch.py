@@ -16,7 +16,9 @@ from dsdbd.system.clock import until_next_period_s
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.messages import HelloResponse
     from dsdbd.cluster.own_vote import OwnVote
+    from dsdbd.meta.raft import RaftStatus
     from dsdbd.meta.state.meta_state import MetaState
 
 log = structlog.get_logger("node")
@@ -113,7 +115,7 @@ class RemovalWatch:
         raft, voters = node.metadata.raft, tuple(meta.tcp_addr for meta in answer.meta_nodes)
         is_registered = any(meta.uuid == node.uuid for meta in answer.meta_nodes)
         newer = answer.ready and answer.applied_index > node.metadata.state.index
-        if raft is not None and ((newer and not is_registered) or (answer.voters and raft.status().removed)):
+        if raft is not None and (_confirms_demotion(answer, raft.status()) if is_registered else newer):
             await self._own_vote.give_up(answer.voters or voters, may_return=is_registered)
             return True
         if raft is not None and answer.leader:
@@ -121,3 +123,11 @@ class RemovalWatch:
             # the other.
             raft.reach(answer.leader)
         return False
+
+
+def _confirms_demotion(answer: HelloResponse, own: RaftStatus) -> bool:
+    """Return True if this node and a member in contact with the leader agree that this node no longer votes.
+
+    The node's own log is not enough: it may end between an earlier removal of its address and its promotion.
+    """
+    return own.removed and bool(answer.leader and answer.voters) and own.self_address not in answer.voters

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, ClassVar
 
 import structlog
 
+from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.cluster.membership.messages import VoteOffer, encode
 from dsdbd.errors import DSDBError
 from dsdbd.meta.placement.votes import Candidate, Presence, VoteChange, next_change
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger("services")
 _INTERVAL_S = 1.0
 _OFFER_TIMEOUT_S = 10.0
+_DISCONNECTED_S = 10.0
+"""How long a running voter may lack a Raft connection before it is asked whether it still runs Raft."""
 _UNFIT_S = 60.0
 """How long a node is excluded from promotion after an attempt to make it a voter has failed."""
 
@@ -39,11 +43,11 @@ class Votes(LeaderJob):
 
     def has_work(self) -> bool:
         """Return True if the voter set should change, based on this node's view of the cluster."""
-        return self._next_change() is not None
+        return self._next_change() is not None or bool(self._disconnected_voters())
 
     async def run_once(self) -> None:
         """Make the next change to the Raft voter set by promoting or demoting one node."""
-        change, raft = self._next_change(), self._voters.raft_if_leader()
+        change, raft = self._next_change() or await self._abandoned_vote(), self._voters.raft_if_leader()
         if change is None or raft is None:
             return
         if change.votes:
@@ -52,6 +56,23 @@ class Votes(LeaderJob):
             await self._voters.demote(self._voters.vote_of(raft, change.address))
         self.counters["given" if change.votes else "taken"] += 1
         log.info("vote given" if change.votes else "vote taken", address=change.address)
+
+    def _disconnected_voters(self) -> list[str]:
+        """Return the voters that respond to probes, but have had no Raft connection for a while."""
+        raft, latest_s = self._voters.raft_if_leader(), asyncio.get_running_loop().time() - _DISCONNECTED_S
+        away = [address for address, since_s in self._down_since_s.items() if since_s < latest_s]
+        if raft is None or not away:
+            return []
+        return sorted(set(away).intersection(raft.status().voters).difference(self._detector.down_reasons()))
+
+    async def _abandoned_vote(self) -> VoteChange | None:
+        """Find a voter that has deleted its Raft log. It must be demoted before it can safely vote again."""
+        for address in self._disconnected_voters():
+            with contextlib.suppress(DSDBError):
+                answer = await hello(self._node.peers, address, cluster_id=self._node.cluster_id)
+                if answer.ready and not answer.voters:
+                    return VoteChange(address, votes=False)
+        return None
 
     async def _promote(self, raft: RaftNode, address: str) -> None:
         voters = await self._voters.prepare_learner(raft, address)

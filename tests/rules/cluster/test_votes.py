@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+
 import msgspec
 import pytest
 
@@ -9,6 +11,7 @@ from dsdbd.meta.identity import load_identity, save_identity
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.network import RAFT, Effect, Fault
 from tests.live.daemons import wait_until
 from tests.rules.cluster.test_bootstrap import no_traceback
 
@@ -93,3 +96,39 @@ def test_non_voter_reports_missing_leader_and_metadata(cluster: InProcessCluster
     voter.start()
     follower.wait_ready()
     assert len(follower.servers()["data_nodes"]) == 2
+
+
+def test_new_voter_does_not_mistake_the_removal_of_its_predecessor_for_its_own(cluster: InProcessCluster) -> None:
+    leader, other, node = sorted(cluster.grow(3), key=lambda one: not one.is_leader())
+    raft = leader.call(lambda services: services.node.metadata.raft)
+    row = next(one for one in leader.status()["nodes"] if one["tcp_addr"] == node.address)
+    node.kill()
+    leader.rows(f"DROP META SERVER {row['meta_id']}")
+    leader.rows(f"DROP DATA SERVER {row['data_id']}")
+    wait_until(lambda: node.address not in raft.status().voters, "the vote is removed")
+    for name in ("meta", "data", "wal", "hh"):
+        shutil.rmtree(node.root / name, ignore_errors=True)
+
+    def hides_promotion(request, _):
+        return request.route == RAFT and node in request[:2] and node.address in raft.status().voters
+
+    cluster.network.faults.append(fault := Fault(cluster.network, Effect.BLOCK, hides_promotion))
+    with fault:
+        node.join = [leader.meta_address]
+        node.start(wait=False)
+        wait_until(lambda: fault.hits, "the node is promoted")
+        assert node.call(lambda services: services.node.metadata.raft.status().removed)
+        cluster.advance(8)
+    assert "vote given to another node" not in node.log
+    cluster.barrier()
+    other.kill()
+    leader.rows("CREATE DATABASE d")
+
+
+def test_voter_without_raft_is_not_counted_and_gets_its_vote_back(cluster: InProcessCluster) -> None:
+    leader, other, node = sorted(cluster.grow(3), key=lambda one: not one.is_leader())
+    node.call(lambda services: services.own_vote.give_up((leader.address, other.address), may_return=True))
+    assert leader.status()["failures_tolerated"]["metadata"] == 0
+    wait_until(lambda: leader.status()["failures_tolerated"]["metadata"] == 1, "the node votes again", 60, 0.5)
+    other.kill()
+    leader.rows("CREATE DATABASE d")
