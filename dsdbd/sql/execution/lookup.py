@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.execution.reads import Reads
     from dsdbd.sql.interface import SqlSession
 
-_WHOLE_TABLES = {f"SELECT * FROM {SYSTEM_SCHEMA}.{name}": name for name in system_tables.SCHEMAS}
+_WHOLE_TABLES = {f"SELECT * FROM {SYSTEM_SCHEMA}.{name}": name for name in system_tables.SCHEMAS}  # noqa: S608
 
 
 def whole_system_table(state: MetaState, session: SqlSession, text: str) -> str | None:
