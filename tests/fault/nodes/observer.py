@@ -65,11 +65,11 @@ class Observer:
                     self._observe(node)
 
     def _observe(self, node: FaultNode) -> None:
-        for pages, pause_s in (
+        for pages, period_s in (
             ({"health": "/health", "ready": "/ready"}, _POLL_S),
             ({"status": "/cluster/status"}, _STATUS_POLL_S),
         ):
-            thread = threading.Thread(target=self._poll, args=(node, pages, pause_s), daemon=True)
+            thread = threading.Thread(target=self._poll, args=(node, pages, period_s), daemon=True)
             thread.start()
             self._threads.append(thread)
 
@@ -80,11 +80,14 @@ class Observer:
         for thread in self._threads:
             thread.join()
 
-    def _poll(self, node: FaultNode, pages: dict[str, str], pause_s: float) -> None:
+    def _poll(self, node: FaultNode, pages: dict[str, str], period_s: float) -> None:
         timeout_s = _STATUS_TIMEOUT_S if "status" in pages else _TIMEOUT_S
         connection = http.client.HTTPConnection(node.host, HTTP_PORT, timeout=timeout_s)
         last: dict[str, list[str]] = {}
-        while not self._ending.wait(pause_s) and node in self._nodes:
+        due_s = time.monotonic() + period_s
+        # A pause after a slow response would be added to the measured delay of the next report.
+        while not self._ending.wait(max(0.0, due_s - time.monotonic())) and node in self._nodes:
+            due_s = time.monotonic() + period_s
             for page, path in pages.items():
                 asked_s = time.monotonic()
                 messages = self._fetch(node, connection, page, path)
