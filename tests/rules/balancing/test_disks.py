@@ -23,7 +23,7 @@ def set_free(monkeypatch):
             if Path(path).is_relative_to(root):
                 free = capacity - tree_bytes(root / "data")
                 return os.statvfs_result((1, 1, 40 * STEP, free, free, *real(path)[5:]))
-        return os.statvfs_result((1, 1, 1 << 40, 1 << 39, 1 << 39, *real(path)[5:]))
+        return real(path)
 
     monkeypatch.setattr(os, "statvfs", statvfs)
     return lambda node, free: capacities.update({node.root: free + tree_bytes(node.root / "data")})
@@ -70,3 +70,14 @@ def test_shards_leave_a_disk_that_has_no_space_to_flush_them(set_free, cluster):
     set_free(world.nodes[1], 1_500_000)
     wait_until(lambda: world.replicas() == [6, 0], "the shards move", 90, 0.5)
     world.check_points()
+
+
+def test_reserved_blocks_do_not_make_a_disk_look_full(cluster, monkeypatch):
+    total, real = 1 << 40, os.statvfs
+    blocks = total, total * 9 // 10, total // 10
+    monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((1, 1, *blocks, *real(path)[5:])))
+    world = Growing(cluster, 1, "WITH REPLICATION 1")
+    world.write_weeks(6)
+    world.join(1)
+    world.wait()
+    assert world.replicas() == [3, 3]
