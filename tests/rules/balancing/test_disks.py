@@ -73,7 +73,7 @@ def test_shards_leave_a_disk_that_has_no_space_to_flush_them(set_free, cluster):
 
 
 def test_reserved_blocks_do_not_make_a_disk_look_full(cluster, monkeypatch):
-    total, real = 1 << 40, os.statvfs
+    total, real = 100 << 30, os.statvfs
     blocks = total, total * 9 // 10, total // 10
     monkeypatch.setattr(os, "statvfs", lambda path: os.statvfs_result((1, 1, *blocks, *real(path)[5:])))
     world = Growing(cluster, 1, "WITH REPLICATION 1")
