@@ -2,17 +2,17 @@
 
 import asyncio
 import json
-import os
 import random
 import time
+from unittest.mock import Mock
 
 import pyarrow as pa
 import pytest
 
 from dsdbd.sql.system_tables import SCHEMAS
 from dsdbd.sql.system_tables.storage import MAX_ROWS
+from tests.inprocess import sql_workers
 from tests.live.daemons import wait_until
-from tests.live.sql.workers import workers
 
 HOUR, DAY = 3600, 86400
 
@@ -220,7 +220,9 @@ def test_growth_is_unknown_until_every_replica_has_flushed(cluster):
     assert growth(first)[0] > 0
 
 
-def test_whole_tables_need_no_worker_and_equal_the_results_of_a_worker(cluster):
+def test_whole_tables_need_no_worker_and_equal_the_results_of_a_worker(cluster, monkeypatch):
+    starts = Mock(wraps=sql_workers.start_sql_worker)
+    monkeypatch.setattr(sql_workers, "start_sql_worker", starts)
     (node,) = cluster.grow(1)
     node.rows("CREATE DATABASE d")
     write(node, random_lines(random.Random(3), 1_000))
@@ -231,14 +233,10 @@ def test_whole_tables_need_no_worker_and_equal_the_results_of_a_worker(cluster):
         assert answer.status == 200, answer.body
         return pa.ipc.open_stream(answer.body).read_all()
 
-    def children():
-        return set(workers(os.getpid()))
-
-    before = children()
     direct = {name: read(f"SELECT * FROM system.{name}") for name in SCHEMAS}
-    assert children() <= before
+    assert not starts.called
     plain = {name: read(f"FROM system.{name}") for name in SCHEMAS}
-    assert children() - before
+    assert starts.called
     assert {name: one.schema for name, one in direct.items()} == {name: one.schema for name, one in plain.items()}
     for name in ("storage", "tags", "events"):
         assert direct[name].num_rows
