@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import subprocess
 from typing import TYPE_CHECKING
@@ -30,6 +31,16 @@ def test_reserve_scales_with_disk_size() -> None:
     for total in (GB // 16, 2 * GB, 2000 * GB):
         assert warn_below(total, reserve_of(total, GB)) >= 2 * reserve_of(total, GB)
     assert warn_below(2000 * GB, GB) == 100 * GB
+
+
+@pytest.mark.parametrize(("free", "warnings"), [(6, 0), (4, 1)])
+def test_the_warning_agrees_with_the_percentage_of_df(tmp_path, monkeypatch, free, warnings):
+    space = os.statvfs_result((GB, GB, 250, 150 + free, free, 10**6, 10**6, 10**6, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: space)
+    disks = Disks({"data": tmp_path}, GB)
+    disks.refresh()
+    assert len(disks.warnings()) == warnings
+    assert disks.disks["data"].space.total == 250 * GB
 
 
 @pytest.fixture

@@ -173,7 +173,7 @@ def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Find
                 Urgency.WARN,
                 "data on this file system is lost when the container is removed: mount a volume",
             )
-        if space.free < warn_below(space.total, reserve):
+        if space.free < warn_below(space.capacity, reserve):
             urgency = Urgency.FAIL if space.free < reserve else Urgency.WARN
             advice = (
                 "free up space or enlarge the disk: writes are rejected when free space falls below "
@@ -182,7 +182,7 @@ def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Find
         yield judged(
             f"disk of {', '.join(names)}",
             f"{size_text(space.free)} of {size_text(space.total)} free, {system.kind} on {system.source}",
-            f"{size_text(warn_below(space.total, reserve))} free on a local disk",
+            f"{size_text(warn_below(space.capacity, reserve))} free on a local disk",
             advice,
             urgency=urgency,
         )

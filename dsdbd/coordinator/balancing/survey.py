@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -15,7 +14,7 @@ from dsdbd.coordinator.balancing.later_rows import copy_later_rows, copy_obstacl
 from dsdbd.errors import DSDBError, ShardUnavailable, Unavailable
 from dsdbd.meta.placement.balancing import DiskRoom
 from dsdbd.replication.transfer.file_server import tree_bytes
-from dsdbd.system.disk.free_space import existing_parent, reserve_of, warn_below
+from dsdbd.system.disk.free_space import reserve_of, space_of, warn_below
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -113,8 +112,6 @@ def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
             leaving_bytes += size_bytes
         else:
             found.sizes[shard.shard_id] = size_bytes + shard.head_bytes // _HEAD_COMPRESSION
-    _, used, free = shutil.disk_usage(existing_parent(node.config.data.dir))
-    total = used + free  # As in df's percentages, reserved blocks are neither used nor free.
-    found.disk = DiskRoom(
-        free + leaving_bytes, total, warn_below(total, reserve_of(total, node.config.data.reserve_bytes))
-    )
+    space = space_of(node.config.data.dir)
+    reserve = reserve_of(space.total, node.config.data.reserve_bytes)
+    found.disk = DiskRoom(space.free + leaving_bytes, space.capacity, warn_below(space.capacity, reserve))

@@ -39,6 +39,13 @@ class Space(NamedTuple):
 
     free: int
     total: int
+    withheld: int = 0
+    """The unused bytes that the file system reserves for a privileged user."""
+
+    @property
+    def capacity(self) -> int:
+        """The used and free bytes together, on which ``df`` bases its percentages."""
+        return self.total - self.withheld
 
 
 def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
@@ -57,7 +64,8 @@ def space_of(path: Path) -> Space:
     """Return the free and total space of the file system that contains ``path``. Raises OSError."""
     found = os.statvfs(existing_parent(path))
     # As in df, reserved blocks do not count: they may be reserved for a user other than root.
-    return Space(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize)
+    blocks = found.f_bavail, found.f_blocks, max(0, found.f_bfree - found.f_bavail)
+    return Space(*(count * found.f_frsize for count in blocks))
 
 
 class Disk(NamedTuple):
@@ -154,7 +162,7 @@ class Disks:
 
     def warnings(self) -> list[str]:
         """Return a message for each disk that is so full that writes are rejected, or soon will be."""
-        low = [disk for disk in self.disks.values() if disk.space.free < warn_below(disk.space.total, disk.reserve)]
+        low = [disk for disk in self.disks.values() if disk.space.free < warn_below(disk.space.capacity, disk.reserve)]
         return list(dict.fromkeys(map(str, low)))
 
 
