@@ -197,7 +197,8 @@ class _SeriesReader:
             valid = validated(histogram)
             if (size := max(len(getattr(valid, array)) for array in _BUCKET_ARRAYS)) > MAX_HISTOGRAM_BUCKETS:
                 raise BadHistogram(
-                    f"it has {size} buckets, but the limit is {MAX_HISTOGRAM_BUCKETS} until all nodes are upgraded"
+                    f"it has {size} buckets, but the limit is {MAX_HISTOGRAM_BUCKETS} until all nodes are upgraded, "
+                    "and with histograms=classic"
                 )
             samples = classic_samples(valid)
             markers = {HISTOGRAM: bounds_marker(valid, len(samples))}

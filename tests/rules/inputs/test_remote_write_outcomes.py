@@ -71,6 +71,25 @@ def test_counts_describe_what_was_stored(cluster: Cluster, headers: dict[str, st
     assert post(node, encode(*valid), headers | {"Content-Encoding": "zstd"})[0] == (415, 0, 0)
 
 
+@pytest.mark.parametrize("headers", [FIRST, SECOND, SECOND | {"Connection": "close"}], ids=["1", "2", "2-aiohttp"])
+def test_classic_storage_has_the_same_buckets_as_ordinary_series(cluster, headers):
+    (node,) = cluster.grow(1)
+    node.query("CREATE DATABASE d; CREATE DATABASE native")
+    body = (request_1 if headers is FIRST else request_2)(histogram("rpc", 1, 2))
+    assert post(node, body, headers, "db=native")[0] == (204, 0, 2)
+    assert post(node, body, headers, "db=d&histograms=classic")[0] == (204, 0, 2)
+    assert "use native or classic" in post(node, body, headers, "db=d&histograms=old")[1]
+
+    def buckets(db):
+        return sorted(node.rows("SELECT le, value FROM rpc_bucket", db=db, epoch="ms"))
+
+    before = buckets("native")
+    assert [1, "1", 2] in before
+    assert buckets("d") == before
+    node.query("DROP SERIES FROM rpc_bucket WHERE le = '1'", db="d")
+    assert buckets("d") == [row for row in before if row[1] != "1"]
+
+
 def test_a_series_limit_never_splits_a_histogram(cluster: Cluster) -> None:
     (node,) = cluster.grow(1, settings={"data": ["series-limit = 8"]})
     node.query("CREATE DATABASE d")

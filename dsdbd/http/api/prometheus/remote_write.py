@@ -122,7 +122,8 @@ class _RemoteWriteFormat(BodyFormat):
         if self._limit_bytes is not None:
             body = decompress_snappy(body, self._limit_bytes())
         state = self._metadata.state
-        write = self._reader.read(body, self._version, packs_histograms=state.feature_level >= NATIVE_LEVEL)
+        packs = target.packs_histograms and state.feature_level >= NATIVE_LEVEL
+        write = self._reader.read(body, self._version, packs_histograms=packs)
         if write.has_markers:
             with contextlib.suppress(NotFound):  # Storing the points reports a missing retention policy.
                 return end_histograms(write, lookups.policy(state, target.database, target.policy).schema.get)

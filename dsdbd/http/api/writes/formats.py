@@ -33,6 +33,8 @@ class Target(NamedTuple):
     consistency: Consistency | None
     stores_rest: bool = True
     """Whether the valid lines are stored even if other lines are rejected."""
+    packs_histograms: bool = True
+    """Whether remote write stores a native histogram as one value, rather than as a series for each bucket."""
 
     @property
     def destination(self) -> Destination:
@@ -51,7 +53,10 @@ def target_of(params: Mapping[str, str]) -> Target:
     precision = params.get("precision") or "ns"
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, ms, s, m or h)')
-    return Target(database, params.get("rp", ""), precision, parse_consistency(params.get("consistency", "")))
+    consistency = parse_consistency(params.get("consistency", ""))
+    if (histograms := params.get("histograms") or "native") not in ("native", "classic"):
+        raise RequestError(f'invalid histograms "{histograms}" (use native or classic)')
+    return Target(database, params.get("rp", ""), precision, consistency, packs_histograms=histograms == "native")
 
 
 class BodyFormat:
