@@ -321,6 +321,7 @@ def _unreachable_messages(rows: Collection[dict[str, Any]]) -> Iterator[str]:
             continue
         address, number = row["tcp_addr"], row["host_id"]
         problem = f"{address} is unreachable: {row['message'].removeprefix(f'cannot reach {address}: ')}"
+        problem = problem.removesuffix(f": {address} is unreachable")
         if number in running:
             yield (
                 f"{problem}; it is process {row['process']} of a running service, which restarts it; if it does not "
