@@ -46,6 +46,7 @@ _ROWS = 5_000
 _BODIES = 40
 _REQUESTS = 4_000
 _WRITE = "/write?db=d"
+_MIN_RUNS = 5
 _MAX_RUNS = 2_000
 _QUIET_S = 6.0
 _SUITE_SETTINGS = {
@@ -210,8 +211,12 @@ def compare_latency(cluster: Cluster, environ: dict[str, str], suite: Suite, bud
         old_s, new_s = (cpu_s(daemon) - began_s for daemon, began_s in zip(daemons, before_s, strict=True))
         print_line(f"CPU time for import and compaction: {old_s:.2f} s, now {new_s:.2f} s; {new_s / old_s:.3f}")
         for name, statements in suite.statements.items():
-            old_ms, new_ms = _latencies_ms(connections, suite.route, statements, budget_s)
-            print_line(f"{name}: {old_ms:.3f} ms, now {new_ms:.3f} ms; {new_ms / old_ms:.3f}")
+            old, new = _latencies_ms(connections, suite.route, statements, budget_s)
+            old_ms, new_ms = statistics.median(old), statistics.median(new)
+            print_line(
+                f"{name}: {old_ms:.3f} ms, now {new_ms:.3f} ms; {new_ms / old_ms:.3f};",
+                f"first run: {old[0]:.1f} ms, now {new[0]:.1f} ms",
+            )
 
 
 def _wait_for_compaction(daemons: Sequence[Daemon]) -> None:
@@ -223,8 +228,8 @@ def _wait_for_compaction(daemons: Sequence[Daemon]) -> None:
 
 def _latencies_ms(
     connections: Sequence[Connection], route: str, statements: Sequence[str], budget_s: float
-) -> list[float]:
-    """Send each statement to both daemons until the time budget is used; return the median of each daemon."""
+) -> list[list[float]]:
+    """Send each statement to both daemons until the time budget is used; return the latencies of each daemon."""
     taken_ms: list[list[float]] = [[], []]
     deadline_s = time.perf_counter() + budget_s
     for turn, statement in enumerate(statements):
@@ -236,9 +241,9 @@ def _latencies_ms(
             expect_status(response.status, 200)
             if b'"error"' in response.body:
                 raise RuntimeError(f"{statement} failed: {response.body[:200]!r}")
-        if time.perf_counter() > deadline_s:
+        if turn + 1 >= _MIN_RUNS and time.perf_counter() > deadline_s:
             break
-    return [statistics.median(one) for one in taken_ms]
+    return taken_ms
 
 
 def main() -> None:
