@@ -24,7 +24,7 @@ def test_lost_hints_are_found(tmp_path: Path) -> None:
 
 
 def test_stale_reads_during_a_broken_link_are_found(tmp_path: Path) -> None:
-    report = run(tmp_path, "--kinds", "link", "--once", "--most", "3", "--broken", "no-link-reports")
+    report = run(tmp_path, "--scenario", "link", "--broken", "no-link-reports")
     assert "silently stale" in failed_checkers(report), render(report, tmp_path, 0.0)
 
 

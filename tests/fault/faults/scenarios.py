@@ -48,6 +48,12 @@ def leaders(nemesis: Nemesis) -> None:
         nemesis.inject(_fault("isolate_leader", 4.0))
 
 
+def link(nemesis: Nemesis) -> None:
+    """Break one link of a healthy cluster, for long enough that every node responds to several reads."""
+    time.sleep(_LOAD_S)
+    nemesis.inject(_fault("link", 20.0))
+
+
 def pause(nemesis: Nemesis) -> None:
     """Pause one node under load."""
     time.sleep(_LOAD_S)
@@ -85,6 +91,7 @@ SCENARIOS: dict[str, Callable[[Nemesis], None]] = {
     "power": power,
     "away": away,
     "leaders": leaders,
+    "link": link,
     "pause": pause,
     "shrink": shrink,
     "replace": replace,

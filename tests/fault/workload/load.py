@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import itertools
 import json
 import random
 import threading
@@ -119,6 +120,9 @@ class Load:
         self._error: BaseException | None = None
         self.issued: dict[int, int] = {}
         self.shared_issued: dict[int, int] = {}
+        self._link_values = itertools.count(1)
+        self._link_writes: list[tuple[int, float]] = []
+        """The value and start time of each acknowledged write during a broken link."""
         self._strong: dict[int, list[tuple[float, int]]] = {number: [(0.0, 0)] for number in range(self.writers)}
         """For each writer, pairs of a time and the number of points acknowledged at quorum or all by that time."""
 
@@ -134,7 +138,8 @@ class Load:
         jobs += [(self._probe, node.number) for node in self.nodes]
         jobs += [(self._register, number) for number in range(3)]
         jobs += [(self._delete, 200), (self._declare, 201), (self._read, 202), (self._count, 203)]
-        jobs += [(self._read_after_write, 204 + number) for number in range(2)]
+        jobs += [(self._write_during_link_fault, 204 + number) for number in range(3)]
+        jobs += [(self._read_during_link_fault, 210 + number) for number in range(3)]
         for job, number in jobs:
             name = f"{job.__name__}{number}"
             thread = threading.Thread(target=self._run, args=(job, number), name=name, daemon=True)
@@ -312,34 +317,44 @@ class Load:
             self._ending.wait(chance.uniform(0.1, 0.4))
         client.close()
 
-    def _read_after_write(self, writer: int) -> None:
-        """While a link is broken, write points and read them at once on every node, all at the default level."""
-        chance, client, number = self._random(writer), Client(self.nodes), 0
-        written_s: dict[int, float] = {}
-        while not self._ending.wait(0.1):
+    def _assigned_node(self, thread: int, chance: random.Random) -> int:
+        """Divide the nodes among three threads, so that a node that delays its responses holds up only one thread."""
+        numbers = self._numbers()
+        return chance.choice(numbers[thread % 3 :: 3] or numbers)
+
+    def _write_during_link_fault(self, thread: int) -> None:
+        """While a link is broken, write points at the default level."""
+        chance, client = self._random(thread), Client(self.nodes)
+        while not self._ending.wait(0.3):
             if not self.has_broken_link():
-                written_s.clear()
                 continue
-            number += 1
+            number = next(self._link_values)
             # The day changes regularly, so that some shard groups are created during a fault.
-            time_ns = self.base_ns - (number // 15 % 20) * DAY_NS + number * 1000
-            line, begun_s = f"probe,node=w{writer} value={number}i {time_ns}".encode(), time.monotonic()
-            if self._send(client, chance.choice(self._numbers()), line, "", kind="link write") != OK:
+            time_ns = self.base_ns - (number // 45 % 20) * DAY_NS + number * 1000
+            line, begun_s = f"probe,node=link value={number}i {time_ns}".encode(), time.monotonic()
+            if self._send(client, self._assigned_node(thread, chance), line, "", kind="link write") == OK:
+                self._link_writes.append((number, round(begun_s, 4)))
+        client.close()
+
+    def _read_during_link_fault(self, thread: int) -> None:
+        """While a link is broken, read the most recently acknowledged points at the default level."""
+        chance, client = self._random(thread), Client(self.nodes)
+        while not self._ending.wait(0.2):
+            if not (self.has_broken_link() and (written_s := dict(self._link_writes[-100:]))):
                 continue
-            written_s[number] = round(begun_s, 4)
-            text = f"SELECT time, value FROM probe WHERE node = 'w{writer}' AND value >= {min(written_s)}"
-            for node in sorted(self._numbers(), key=lambda _: chance.random()):
-                way, begun_s = chance.choice(("InfluxQL", "SQL")), time.monotonic()
-                outcome, found = self._values(client, node, way, text)
-                self.history.add(
-                    "link read",
-                    node=node,
-                    way=way,
-                    begun=round(begun_s, 4),
-                    outcome=outcome,
-                    warned=client.is_warned,
-                    missed=[at_s for value, at_s in written_s.items() if outcome == OK and value not in found],
-                )
+            text = f"SELECT time, value FROM probe WHERE node = 'link' AND value >= {min(written_s)}"
+            node = self._assigned_node(thread, chance)
+            way, begun_s = chance.choice(("InfluxQL", "SQL")), time.monotonic()
+            outcome, found = self._values(client, node, way, text)
+            self.history.add(
+                "link read",
+                node=node,
+                way=way,
+                begun=round(begun_s, 4),
+                outcome=outcome,
+                warned=client.is_warned,
+                missed=[at_s for value, at_s in written_s.items() if outcome == OK and value not in found],
+            )
         client.close()
 
     def _values(self, client: Client, node: int, way: str, text: str) -> tuple[str, set[int]]:
