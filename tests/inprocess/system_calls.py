@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import subprocess
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dsdbd.storage.shard.directory import SHARD_INFO_FILE
 from tests.inprocess.scheduler import Process, current
 from tests.inprocess.threads import replace_in_fibers
 
@@ -49,7 +51,9 @@ class Descriptors:
 def _sync(fd: int) -> None:
     """Let other fibers run, as a real sync does, and report the sync to the node instead of waiting for the disk."""
     fiber, now_ns = current(), time.time_ns()
-    os.utime(fd, ns=(now_ns, now_ns))  # the daemon computes the age of a file from this time
+    # The time of shard.json is compared with the time of the manifest, which is not synced and so keeps the real time.
+    if Path(f"/proc/self/fd/{fd}").readlink().name != SHARD_INFO_FILE:
+        os.utime(fd, ns=(now_ns, now_ns))  # the daemon computes the age of a file from this time
     fiber.sleep(0)
     if fiber.process.host is not None:
         fiber.process.host.on_sync(fd)
