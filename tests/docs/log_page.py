@@ -31,7 +31,7 @@ class Event(NamedTuple):
 def loggers(module: ast.Module, name: str) -> dict[str, str]:
     """Variables of a module that hold a logger, with the name of its component."""
     found = {}
-    for node in module.body:
+    for node in ast.walk(module):
         if not (isinstance(node, ast.Assign) and isinstance(node.value, ast.Call)):
             continue
         called, target = ast.unparse(node.value.func), node.targets[0]

@@ -11,8 +11,6 @@ import fcntl
 import os
 from typing import TYPE_CHECKING
 
-import structlog
-
 from dsdbd.system.disk import durable_files
 from dsdbd.system.disk.directories import PROCESSES_DIR
 
@@ -20,7 +18,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
-log = structlog.get_logger("storage")
 _SUFFIX = ".link"
 
 
@@ -45,6 +42,9 @@ def update_link(shard: Path) -> None:
         elif link.is_symlink():
             _replace(link, None)
     except OSError as error:
+        import structlog  # SQL workers load this module but never log, and the import would delay their start.
+
+        log = structlog.get_logger("storage")
         log.warning("cannot update the link for outside readers of a shard", path=str(link), reason=str(error))
 
 
