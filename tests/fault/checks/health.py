@@ -37,6 +37,8 @@ _SETTLE_S = 0.5
 """How long a victim is excluded as a witness after it becomes ready again."""
 _RECENT_S = 5.0
 """How long a fault may still be reported after it is healed."""
+_SLOW_RETRANSMISSION_S = 3.6
+"""TCP's retransmission timeout during ``slow_link``: three times the round trip of up to 1.2 s (RFC 6298)."""
 _MAX_OBSERVED_S = 20.0
 """How long after the heal a page is observed."""
 _PATH = re.compile(r"/\S+")
@@ -226,8 +228,17 @@ def _detection(
         ]
         if samples and samples[0][1] and samples[0][0] <= fault["begun"]:
             continue
-        reports.append(_report(samples, begun_s, healed_s + fault.get("launch_s", 0.0), until_s))
+        reports.append(_report(samples, begun_s, _recovered_s(fault, others), until_s))
     return _combine(result, reports) if reports else result._replace(skipped="reported before it began")
+
+
+def _recovered_s(fault: dict[str, Any], others: list[dict[str, Any]]) -> float:
+    """Return the time from which a healed fault no longer keeps requests from reaching the daemon."""
+    has_long_timeouts = fault["name"] in _CUT | {"loss"} and any(
+        one["name"] == "slow_link" and one["begun"] < fault["healed"] and fault["begun"] < one["healed"] + _RECENT_S
+        for one in others
+    )
+    return float(fault["healed"] + (_SLOW_RETRANSMISSION_S if has_long_timeouts else fault.get("launch_s", 0.0)))
 
 
 class _Report(NamedTuple):

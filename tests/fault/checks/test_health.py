@@ -61,6 +61,13 @@ def test_witnesses_are_members_at_start_of_fault() -> None:
     assert detection([pause, fault("kill", 12, 13, [2]), *members, *reports], "health") == (1.0, 0.0, "")
 
 
+@pytest.mark.parametrize(("slow_until", "cleared"), [(9, 2.4), (4, 6.0)])
+def test_packets_lost_after_a_slow_link_are_retransmitted_late(slow_until, cleared):
+    faults = [fault("slow_link", 1, slow_until, [1]), fault("loss", 10, 11, [3])]
+    reports = [page(10.5, 2, "health", said.LOSSY_LINK), page(17, 2, "health")]
+    assert detection([*faults, *reports], "health") == (0.5, cleared, "")
+
+
 def test_message_lasting_until_next_fault_is_not_stale() -> None:
     reports = [page(11, 1, "health", said.DOWN), page(11, 2, "health", said.DOWN)]
     history = [fault("pause", 10, 14, [3]), *reports, fault("loss", 16, 17, [1, 2], [1, 2])]
