@@ -35,7 +35,7 @@ def loggers(module: ast.Module, name: str) -> dict[str, str]:
         if not (isinstance(node, ast.Assign) and isinstance(node.value, ast.Call)):
             continue
         called, target = ast.unparse(node.value.func), node.targets[0]
-        if called.rpartition(".")[2] in LOGGER_FACTORIES and isinstance(target, ast.Name):
+        if called.rpartition(".")[2] in LOGGER_FACTORIES and isinstance(target, ast.Name) and node.value.args:
             (given,) = node.value.args
             found[target.id] = given.value if isinstance(given, ast.Constant) else name
     return found
