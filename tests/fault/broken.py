@@ -54,14 +54,16 @@ def _drop_hints_at_start() -> None:
     original = replace_part(HandoffQueue, "__init__", begin)
 
 
-def _disable_anti_entropy() -> None:
-    """Disable anti-entropy repair, so that points whose hints are lost are never restored."""
+def _disable_repair() -> None:
+    """Disable anti-entropy and read repair, so that points whose hints are lost are never restored."""
+    from dsdbd.replication.repair.puller import Puller
     from dsdbd.replication.repair.service import AntiEntropy
 
     async def run(_self: AntiEntropy) -> None:
         await asyncio.Event().wait()
 
     replace_part(AntiEntropy, "run", run)
+    replace_part(Puller, "_submit", lambda *_: asyncio.sleep(0))
 
 
 def _change_stored_batches(change: Callable[[Any], Any]) -> None:
@@ -237,7 +239,7 @@ def _ignore_partition_tag() -> None:
 BREAKAGES: dict[str, Callable[[], None]] = {
     "no-fsync": _skip_fsync,
     "handoff-in-memory": _drop_hints_at_start,
-    "no-repair": _disable_anti_entropy,
+    "no-repair": _disable_repair,
     "merge-by-arrival": _last_arrival_wins,
     "invent": _corrupt_values,
     "no-delete": _ignore_deletes,
