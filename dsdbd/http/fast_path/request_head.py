@@ -17,6 +17,7 @@ import msgspec
 
 from dsdbd.auth.credentials import Credentials, UserPassword, credentials_of
 from dsdbd.errors import RequestError, Unauthenticated
+from dsdbd.http.api.prometheus.remote_write import samples_target_of
 from dsdbd.http.api.writes.formats import Target, target_of
 from dsdbd.http.server.base_url import BASE_URLS
 from dsdbd.http.server.request_params import KEYWORD_PARAMS, normalize_params
@@ -185,7 +186,7 @@ def _line_of(path_qs: str) -> RequestLine | None:
         if (found := WRITE_START.match(path_qs)) and found["db"]:
             params |= {key: unquote(name, errors="strict") for key, name in found.groupdict().items() if name}
             path = f"{BASE_URLS[bool(found['rp'])]}/api/v1/write"
-        target = target_of(params)
+        target = target_of(params) if path == "/write" else samples_target_of(params)
     except (ValueError, RequestError):
         return None
     if params.get("pretty") == "true":

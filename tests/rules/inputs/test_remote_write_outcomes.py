@@ -90,6 +90,15 @@ def test_classic_storage_has_the_same_buckets_as_ordinary_series(cluster, header
     assert buckets("d") == [row for row in before if row[1] != "1"]
 
 
+def test_line_protocol_ignores_the_histograms_parameter(cluster):
+    (node,) = cluster.grow(1)
+    node.query("CREATE DATABASE d")
+    with contextlib.closing(http.client.HTTPConnection(node.address)) as connection:
+        connection.request("POST", "/write?db=d&histograms=old", "m value=1 1000000")
+        assert connection.getresponse().status == 204
+    assert times(node, "m") == [1]
+
+
 def test_a_series_limit_never_splits_a_histogram(cluster: Cluster) -> None:
     (node,) = cluster.grow(1, settings={"data": ["series-limit = 8"]})
     node.query("CREATE DATABASE d")

@@ -9,7 +9,7 @@ import contextlib
 from email.message import Message
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import DSDBError, NotFound, PartialWrite, UnparsablePoints, UnsupportedFormat
+from dsdbd.errors import DSDBError, NotFound, PartialWrite, RequestError, UnparsablePoints, UnsupportedFormat
 from dsdbd.http.api.writes.formats import BodyFormat, Target, parse_errors, target_of
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.http.server.responses import error_response, no_content
@@ -95,6 +95,17 @@ def _message_name(request: web.Request) -> str:
     return str(name)
 
 
+def samples_target_of(params: Mapping[str, str]) -> Target:
+    """Return where and how to store the samples of a remote write, from its URL parameters. Raises RequestError.
+
+    ``precision`` is ignored, because remote write timestamps are always in milliseconds.
+    """
+    target = target_of({**params, "precision": ""})
+    if (histograms := params.get("histograms") or "native") not in ("native", "classic"):
+        raise RequestError(f'invalid histograms "{histograms}" (use native or classic)')
+    return target._replace(packs_histograms=histograms == "native")
+
+
 class _RemoteWriteFormat(BodyFormat):
     """The body format of one version of the remote write protocol."""
 
@@ -110,11 +121,8 @@ class _RemoteWriteFormat(BodyFormat):
             self.inline_bytes = INLINE_BYTES
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Return where and how to store the samples, from the URL parameters. Raises RequestError.
-
-        ``precision`` is ignored, because remote write timestamps are always in milliseconds.
-        """
-        return target_of({**params, "precision": ""})
+        """Return where and how to store the samples, from the URL parameters. Raises RequestError."""
+        return samples_target_of(params)
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> RemoteWrite:
         """Parse the points in a body. Raises RequestError."""

@@ -53,10 +53,7 @@ def target_of(params: Mapping[str, str]) -> Target:
     precision = params.get("precision") or "ns"
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, ms, s, m or h)')
-    consistency = parse_consistency(params.get("consistency", ""))
-    if (histograms := params.get("histograms") or "native") not in ("native", "classic"):
-        raise RequestError(f'invalid histograms "{histograms}" (use native or classic)')
-    return Target(database, params.get("rp", ""), precision, consistency, packs_histograms=histograms == "native")
+    return Target(database, params.get("rp", ""), precision, parse_consistency(params.get("consistency", "")))
 
 
 class BodyFormat:
