@@ -94,15 +94,14 @@ containers: setup ## build the image and test it, the Compose file and the Helm 
 	$(BIN)/pytest -s tests/containers/manual/*.py
 
 bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
-	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev,bench]'
-	$(BIN)/python -m benchmarks.live --rounds 3 --seconds 5
+	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt matplotlib
+	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-p2,dsdb-3 --alternate --rounds 12 --seconds 2
+	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-auth --phases report,queries,writes \
+		--rounds 3 --seconds 5 --out var/bench/phases
 	$(BIN)/python -m benchmarks.tsbs --ingest --queries --restart --mixed --one-point --hours 12 --runs 10 --budget-s 1
 	$(BIN)/python -m benchmarks.tsbs --disk
-	$(BIN)/python -m benchmarks.scale
-	$(BIN)/python -m benchmarks.fairness
 	$(BIN)/python -m benchmarks.household
 	$(BIN)/python -m benchmarks.downsampling
-	$(BIN)/python -m benchmarks.downsampling --series 1
 	$(BIN)/python -m benchmarks.cardinality --systems dsdb
 	$(BIN)/python -m benchmarks.sql
 	$(BIN)/python -m benchmarks.replication --seconds 8 --rounds 4
@@ -111,12 +110,14 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.prometheus
 	$(BIN)/python -m benchmarks.prometheus --disk --samples 500
 	$(BIN)/python -m benchmarks.prometheus --disk --samples 500 --scrapes 100
-	$(BIN)/python -m benchmarks.remote_write
+	$(BIN)/python -m benchmarks.remote_write --scrapes 200
 	$(BIN)/python -m benchmarks.promql
 	$(BIN)/python -m benchmarks.inputs
 	$(BIN)/python -m benchmarks.page --idle-s 40
 	$(BIN)/python -m benchmarks.moving
 	$(BIN)/python -m benchmarks.stalls
+	$(BIN)/python -m benchmarks.fairness
+	$(BIN)/python -m benchmarks.scale
 
 format: setup    ## format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix-only --quiet .
