@@ -745,13 +745,9 @@ class ShardState:
         except CorruptData as error:
             self.quarantine(measurement, CorruptBlock(error.message, segment))
             return
-        numbers: list[Int64s] = []
-        for add_step in measurement.index.steps_of_columns(name, tags):
-            # Release the lock between steps, so that writes and queries can proceed.
-            with self.lock:
-                numbers.append(add_step())
+        # The index has its own lock, so queries can read the shard's files in the meantime.
+        series = measurement.index.numbers_of_columns(name, tags)
         with self.lock:
-            series = np.concatenate(numbers)
             measurement.series.add(series)
             segment.number_series(series)
             self.meter.add(_RUN_BYTES * len(series))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import itertools
 import os
 import random
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -198,6 +200,29 @@ def test_queries_do_not_index_large_old_shards(store: Store) -> None:
         assert sum(len(scan(one, predicate=predicate)) for one in readers(store)) == rows
     assert store.index.memory.used_bytes() == 0
     assert files_held_open(store.shard(1).directory) == []
+
+
+def test_queries_do_not_wait_while_the_shard_is_indexed(store: Store) -> None:
+    write_weeks(store, 1, 1_500)
+    state, is_indexing, may_finish = store.shard(1).state, threading.Event(), threading.Event()
+    state.load()
+
+    def slow_hash(key):
+        is_indexing.set()
+        may_finish.wait()
+        return hash(key)
+
+    state.catalog.entry("m").index._hash_of = slow_hash
+    with ThreadPoolExecutor(2) as threads:
+        indexing = threads.submit(state.number_all_series)
+        try:
+            assert is_indexing.wait(20)
+            during = threads.submit(lambda: scan(*readers(store))).result(20)
+        finally:
+            may_finish.set()
+        indexing.result()
+    assert len(during) == 1_501
+    assert during == scan(whole(store.shard(1)))
 
 
 def test_late_write_does_not_index_the_shard(store: Store) -> None:
