@@ -14,7 +14,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.storage.blocks.block import CorruptBlock
-from dsdbd.storage.blocks.rows import Rows, concat_rows
+from dsdbd.storage.blocks.rows import Rows, concat_rows, join_fields
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
@@ -55,6 +55,7 @@ class _PinnedRows(msgspec.Struct):
         loose: Unsorted rows, which are combined with the unsorted rows of other shards.
         values: In-memory values that are not yet in a per-measurement table. Only the compiled scan reads them.
         shared_blocks: The blocks among ``sources`` that were copied from shared segments for this scan.
+        joined_values: The number of copied values in ``loose``, not counting the first value of each row.
     """
 
     state: ShardState
@@ -66,6 +67,7 @@ class _PinnedRows(msgspec.Struct):
     tombstones: MeasurementTombstones
     values: list[dict[int, bytes]]
     shared_blocks: Sequence[MemoryBlock]
+    joined_values: int
 
 
 def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[ScanChunk]:
@@ -129,6 +131,7 @@ def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bo
                 pinned.append(found)
                 if found.loose or found.shared_blocks:
                     loose_rows += sum(map(len, found.loose)) + sum(block.rows for block in found.shared_blocks)
+                    loose_rows += found.joined_values
                     query_memory.reserve(loose_rows * _UNSORTED_ROW_BYTES)
     except BaseException:
         _unpin(pinned)
@@ -153,8 +156,12 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
         tombstones = state.tombstones.of(name)
         shared, loose = _shared_rows(state, request) if state.shared else ((), [])
         blocks: Sequence[MemoryBlock] = ()
+        joined = 0
         if loose and _is_worth_sorting(state, request, len(shared), loose) and (blocks := sorted_blocks(loose)):
             loose = []
+        elif len(loose) > 1 and len(loose) == len({key for rows in loose for key in rows.fields}):
+            loose = join_fields(loose)  # Fields that were written together are then sorted only once.
+            joined = sum(len(rows) * (len(rows.fields) - 1) for rows in loose)
         with locked(state.lock):
             measurement = state.find(name)
             if measurement is None:
@@ -182,7 +189,9 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
                 segments = list(measurement.segments)
                 if segments:
                     state.pin(segments)
-                return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones, values, blocks)
+                return _PinnedRows(
+                    state, measurement, types, segments, sources, loose, tombstones, values, blocks, joined
+                )
         if not numbered:
             check_may_read()
             state.number_series(name)

@@ -117,6 +117,24 @@ def test_shard_set_matches_model(tmp_path: Path, seed: int) -> None:
     store.close()
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_fields_that_are_written_together_match_model(store: Store, seed: int) -> None:
+    chance, model = random.Random(seed), Model()
+    for version in range(1, 9):
+        shard_id = chance.randrange(1, 4)
+        rows = [
+            (host, time_ns, {"f": chance.random(), "i": version} | chance.choice([{}, {}, {"s": host}]))
+            for host, time_ns, _ in some_rows(chance, shard_id)
+        ]
+        for name in NAMES:
+            put(store, version, rows, key_of(shard_id), name)
+        model.write(version, rows, "m")
+        check(everything(store), model, "m", chance)
+        store.flush()
+        assert store.shard(shard_id).state.shared
+        check(everything(store), model, "m", chance)
+
+
 def check(reader: ShardSet, model: Model, name: str, chance: random.Random) -> None:
     rows = model.rows()
     assert scan(reader, name) == rows
