@@ -108,8 +108,8 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.cluster_times --idle-s 20
 	$(BIN)/python -m benchmarks.meta_commit
 	$(BIN)/python -m benchmarks.prometheus
-	$(BIN)/python -m benchmarks.prometheus --disk --samples 500
-	$(BIN)/python -m benchmarks.prometheus --disk --samples 500 --scrapes 100
+	$(BIN)/python -m benchmarks.prometheus --systems dsdb --disk --samples 500
+	$(BIN)/python -m benchmarks.prometheus --systems dsdb --disk --samples 500 --scrapes 100
 	$(BIN)/python -m benchmarks.remote_write --scrapes 200
 	$(BIN)/python -m benchmarks.promql
 	$(BIN)/python -m benchmarks.inputs
