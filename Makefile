@@ -20,12 +20,16 @@ $(RUN_STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '
 	@$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
 	@touch $@
 
-# Installing '.[dev]' instead would compile the extensions again.
+# Installs the libraries of an extra. Installing '.[NAME]' instead would compile the extensions again.
+define install_extra
+@$(BIN)/python -c 'import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"]["$(1)"], sep="\n")' \
+	< pyproject.toml > $(VENV)/$(1).txt
+@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --requirement $(VENV)/$(1).txt
+endef
+
 $(STAMP): $(RUN_STAMP)
 	@echo "Installing the development tools into $(VENV)."
-	@$(BIN)/python -c 'import sys, tomllib; print(*tomllib.load(sys.stdin.buffer)["project"]["optional-dependencies"]["dev"], sep="\n")' \
-		< pyproject.toml > $(VENV)/tools.txt
-	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --requirement $(VENV)/tools.txt
+	$(call install_extra,dev)
 	@touch $@
 
 # The virtual environment is filled by the system's pip, so the ensurepip module is not required.
@@ -94,7 +98,7 @@ containers: setup ## build the image and test it, the Compose file and the Helm 
 	$(BIN)/pytest -s tests/containers/manual/*.py
 
 bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
-	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt matplotlib
+	$(call install_extra,bench)
 	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-p2,dsdb-3 --alternate --rounds 12 --seconds 2
 	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-auth --phases report,queries,writes \
 		--rounds 3 --seconds 5 --out var/bench/phases
@@ -117,7 +121,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.moving
 	$(BIN)/python -m benchmarks.stalls
 	$(BIN)/python -m benchmarks.fairness
-	$(BIN)/python -m benchmarks.scale
+	$(BIN)/python -m benchmarks.scale --length 2
 
 format: setup    ## format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix-only --quiet .
