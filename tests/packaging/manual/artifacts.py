@@ -43,8 +43,8 @@ def shell(directory: Path, script: str) -> str:
     return done.stdout
 
 
-def install(artifact: Path, directory: Path, python: str = PYTHONS[0], variables: str = "") -> None:
-    """Install a file and its dependencies into a new virtual environment, without constraints, as a user would."""
+def install(artifact: Path | str, directory: Path, python: str = PYTHONS[0], variables: str = "") -> None:
+    """Install a file or URL into a new virtual environment, without constraints, as a user would."""
     shell(directory, f"{python} -m venv .; {variables} bin/pip install --no-compile '{artifact}'")
 
 
@@ -94,6 +94,11 @@ def test_wheel(python: str, tmp_path: Path) -> None:
 
 def test_sdist(tmp_path: Path) -> None:
     install(SDIST, tmp_path, variables="DEB_BUILD_OPTIONS=noopt")
+    check_installation(tmp_path)
+
+
+def test_git_url(tmp_path: Path) -> None:
+    install(f"git+{REPOSITORY.as_uri()}", tmp_path, variables="DEB_BUILD_OPTIONS=noopt")
     check_installation(tmp_path)
 
 
