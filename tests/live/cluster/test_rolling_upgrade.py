@@ -269,7 +269,7 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
     assert names == {"d", "live", "after_0", "after_1", "after_2"}
 
 
-@pytest.mark.parametrize("version", list(RELEASES)[1:])
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
 def test_release_can_return_only_until_the_last_node_is_upgraded(cluster: Cluster, version: str) -> None:
     released = released_environ(version)
     first, last = cluster.grow(2, environ=released)

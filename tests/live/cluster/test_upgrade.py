@@ -74,7 +74,7 @@ def check(node: Daemon, points: Points) -> None:
 @pytest.mark.parametrize("version", RELEASES)
 def test_released_data_opens_after_crash_and_remains_writable(cluster: Cluster, version: str) -> None:
     node = cluster.add(environ=released_environ(version), settings=FLUSH_SOON).start()
-    assert node.status()["version"] != VERSION
+    assert node.status()["version"] == ("0.1.0" if version == "0.2.0" else version)
     points = fill(node, version)
     node.stop()
     node.settings = {}

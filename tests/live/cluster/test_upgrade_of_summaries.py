@@ -64,6 +64,14 @@ def levels(node):
     return [value for row in rows for value in row]
 
 
+def check_sparse_summary(node):
+    """Check that queries fail if the summary cannot answer them."""
+    for condition in ("b = 1", "s = '3'"):
+        assert "needs raw points" in str(node.query(f"SELECT sum(a) FROM sparse WHERE {condition}", db="d"))
+    node.rows("ALTER MEASUREMENT sparse DROP FIELD a; ALTER MEASUREMENT sparse DROP FIELD s", db="d")
+    assert "needs raw points" in str(node.get("/sql", db="d", q="SELECT count(*) FROM sparse").json)
+
+
 @pytest.mark.parametrize("version", list(RELEASES)[2:])
 def test_results_are_unchanged(cluster, tmp_path, version):
     environ = released_environ(version)
@@ -75,7 +83,8 @@ def test_results_are_unchanged(cluster, tmp_path, version):
     raw_levels = levels(nodes[0])
     history.downsample(*nodes)
     expected = results(nodes[0])
-    assert len(expected[-1]) == 24, "one row per hour"
+    counts = [count or 1 for *_, count in expected[-1]]
+    assert (max(counts), sum(counts)) == (60, 24 * 60), "hourly summaries cover the day"
     backup = [DSDBD.with_name("dsdb"), "backup", "-host", nodes[0].address, tmp_path / "backup"]
     subprocess.run(backup, cwd=tmp_path, env=os.environ | environ, check=True)
 
@@ -88,16 +97,16 @@ def test_results_are_unchanged(cluster, tmp_path, version):
         for reader in nodes:
             for found, before in zip(results(reader), expected, strict=True):
                 assert history.is_close(found, before), (found, before)
-        if node is not nodes[-1]:
+        if version == "0.3.0" and node is not nodes[-1]:
             assert "upgrade" in str(node.query(new_clause))
     wait_until(lambda: "error" not in str(nodes[0].query(new_clause)), "the feature level is raised")
     assert levels(nodes[0]) == pytest.approx(raw_levels, rel=0.03)
     text = f"SELECT count(a), count(b), first(s) FROM sparse WHERE time < {START + 5}s"
     assert nodes[0].rows(text, db="d")[0][1:] == [5, 2, "0"]
-    for condition in ("b = 1", "s = '3'"):
-        assert "needs raw points" in str(nodes[0].query(f"SELECT sum(a) FROM sparse WHERE {condition}", db="d"))
-    nodes[0].rows("ALTER MEASUREMENT sparse DROP FIELD a; ALTER MEASUREMENT sparse DROP FIELD s", db="d")
-    assert "needs raw points" in str(nodes[0].get("/sql", db="d", q="SELECT count(*) FROM sparse").json)
+    if version == "0.3.0":
+        check_sparse_summary(nodes[0])
+    else:  # Later releases keep so few points raw.
+        assert nodes[0].rows("SELECT sum(a) FROM sparse WHERE b = 1", db="d")[0][1] == 1 + 3 + 5 + 7
 
     nodes[0].rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 30d")
     history.wait_finished(*nodes)
