@@ -250,6 +250,12 @@ class Page:
         )
         self.click("[data-found]")
 
+    def press_button(self, text: str) -> None:
+        """Activate a button with the keyboard, which works even if a refresh moves the button."""
+        found = f"[...document.querySelectorAll('button')].find(e => e.innerText.trim() === {json.dumps(text)})"
+        self.until(f"({found}.focus(), document.activeElement === {found})", f'the button "{text}" has the focus')
+        self.press("Enter")
+
     def choose(self, selector: str, value: str) -> None:
         """Select a value in a drop-down list."""
         found = f"document.querySelector({json.dumps(selector)})"

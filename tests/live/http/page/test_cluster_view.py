@@ -40,9 +40,9 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
 
     for field, value in (("op", "drain"), ("node", str(number))):
         page.choose(f"#order-{field}", value)
-    page.click_text("Preview")
+    page.press_button("Preview")
     page.wait_text("2 replicas would move")
-    page.click_text("Apply")
+    page.press_button("Apply")
     page.wait_text(f"Drain a node: node {number} ({third.address})")
     page.until("document.querySelector('.run').innerText.includes('Done.')", "the drain is done")
     assert all(str(number) not in row[-1].split(",") for row in first.rows("SHOW SHARDS"))
@@ -50,8 +50,8 @@ def test_view_shows_node_failure_recovery_and_drain(cluster: Cluster, page: Page
 
     page.choose("#order-op", "pause")
     page.choose("#order-time", "4h")
-    page.click_text("Preview")
-    page.click_text("Apply")
+    page.press_button("Preview")
+    page.press_button("Apply")
     page.wait_text("paused for another 3 h 5")
     third.kill()
     page.wait_text("2 of 3 nodes are up, 1 paused.")
@@ -73,15 +73,15 @@ def test_balancing_is_turned_off_and_a_drain_lowers_the_replication_factor(clust
     page.open(first.url("/") + "#cluster")
     page.wait_text("All 2 nodes are up")
     page.choose("#order-op", "balancing-off")
-    page.click_text("Preview")
-    page.click_text("Apply")
+    page.press_button("Preview")
+    page.press_button("Apply")
     page.wait_text("Off: to turn it on")
 
     page.choose("#order-op", "drain")
     page.choose("#order-node", str(first.status()["nodes"][1]["data_id"]))
-    page.click_text("Preview")
+    page.press_button("Preview")
     page.wait_text("The replication factor of home · autogen would fall from 2 to 1.")
-    page.click_text("Apply")
+    page.press_button("Apply")
     page.wait_text("Drain a node: node")
     page.until("document.querySelector('.run').innerText.includes('Done.')", "the drain is done")
     assert first.rows("SHOW RETENTION POLICIES ON home")[0][3] == 1
