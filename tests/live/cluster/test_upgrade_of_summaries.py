@@ -85,6 +85,8 @@ def test_results_are_unchanged(cluster, tmp_path, version):
     expected = results(nodes[0])
     counts = [count or 1 for *_, count in expected[-1]]
     assert (max(counts), sum(counts)) == (60, 24 * 60), "hourly summaries cover the day"
+    if version == "0.3.0":
+        assert len(expected[-1]) == 24, "one row per hour"
     backup = [DSDBD.with_name("dsdb"), "backup", "-host", nodes[0].address, tmp_path / "backup"]
     subprocess.run(backup, cwd=tmp_path, env=os.environ | environ, check=True)
 
