@@ -144,6 +144,13 @@ class Browser:
         shutil.rmtree(self._profile, ignore_errors=True)
 
 
+def _with_text(selector: str, text: str) -> str:
+    """Return a JavaScript expression for the first matching element with exactly this text."""
+    return (
+        f"[...document.querySelectorAll({json.dumps(selector)})].find(e => e.innerText.trim() === {json.dumps(text)})"
+    )
+
+
 class Page:
     """A browser tab. ``problems`` collects exceptions, console errors and content security policy violations.
 
@@ -242,17 +249,17 @@ class Page:
 
     def click_text(self, text: str, selector: str = "button, a, summary, [role=treeitem]") -> None:
         """Click the first button or link with exactly this text."""
-        match = f"[...document.querySelectorAll({json.dumps(selector)})].find(e => e.innerText.trim() === "
-        self.until(f"{match}{json.dumps(text)})", f'a button "{text}"')
+        found = _with_text(selector, text)
+        self.until(found, f'a button "{text}"')
         self.js(
-            f"(() => {{ const e = {match}{json.dumps(text)}); document.querySelectorAll('[data-found]')"
+            f"(() => {{ const e = {found}; document.querySelectorAll('[data-found]')"
             ".forEach(o => delete o.dataset.found); e.dataset.found = ''; })()"
         )
         self.click("[data-found]")
 
     def press_button(self, text: str) -> None:
         """Activate a button with the keyboard, which works even if a refresh moves the button."""
-        found = f"[...document.querySelectorAll('button')].find(e => e.innerText.trim() === {json.dumps(text)})"
+        found = _with_text("button", text)
         self.until(f"({found}.focus(), document.activeElement === {found})", f'the button "{text}" has the focus')
         self.press("Enter")
 
