@@ -16,6 +16,7 @@ OPERATORS = ("=", "!=", "=~", "!~")
 """The operators, in the order of their numbers in the remote read protocol."""
 _PLACEHOLDER = "__placeholder__"
 PLAIN_LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
+_SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
 
 
 class Matcher(NamedTuple):
@@ -66,6 +67,11 @@ def selector_text(selector: Selector) -> str:
         for name, operator, value in selector
     )
     return "{" + ",".join(parts) + "}"
+
+
+def literal_pattern(value: str) -> str:
+    """Return a regular expression that matches only the value."""
+    return _SPECIAL.sub(r"\\\g<0>", value)
 
 
 def selects(selector: Selector, labels: Labels) -> bool:

@@ -15,9 +15,13 @@ import time
 
 import pytest
 
+from dsdb_cli.importing.metrics.selectors import OPERATORS, parse_selector, selects
 from dsdb_cli.importing.metrics.servers.api import Window
 from dsdb_cli.importing.metrics.servers.connection import Connection
+from dsdb_cli.importing.metrics.servers.export import Export
+from dsdb_cli.importing.metrics.servers.query_api import QueryApi
 from dsdb_cli.importing.metrics.servers.remote_read import RemoteRead
+from dsdb_cli.importing.metrics.servers.windows import WindowReader
 from dsdb_cli.importing.options import SourceOptions
 from dsdbd.model.histograms import messages, packing
 from tests.helpers.tools import needs
@@ -318,3 +322,59 @@ def test_open_metrics_file_is_read_like_promtool_reads_it(target, tmp_path):
 def test_dsdb_is_not_copied_through_its_prometheus_api(node, target):
     node.rows("CREATE DATABASE origin")
     assert f"Import from {node.url('')} instead" in target.run(node.url("/prometheus/origin"), status=1)
+
+
+@pytest.mark.parametrize("method", ["chunks", "samples", "query", "export"])
+def test_match_selects_by_the_labels_that_are_imported(tmp_path, method):
+    values = {"cluster": ["", "eu", "us", "e.", "e\nu"], "job": ["", "node", "a|b"]}
+    stored = [
+        {"__name__": f"m{number}", **{name: value for name, value in zip(values, pair, strict=True) if value}}
+        for number, pair in enumerate(itertools.product(*values.values()))
+    ]
+    data = [(labels, [(START, 1.0), (START + HOUR, 2.0)]) for labels in stored]
+    external = EXTERNAL_LABELS if method in ("chunks", "samples") else {}
+    conditions = [
+        f"{name}{operator}{json.dumps(value)}"
+        for name in ("cluster", "job", "replica")
+        for operator in OPERATORS
+        for value in ("", "eu", "us", "a", "node", "a|b", "e.", "e.*", ".+", ".*", "us|", "eu|node")
+    ]
+    rng = random.Random(4)
+    conditions += [",".join(rng.sample([*conditions, *['__name__=~"m1.*"'] * 20], 2)) for _ in range(60)]
+    with (servers.victoria_metrics if method == "export" else servers.prometheus)(tmp_path) as url:
+        remote_write(f"{url}/api/v1/write", *encoded(data))
+        if method == "export":
+            servers.flush(url, 2 * len(data))
+        for condition in conditions:
+            selector = parse_selector(f"{{{condition}}}")
+            api = {"query": QueryApi, "export": Export}.get(method, RemoteRead)(Connection(url, SourceOptions()))
+            api.streams &= method != "samples"
+            reader = WindowReader(api, selector)
+            wanted = {
+                labels["__name__"]
+                for labels in stored
+                if selects(selector, tuple((k.encode(), v.encode()) for k, v in (external | labels).items()))
+            }
+            for start in (START, START + HOUR):  # The second request uses what the first response has shown.
+                with reader.fetch(reader.skip_empty(start, start + 1) if wanted else start, start + 1) as fetched:
+                    found = [dict(one.labels)[b"__name__"].decode() for one in fetched]
+                assert sorted(found) == sorted(wanted), condition
+
+
+def test_match_on_an_external_label_survives_divided_requests(target, tmp_path):
+    data = floats([math.pi])
+    with servers.prometheus(tmp_path, "--storage.remote.read-sample-limit=500") as url:
+        remote_write(f"{url}/api/v1/write", *encoded(data), series({"__name__": "own", "cluster": "eu"}, (START, 1.0)))
+
+        def decoded(request):
+            request.rewrite = lambda body: body.replace(b"\x18\x01\x22", b"\x18\x09\x22") if chunked else body
+            chunked = request.body.endswith(b"\x01\x00")
+
+        with proxy(url, decoded) as front:
+            target.run(front, "-match", '{cluster="eu"}')
+        assert "no samples were found" in target.run(url, "-match", '{replica!="a"}', status=1)
+        api = RemoteRead(Connection(url, SourceOptions()))
+        selector = parse_selector('{text="#"}')
+        list(api.read(api.request_for(selector), Window(START, START + 1)))
+        assert api.request_for(selector) == selector, "an ordinary label is selected by the server"
+    target.expect(*encoded([*data[:-1], ({"__name__": "own"}, [(START, 1.0)])], EXTERNAL_LABELS))

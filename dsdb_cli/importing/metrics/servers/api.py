@@ -41,6 +41,14 @@ class Api(ABC):
     def read(self, selector: Selector, window: Window) -> Results:
         """Yield at least the samples in a window. A series may be yielded in several parts."""
 
+    def request_for(self, selector: Selector) -> Selector:
+        """Return a selector for which the server returns at least the series that ``selector`` selects."""
+        # Whether a dot matches a line break depends on the server's version.
+        return tuple(
+            one._replace(value=f"(?s:{one.value})") if "~" in one.operator and "." in one.value else one
+            for one in selector
+        )
+
     def may_have_samples(self, selector: Selector, window: Window) -> bool:
         """Return False if a window, which may be years long, is certainly empty."""
         if not self.streams:

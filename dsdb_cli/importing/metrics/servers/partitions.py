@@ -6,17 +6,15 @@ list of values was truncated or new values appear later.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from dsdb_cli.errors import RequestRejected
-from dsdb_cli.importing.metrics.selectors import PLAIN_LABEL, Matcher, Selector
+from dsdb_cli.importing.metrics.selectors import PLAIN_LABEL, Matcher, Selector, literal_pattern
 from dsdb_cli.importing.metrics.servers.api import Api, Window
 from dsdb_cli.importing.metrics.servers.connection import TooLarge
 from dsdbd.model.metric_storage import NAME_LABEL
 
-_SPECIAL = re.compile(r"[\\.+*?()|\[\]{}^$]")
 _NAMES_PER_REQUEST = 20
 
 
@@ -33,7 +31,7 @@ Partition = Mapping[str, Values]
 def selector_of(selector: Selector, partition: Partition) -> Selector:
     """Restrict a selector to a partition."""
     for label, values in partition.items():
-        pattern = "|".join(_SPECIAL.sub(r"\\\g<0>", value) for value in sorted(values.listed))
+        pattern = "|".join(map(literal_pattern, sorted(values.listed)))
         selector += (Matcher(label, "!~" if values.is_complement else "=~", pattern),)
     return selector
 

@@ -7,19 +7,21 @@ native histograms out of decoded responses.
 from __future__ import annotations
 
 import io
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from itertools import groupby
 from typing import Any
 
 import pyarrow as pa
 
-from dsdb_cli.importing.metrics.selectors import OPERATORS, Selector
+from dsdb_cli.importing.metrics.selectors import OPERATORS, Matcher, Selector, literal_pattern, selects
 from dsdb_cli.importing.metrics.series import Labels, Series
 from dsdb_cli.importing.metrics.servers import chunks
 from dsdb_cli.importing.metrics.servers.api import Api, Results, Window
-from dsdb_cli.importing.metrics.servers.connection import ERROR_BYTES, TooLarge
+from dsdb_cli.importing.metrics.servers.connection import ERROR_BYTES, Connection, TooLarge
 from dsdb_cli.importing.metrics.wire import fields, nested, read_varint
 from dsdbd.model.histograms import messages
+from dsdbd.model.metric_storage import NAME_LABEL
 
 _STREAMED, _DECODED = "application/x-streamed-protobuf", "application/x-protobuf"
 _PREFER_CHUNKS = nested(2, b"\x01\x00")
@@ -28,12 +30,42 @@ _PART_SAMPLES = 10_000
 
 
 class RemoteRead(Api):
-    """The remote read protocol."""
+    """The remote read protocol.
+
+    Prometheus selects series by their stored labels, and then adds the external labels that they lack. A matcher that
+    requires a label is therefore widened to the series without that label. Once the server has returned such a series
+    that fails the matcher, no external label satisfies it, and it is sent unchanged.
+    """
 
     note = "is read with Prometheus' remote read, which includes its current external labels."
 
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(connection)
+        self._is_widened: dict[Matcher, bool] = {}
+
+    def request_for(self, selector: Selector) -> Selector:
+        """Return a selector that also covers the series which match only through an external label."""
+        matchers = []
+        for one in super().request_for(selector):
+            if not self._is_widened.setdefault(one, one.name != NAME_LABEL and not selects((one,), ())):
+                matchers.append(one)
+            elif not one.operator.startswith("!"):
+                pattern = literal_pattern(one.value) if one.operator == "=" else f"(?:{one.value})"
+                matchers.append(Matcher(one.name, "=~", f"{pattern}|"))
+        return tuple(matchers)
+
     def read(self, selector: Selector, window: Window) -> Results:
         """Yield at least the samples in a window."""
+        with closing(self._series(selector, window)) as results:
+            for series in results:
+                for matcher, is_widened in self._is_widened.items():
+                    # A negative matcher is not sent at all, so only a series without the label proves anything.
+                    if is_widened and not selects((matcher,), series.labels):
+                        has_label = matcher.name.encode() in dict(series.labels)
+                        self._is_widened[matcher] = has_label and matcher.operator.startswith("!")
+                yield series
+
+    def _series(self, selector: Selector, window: Window) -> Generator[Series, None, None]:
         query = messages.Query(start_timestamp_ms=window.start_ms, end_timestamp_ms=window.end_ms - 1)
         for name, operator, value in self.complete(selector):
             query.matchers.add(type=OPERATORS.index(operator), name=name.encode(), value=value.encode())

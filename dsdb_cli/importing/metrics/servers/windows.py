@@ -14,7 +14,7 @@ from typing import IO
 
 import msgspec
 
-from dsdb_cli.importing.metrics.selectors import Selector
+from dsdb_cli.importing.metrics.selectors import Selector, selects
 from dsdb_cli.importing.metrics.series import MS, Series
 from dsdb_cli.importing.metrics.servers import partitions
 from dsdb_cli.importing.metrics.servers.api import Api, Window
@@ -62,6 +62,10 @@ class WindowReader:
         self._length_ms = _SHORT_MS
         self._steady = self._timeouts = 0
 
+    @property
+    def _request(self) -> Selector:
+        return self._api.request_for(self._selector)
+
     def skip_empty(self, start_ms: int, end_ms: int) -> int:
         """Return a time shortly before the first sample in a range, or ``end_ms`` if it has no samples."""
         now_ms, length_ms = time.time_ns() // MS, self._length_ms
@@ -86,7 +90,7 @@ class WindowReader:
 
     def _may_have_samples(self, start_ms: int, end_ms: int) -> bool:
         try:
-            found = self._api.may_have_samples(self._selector, Window(start_ms, end_ms))
+            found = self._api.may_have_samples(self._request, Window(start_ms, end_ms))
         except TooLarge as error:
             self._count_timeout(error)
             return True
@@ -131,19 +135,19 @@ class WindowReader:
         window = fetched.window
         length_ms = window.end_ms - window.start_ms
         if not self._api.streams and len(self._partitions) == 1:
-            self._partitions = partitions.by_name(self._api, self._selector, window)
+            self._partitions = partitions.by_name(self._api, self._request, window)
         at = 0
         while at < len(self._partitions):
             partition, offset = self._partitions[at], fetched.file.tell()
             try:
-                self._read(fetched, partitions.selector_of(self._selector, partition))
+                self._read(fetched, partitions.selector_of(self._request, partition))
                 at, self._timeouts = at + 1, 0
             except TooLarge as error:
                 self._count_timeout(error)
                 # Servers index their series by day or by block, so a shorter window does not select fewer of them.
                 if length_ms > (_DAY_MS if has_cause(error.message, Cause.SOURCE_SERIES_LIMIT) else _SHORT_MS):
                     return False
-                halves = partitions.split(self._api, self._selector, partition, window)
+                halves = partitions.split(self._api, self._request, partition, window)
                 if not halves and length_ms > 1:
                     return False
                 if not halves:
@@ -164,6 +168,8 @@ class WindowReader:
         window, samples, series = fetched.window, 0, 0
         with closing(self._api.read(selector, window)) as results:
             for result in results:
+                if isinstance(result, Series) and not selects(self._selector, result.labels):
+                    continue
                 item = result.within(*window) if isinstance(result, Series) else result
                 if count := len(item.time_ms) if isinstance(item, Series) else item.rows:
                     samples, series = samples + count, series + 1
