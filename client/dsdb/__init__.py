@@ -35,7 +35,7 @@ __all__ = [
     "connect",
     "connect_async",
 ]
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 
 def connect(
