@@ -99,6 +99,12 @@ class BodyFormat:
         self.check(parsed, dropped)
         return no_content(request)
 
+    async def respond(
+        self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
+    ) -> web.StreamResponse:
+        """Return the result of ``answer``. A format overrides this method if it needs a thread for the response."""
+        return self.answer(request, target, parsed, dropped)
+
     def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
         """Raise PartialWrite if rejected points must be reported, or UnparsablePoints if no line could be parsed."""
         raise_if_rejected(parsed, dropped)
@@ -124,24 +130,13 @@ class V2Format(BodyFormat):
 
 def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
     """Raise PartialWrite if some lines or rows were not stored, and UnparsablePoints if no line could be read."""
-    if not parsed.rows:
-        _raise_unparsable(parsed)
     reasons = parse_errors(parsed)
-    count = parsed.conflict_count + sum(drop.count for drop in dropped)
-    if count:
-        conflicts = [conflict.reason for conflict in parsed.conflicts[:1]]
-        reasons.append((conflicts + [drop.reason for drop in dropped])[0])
+    if reasons and not parsed.rows and not parsed.conflicts:
+        raise UnparsablePoints("\n".join(reasons))
+    reasons += [conflict.reason for conflict in parsed.conflicts[:1]] + [drop.reason for drop in dropped]
     if reasons:
+        count = parsed.conflict_count + sum(drop.count for drop in dropped)
         raise PartialWrite(f"partial write: {chr(10).join(reasons)} dropped={count}")
-
-
-def _raise_unparsable(parsed: Parsed) -> None:
-    """Raise an error if a body contains no valid line, unless it consists only of comments and blank lines."""
-    lines = parse_errors(parsed)
-    if parsed.conflicts:
-        raise PartialWrite(f"partial write: {parsed.conflicts[0].reason} dropped={parsed.conflict_count}")
-    if lines:
-        raise UnparsablePoints("\n".join(lines))
 
 
 def parse_errors(parsed: Parsed) -> list[str]:

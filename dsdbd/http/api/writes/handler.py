@@ -125,7 +125,7 @@ class WriteHandler:
             except Exception as error:
                 log.exception("internal error in a request", method="POST", path=redact(request.path_qs))
                 raise client_error(error) from error
-        return body_format.answer(request, target, parsed, dropped)
+            return await body_format.respond(request, target, parsed, dropped)
 
     def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
         """Return the sender of a write if the fast path can accept the write without further checks.
