@@ -99,7 +99,12 @@ class Intake:
             return []
         database, policy, level = destination
         dropped = await self._writer.write(
-            database=database, policy=policy, points=parsed.points, consistency=level, keep_whole=parsed.keep_whole
+            database=database,
+            policy=policy,
+            points=parsed.points,
+            consistency=level,
+            keep_whole=parsed.keep_whole,
+            mixed_types=parsed.mixed_types,
         )
         self._writer.recent.senders.add(sender, parsed.rows)
         return dropped

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 
 class FieldType(enum.Enum):
@@ -20,6 +20,14 @@ class FieldType(enum.Enum):
 
 TYPES = (FieldType.FLOAT, FieldType.INTEGER, FieldType.STRING, FieldType.BOOLEAN)
 """The field types in order of precedence. File formats identify a type by its index in this tuple."""
+MixedTypes = Mapping[str, Mapping[str, Collection[FieldType]]]
+"""The types of each field that has several in the source of a copy, by measurement and field."""
+
+
+def may_coexist(mixed: MixedTypes | None, measurement: str, field: str, sent: FieldType, held: FieldType) -> bool:
+    """Return True if a shard group that has a field as ``held`` accepts ``sent``, because a copy declares both."""
+    declared = mixed.get(measurement, {}).get(field, ()) if mixed else ()
+    return sent is held or (sent in declared and held in declared)
 
 
 def wider_type(first: FieldType, second: FieldType) -> FieldType:

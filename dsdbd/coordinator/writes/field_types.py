@@ -3,8 +3,8 @@
 A field's first type applies to the whole retention policy and is recorded in the replicated metadata. Values of any
 other type are stored under a separate key (``model.field_type``), so replicas never disagree about a type, regardless
 of the order in which batches arrive. As in InfluxDB 1.x, a field has one type within a shard group, because a different
-type is usually a client error. Only concurrent writes can give a field two types in a shard group, in which case both
-are stored and returned.
+type is usually a client error. Only concurrent writes and copies can give a field two types in a shard group, in which
+case both are stored and returned.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dsdbd.errors import NotFound, Unavailable
 from dsdbd.meta.commands import CreateFields
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_keys import with_keys
-from dsdbd.model.field_type import FieldType, field_of, key_for, type_conflict
+from dsdbd.model.field_type import FieldType, field_of, key_for, may_coexist, type_conflict
 from dsdbd.model.point_sets import columns_of, count_parts, filter_rows
 from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.summary_fields import field_of_state
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.meta.state.meta_state import RetentionPolicy, ShardGroup
     from dsdbd.model.columns import Bools, Points
+    from dsdbd.model.field_type import MixedTypes
 
 _FIELD_BYTES = 32
 """The bytes that each field adds to a metadata command that registers fields, excluding the field's name."""
@@ -95,13 +96,14 @@ class FieldTypes:
         finished: asyncio.Future[None],
         *,
         is_copy: bool,
+        mixed: MixedTypes | None = None,
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
         """Register the field types of a write, and return the points to store and those dropped for a type conflict.
 
         In the returned points, each field has the storage key for its type. A shard group must already exist for every
         timestamp. ``is_copy`` means that the rows come from a backup or from a shard that the metadata lost, so they
         are retained even if their type conflicts with the shard group. The caller must complete ``finished`` when the
-        write has succeeded or failed.
+        write has succeeded or failed. The types that ``mixed`` lists for a field do not conflict with each other.
         """
         if is_copy:
             return await self.register_copies(database, policy.name, points), []
@@ -110,7 +112,7 @@ class FieldTypes:
             return points, []
         await self._wait_for_first_writes(database, points, finished)
         if type(points) is Samples:
-            return await self._settle_samples(database, policy, points)
+            return await self._settle_samples(database, policy, points, mixed)
         changed: dict[str, set[str]] = {}
         settled: list[Points] = []
         masks: list[Bools] = []
@@ -124,7 +126,7 @@ class FieldTypes:
             fields = _contested(part, known, changed[part.measurement])
             if fields:
                 part = _with_keys(part, known)
-                reason = await self._find_conflicts(database, policy, part, fields, mask, read)
+                reason = await self._find_conflicts(database, policy, part, fields, mask, read, mixed)
                 first = first or reason
             settled.append(part)
             masks.append(mask)
@@ -153,7 +155,7 @@ class FieldTypes:
                     await asyncio.wait([finished])
 
     async def _settle_samples(
-        self, database: str, policy: RetentionPolicy, samples: Samples
+        self, database: str, policy: RetentionPolicy, samples: Samples, mixed: MixedTypes | None
     ) -> tuple[Samples, list[DroppedPoints]]:
         """Drop the samples (single field values) whose type conflicts with their shard group.
 
@@ -179,7 +181,7 @@ class FieldTypes:
             place, position = divmod(number, len(groups))
             measurement, key, kind = samples.fields[place]
             held = types[position][measurement]
-            if held.setdefault(field_of(key), kind) is not kind:
+            if not may_coexist(mixed, measurement, field_of(key), kind, held.setdefault(field_of(key), kind)):
                 refused.append(number)
                 first = first or type_conflict(measurement, field_of(key), kind, held[field_of(key)])
         left = samples
@@ -211,7 +213,14 @@ class FieldTypes:
         return lookups.policy(self._node.metadata.state, database, policy.name)
 
     async def _find_conflicts(
-        self, database: str, policy: RetentionPolicy, part: Points, fields: set[str], mask: Bools, read: _ReadTypes
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        part: Points,
+        fields: set[str],
+        mask: Bools,
+        read: _ReadTypes,
+        mixed: MixedTypes | None,
     ) -> str:
         """Clear ``mask`` for rows whose field types conflict with their shard group.
 
@@ -231,7 +240,7 @@ class FieldTypes:
             types = await self._types_in(database, policy, groups[position], list(sent), read)
             for (measurement, field, kind), with_value in sent.items():
                 held = types[measurement].setdefault(field, kind)
-                if held is not kind:
+                if not may_coexist(mixed, measurement, field, kind, held):
                     mask &= ~with_value
                     reason = reason or type_conflict(measurement, field, kind, held)
         return reason

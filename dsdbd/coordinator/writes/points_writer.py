@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import RetentionPolicy
+    from dsdbd.model.field_type import MixedTypes
     from dsdbd.model.line_protocol.parsed import KeepWhole
     from dsdbd.replication.handoff.service import HintedHandoff
 
@@ -101,6 +102,7 @@ class _Write(msgspec.Struct, frozen=True):
     consistency: Consistency | None
     newest_version: int = 0
     keep_whole: KeepWhole | None = None
+    mixed_types: MixedTypes | None = None
 
 
 _NEW_KINDS = (_Kind.SINGLE, _Kind.COMBINED)
@@ -156,13 +158,15 @@ class PointsWriter:
         points: Sequence[Points],
         consistency: Consistency | None,
         keep_whole: KeepWhole | None = None,
+        mixed_types: MixedTypes | None = None,
     ) -> list[DroppedPoints]:
         """Store points, and return any points that were dropped, with the reasons.
 
         If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Raises NotFound,
-        RequestError, Unavailable (nothing was stored) or OutcomeUnknown.
+        RequestError, Unavailable (nothing was stored) or OutcomeUnknown. A copy lists in ``mixed_types`` the types
+        that may share a shard group.
         """
-        write = _Write(_Kind.SINGLE, database, policy, points, consistency, 0, keep_whole)
+        write = _Write(_Kind.SINGLE, database, policy, points, consistency, 0, keep_whole, mixed_types=mixed_types)
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
             return await self._write(write)
@@ -325,7 +329,9 @@ class PointsWriter:
             points, rejected = await self.admission.filter_new_fields(database, policy, points)
             dropped += rejected
         if not is_ready:
-            points, conflicting = await self._field_types.settle(database, policy, points, finished, is_copy=not is_new)
+            points, conflicting = await self._field_types.settle(
+                database, policy, points, finished, is_copy=not is_new, mixed=write.mixed_types
+            )
             dropped += conflicting
         # The states of summaries are never registered, so a write that is ready has none.
         return (

@@ -9,6 +9,7 @@ import msgspec
 from dsdbd.errors import BodyTooLarge
 from dsdbd.limits import MAX_COLUMNS_PER_WRITE, MAX_FIELD_SETS_PER_WRITE, MAX_LINE_BYTES, MAX_REPORTED_LINES
 from dsdbd.model.columns import Points
+from dsdbd.model.field_type import MixedTypes
 from dsdbd.model.metric_description import MetricDescription
 from dsdbd.text.typed_text import visible_in_json
 
@@ -56,6 +57,7 @@ class Refused:
 
 class _Described(msgspec.Struct, frozen=True, kw_only=True):
     descriptions: Collection[MetricDescription] = ()
+    mixed_types: MixedTypes | None = None
 
 
 class Parsed(_Described, frozen=True):
@@ -72,6 +74,7 @@ class Parsed(_Described, frozen=True):
         error_count: The total number of invalid lines.
         conflict_count: The total number of lines dropped because of the reserved name.
         descriptions: The types, help texts and units of metrics, in the formats that have them.
+        mixed_types: The types that may share a shard group, if the request is part of a copy and declares them.
     """
 
     points: Sequence[Points]
