@@ -14,13 +14,14 @@ import enum
 import msgspec
 
 from dsdbd.meta.state.descriptions import Descriptions
+from dsdbd.meta.state.open_join import OpenJoin
 from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-FEATURE_LEVEL = 10
+FEATURE_LEVEL = 11
 """The highest version of the state machine's rules that this release supports.
 
 A cluster adopts a level once all of its nodes support it. Level 0 is version 0.1.0. Level 2 adds zones, pauses and
@@ -556,6 +557,8 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """The effects of UNDROP since feature level 4, oldest first; bounded by limits.MAX_UNDROP_MOVES."""
     balancing: bool = True
     """Whether automatic balancing is turned on."""
+    open_join: OpenJoin = OpenJoin()
+    """Whether nodes may join without a secret. Needs feature level 11."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:
