@@ -146,6 +146,9 @@ def _unzip(archive: Path, target: Path, allowance: Allowance) -> None:
                 raise SourceError(f"{path} {cause}. To import this archive, {_UNPACK}.") from error
             except _CORRUPT as error:
                 raise _unreadable(path, error) from error
+        for member in set(members.infolist()).difference(files):
+            allowance.take(0, 1)
+            _add_folder(target, _zip_name(member))
 
 
 def _zip_name(member: zipfile.ZipInfo) -> str:
@@ -162,7 +165,9 @@ def _untar(archive: Path, target: Path, allowance: Allowance) -> None:
     with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r:") as members:
         for member in members:
             allowance.take(member.size, 1)
-            if not member.isdir():
+            if member.isdir():
+                _add_folder(target, member.name)
+            else:
                 path = _member_path(target, member.name, is_file=member.isfile())
                 content = members.extractfile(member)
                 assert content is not None
@@ -173,9 +178,18 @@ def _untar(archive: Path, target: Path, allowance: Allowance) -> None:
             raise tarfile.ReadError("the end-of-archive marker is missing")
 
 
+def _add_folder(target: Path, name: str) -> None:
+    """Create a folder even if it has no files, because an InfluxDB directory that lacks one is incomplete."""
+    _inside(target, name).mkdir(parents=True, exist_ok=True)
+
+
+def _inside(target: Path, name: str) -> Path:
+    return target.joinpath(*(part for part in name.split("/") if part != ".."))
+
+
 def _member_path(target: Path, name: str, *, is_file: bool) -> Path:
     """Return the path to which a member is unpacked. It is always inside ``target``."""
-    path = target.joinpath(*(part for part in name.split("/") if part != ".."))
+    path = _inside(target, name)
     if not is_file or path.exists():
         cause = "occurs twice in the archive" if is_file else "is a link or a device"
         raise SourceError(f"{path} {cause}. To import this archive, {_UNPACK}.")

@@ -8,7 +8,7 @@ from pathlib import Path
 from dsdb_cli.importing.buckets import AUTOGEN, databases_of, place_buckets
 from dsdb_cli.importing.influxdb_files.directories import shards_below
 from dsdb_cli.importing.influxdb_files.metadata import Metadata
-from dsdb_cli.importing.influxdb_files.missing_shards import missing_shards
+from dsdb_cli.importing.influxdb_files.missing_shards import missing_directories
 from dsdb_cli.importing.influxdb_files.shard_files import InfluxdbFiles, Remark
 from dsdb_cli.importing.influxdb_files.v2.catalog import load_catalog, placement_remarks
 from dsdb_cli.importing.options import SourceOptions
@@ -42,7 +42,7 @@ def read_data_directory(root: Path, options: SourceOptions) -> InfluxdbFiles:
     found, findings = shards_below(engine, "the server's engine/wal")
     remarks = placement_remarks(placements)
     for remark in findings:
-        if (target := targets.get(remark[1:])) or not remark.database:
+        if (target := targets.get((remark.database, remark.policy or AUTOGEN))) or not remark.database:
             remarks.append(Remark(remark.message, *target or ()))
     shards = [
         replace(shard, database=target[0], policy=target[1])
@@ -57,5 +57,6 @@ def read_data_directory(root: Path, options: SourceOptions) -> InfluxdbFiles:
             )
             remarks.append(Remark(InputProblem(str(engine / "data" / bucket_id / policy), cause), bucket_id))
     metadata = Metadata(databases_of(placements), [])
-    remarks += missing_shards(root, metadata, {shard.number for shard in shards}, is_complete=False)
+    directories = {target: engine.joinpath("data", *names) for names, target in targets.items()}
+    remarks += missing_directories(root, metadata, shards, lambda *target: directories[target])
     return InfluxdbFiles(metadata, tuple(sorted(shards, key=lambda one: one.target)), tuple(remarks), has_buckets=True)

@@ -15,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from dsdb_cli.importing import kinds
 from dsdb_cli.importing.influxdb_files import lines
 from dsdb_cli.importing.influxdb_files.directory_source import open_source, recognise
 from dsdb_cli.importing.influxdb_files.shard import ShardReader
@@ -380,3 +381,72 @@ def test_corrupt_files_are_reported_without_crashing(data_directory: Path, data:
             _read(data_directory)
     finally:
         path.write_bytes(whole)
+
+
+def _with_groups(root: Path, written: str, duration_ns: int = 0) -> Path:
+    """Create a directory in which weather has one daily group for each character, with files for each ``x``."""
+    first_ns = 20_000 * _DAY_NS
+    groups = []
+    for number, mark in enumerate(written, 1):
+        start_ns = first_ns + number * _DAY_NS
+        groups.append((5, _message((1, number), (2, start_ns), (3, start_ns + _DAY_NS), (5, _message((1, number))))))
+        if mark == "x":
+            write_file(root / f"data/weather/p/{number}/000000001-000000001.tsm", _tsm(start_ns, 10))
+            (root / f"wal/weather/p/{number}").mkdir(parents=True)
+    for part in ("data", "wal"):
+        (root / part / "weather/p").mkdir(parents=True, exist_ok=True)
+    policy = _message((1, b"p"), (2, duration_ns), (3, _DAY_NS), (4, 1), *groups)
+    write_file(root / "meta/meta.db", _message((3, 7), (5, _message((1, b"weather"), (2, b"p"), (3, policy)))))
+    return root
+
+
+@pytest.mark.parametrize("level", ["", "weather", "weather/p", "weather/p/2"])
+@pytest.mark.parametrize("parts", [["data"], ["wal"], ["data", "wal"]])
+@pytest.mark.parametrize("kind", ["link", "mount point"])
+def test_unreachable_directories_are_errors(tmp_path: Path, level: str, parts: list[str], kind: str) -> None:
+    _with_groups(tmp_path, "xx-")
+    assert _mistakes(_read(tmp_path)) == []
+    for place in (tmp_path / part / level for part in parts):
+        shutil.rmtree(place)
+        if kind == "link":
+            place.symlink_to(tmp_path / "other disk")
+        else:
+            (place / "lost+found").mkdir(parents=True)
+    mistakes = "\n".join(_mistakes(_read(tmp_path))).replace(str(tmp_path), "")
+    if (kind, level) == ("mount point", "weather/p/2"):  # A shard is also empty after its points were deleted.
+        assert not mistakes
+    else:
+        assert "weather" in mistakes
+
+
+@pytest.mark.parametrize(
+    ("written", "duration_ns", "has_paused", "is_error"),
+    [
+        ("x--", 0, False, False),
+        ("x--x-", 0, True, False),
+        ("x--x-", 0, False, True),
+        ("-x", 0, False, True),
+        ("--", 0, False, True),
+        ("--", _DAY_NS, False, False),
+    ],
+)
+def test_groups_that_were_never_written_are_not_errors(
+    tmp_path: Path, written: str, duration_ns: int, has_paused: bool, is_error: bool
+) -> None:
+    _with_groups(tmp_path, written, duration_ns)
+    for file in tmp_path.glob("data/weather/p/1/*") if has_paused else ():
+        os.utime(file, ns=(0, 20_001 * _DAY_NS))
+    assert bool(_mistakes(_read(tmp_path))) == is_error
+
+
+def test_unreachable_database_matters_only_if_it_is_selected(data_directory: Path) -> None:
+    (data_directory / "data/weather").symlink_to("nowhere")
+    assert _mistakes(_read(data_directory, database="home")) == []
+    assert "data/weather: it is a link to nowhere" in _mistakes(_read(data_directory))[0]
+
+
+@pytest.mark.parametrize("form", ["zip", "tar"])
+def test_archive_keeps_the_empty_wal_directories(tmp_path: Path, form: str) -> None:
+    archive = shutil.make_archive(str(tmp_path / "all"), form, _with_groups(tmp_path / "influxdb", "xx"))
+    items = list(kinds.open_source(archive, SourceOptions()).read())
+    assert (_mistakes(items), len(_lines(items))) == ([], 22)
