@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
@@ -20,7 +21,7 @@ from dsdb_cli.importing.tables.parquet import source as parquet
 from dsdb_cli.importing.tables.table_source import TableSource
 
 _MAX_NESTING = 3
-_HIDDEN = re.compile(r"\.|~\$|(__MACOSX|_SUCCESS|_temporary|_delta_log|Thumbs\.db|desktop\.ini)$")
+_HIDDEN = re.compile(r"\.|~\$|(__MACOSX|_SUCCESS|_temporary|_delta_log|lost\+found|Thumbs\.db|desktop\.ini)$")
 _DOCUMENT = re.compile(
     r"(read_?me|licen[cs]e|copying|notice)(\.txt)?|datapackage\.json|.*\.(md|rst|html?|pdf|docx?|odt|pptx?"
     r"|png|jpe?g|gif|svg|py|ipynb|sh|r)",
@@ -53,8 +54,8 @@ class Members:
         files: The files that can be imported.
         skipped: The names of the files that contain no data.
         failures: The error for each file that seems to contain data, but cannot be read.
-        optional: The other files in a folder of Parquet files. Version 0.3.0 ignored them, so a failure to read one
-            does not stop the import.
+        optional: The other files in a folder of Parquet files. Version 0.3.0 ignored them, so one that is not a
+            valid table does not stop the import.
     """
 
     def __init__(self, root: Path, options: SourceOptions) -> None:
@@ -113,13 +114,20 @@ class Members:
         self._options.metrics.reject_for(str(folder))
         self._options.buckets.reject_for(str(folder))
         self.files.append(Member(name / "*.parquet", parquet.open_files(folder, files, self._options)))
+        unreachable = {}
         for path in sorted(set(kept) - set(files)):
-            if self._is_side_file(path):
+            if error := _access_error(path):
+                if _DOCUMENT.fullmatch(path.name):
+                    self.skipped.append(names[path])
+                else:
+                    unreachable[names[path]] = error
+            elif self._is_side_file(path):
                 self.skipped.append(names[path])
             else:
                 self._add(path, names[path], archives)
         if not archives:
             self.optional = {*self.failures, *(member.name for member in self.files[1:])}
+        self.failures |= unreachable
         return True
 
     def _is_side_file(self, path: Path) -> bool:
@@ -151,7 +159,7 @@ class Members:
     def _add_as_a_whole(self, folder: Path, name: PurePosixPath, archives: tuple[Allowance, ...]) -> bool:
         """Add an unpacked export, backup or partitioned Parquet table. Return False for any other folder."""
         inner = name
-        while len(children := _children(folder)) == 1 and children[0].is_dir() and "=" not in children[0].name:
+        while len(children := _with_files(folder)) == 1 and children[0].is_dir() and "=" not in children[0].name:
             folder, inner = children[0], inner / children[0].name
         if not self._options.excluded and not is_node_directory(folder):
             source = open_single(examine(str(folder)), self._options)
@@ -162,9 +170,23 @@ class Members:
         return is_partitioned and self._add_dataset(folder, inner, archives)
 
 
+def _access_error(path: Path) -> SourceError | None:
+    try:
+        os.close(os.open(path, os.O_RDONLY))
+        if path.is_dir():  # It is listed as a file only if its entries cannot be reached.
+            return SourceError(f"Cannot read the files in {path}.")
+    except OSError as error:
+        return SourceError(f"Cannot read {path}: {error.strerror or error}.")
+    return None
+
+
 def _children(folder: Path) -> list[Path]:
     visible = sorted(child for child in folder.iterdir() if not _HIDDEN.match(child.name))
     return sorted(visible, key=lambda child: re.sub(r"\d+", lambda digits: digits[0].zfill(20), child.name))
+
+
+def _with_files(folder: Path) -> list[Path]:
+    return [child for child in _children(folder) if child.is_file() or any(map(Path.is_file, child.rglob("*")))]
 
 
 def _matches(name: PurePosixPath, pattern: str) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -24,6 +26,7 @@ from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
 
 _MAGIC = b"PAR1"
+_HIDDEN = re.compile(r"[._][^=]*|lost\+found")
 _BATCH_CELLS = 150_000
 
 
@@ -69,12 +72,26 @@ def has_parquet(folder: Path) -> bool:
 
 
 def visible_files(folder: Path) -> list[Path]:
-    """Return the files below a folder, without the checksums, markers and unfinished files of Spark and Hadoop."""
-    return sorted(
-        path
-        for path in folder.rglob("*")
-        if path.is_file() and not any(part[0] in "._" and "=" not in part for part in path.relative_to(folder).parts)
-    )
+    """Return the files below a folder, without the checksums, markers and unfinished files of Spark and Hadoop.
+
+    Links are followed. Dangling links and unreadable folders are included, so that the caller reports them.
+    """
+    found, visited, todo = [], set(), [folder]
+    while todo:
+        path = todo.pop()
+        try:
+            mode = path.stat().st_mode
+            if stat.S_ISREG(mode):
+                found.append(path)
+            elif stat.S_ISDIR(mode) and path.resolve() not in visited:
+                visited.add(path.resolve())
+                children = [one for one in path.iterdir() if not _HIDDEN.fullmatch(one.name)]
+                # A folder that has several names is read under its own.
+                todo[:0] = sorted((one for one in children if one.is_symlink()), reverse=True)
+                todo += [one for one in children if not one.is_symlink()]
+        except OSError:
+            found.append(path)
+    return sorted(found)
 
 
 class ParquetTable:
@@ -171,8 +188,11 @@ class ParquetTable:
 
 def is_parquet(path: Path) -> bool:
     """Return whether a file has the suffix or the signature of Parquet."""
-    with path.open("rb") as file:
-        return path.suffix == ".parquet" or file.read(len(_MAGIC)) == _MAGIC
+    try:
+        with path.open("rb") as file:
+            return path.suffix == ".parquet" or file.read(len(_MAGIC)) == _MAGIC
+    except OSError:
+        return False  # The file is reported with the other files of its folder.
 
 
 @contextmanager

@@ -255,3 +255,25 @@ def test_a_file_completes_the_repeated_hour_of_the_previous_file(tmp_path, cut):
     path = folder(tmp_path, {"1.csv": "".join(["time,v\n", *rows[:cut]]), "2.csv": "".join(["time,v\n", *rows[cut:]])})
     lines = read(path, "-measurement", "m", "-timezone", "Europe/Berlin")[0]
     assert lines == [f"m v={number}i {(1_761_435_000 + 1_800 * number) * 10**9}" for number in range(6)]
+
+
+@pytest.mark.parametrize("name", ["city=Bonn", "b.parquet", "more.csv"])
+@pytest.mark.parametrize("has_parquet", [False, True])
+def test_a_dangling_link_stops_the_import(tmp_path, name, has_parquet):
+    path = folder(tmp_path, {"a.csv": day(1, 1)})
+    if has_parquet:
+        pq.write_table(pa.table({"time": [1_767_225_600], "v": [1.5]}), path / "a.parquet")
+        (path / "a.csv").unlink()
+    (path / name).symlink_to(tmp_path / "other disk")
+    assert f"Cannot read {path / name}" in error_of(path)
+    assert len(read(path, "-exclude", name)[0]) == 1
+
+
+def test_linked_partitions_of_a_parquet_folder_are_read_once(tmp_path):
+    path = folder(tmp_path, {"city=Ulm/a.parquet": "", "../disk/a.parquet": ""})
+    for name in ("city=Ulm", "../disk"):
+        pq.write_table(pa.table({"time": [1_767_225_600], "v": [1.5]}), path / name / "a.parquet")
+    (path / "city=Bonn").symlink_to(tmp_path / "disk")
+    (path / "latest").symlink_to("city=Ulm")
+    (path / "city=Ulm/up").symlink_to(path)
+    assert sorted(line.split()[0] for line in read(path)[0]) == ["data,city=Bonn", "data,city=Ulm"]
