@@ -36,6 +36,8 @@ MAX_STRING_BYTES = 65_536
 """Maximum length of a string field value, as documented for InfluxDB 1.x."""
 MAX_REPORTED_LINES = 20
 """Maximum invalid lines listed in a write error. The remaining lines are only counted, to keep the error readable."""
+MAX_LISTED_LINES = 10_000
+"""Maximum rejected lines listed in a response of ``/api/v3/write_lp``. More lines are only counted."""
 MAX_FIELD_SETS_PER_WRITE = 100_000
 """Maximum distinct field sets in one write body, counting each measurement separately. Also applies to tag key sets.
 

@@ -105,6 +105,7 @@ class Intake:
             consistency=level,
             keep_whole=parsed.keep_whole,
             mixed_types=parsed.mixed_types,
+            stores_rest=parsed.stores_rest,
         )
         self._writer.recent.senders.add(sender, parsed.rows)
         return dropped

@@ -165,6 +165,14 @@ class SeriesLimit:
             series.admit(hashes, established_room, is_new if skipped is None else is_new | skipped)
             return series.admit(hashes, room, skipped)
 
+    def release(self, shard_id: int, keys: Sequence[bytes]) -> None:
+        """Cancel the reservations of series that will not be stored in a shard."""
+        for series in self._by_shard.get(shard_id, ()):
+            for start in range(0, len(keys), INDEX_BATCH_SIZE):
+                with series.lock:
+                    for key in keys[start : start + INDEX_BATCH_SIZE]:
+                        series.reserved.pop(hash(key), None)
+
     def used(self, scope: Scope, limit: int) -> int:
         """Return the number of stored and reserved series in a scope. Raises OSError."""
         series, now_s = self._track(scope, limit), time.monotonic()

@@ -12,8 +12,9 @@ from __future__ import annotations
 import asyncio
 import enum
 import time
+from functools import partial
 from itertools import takewhile
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 import numpy as np
@@ -29,7 +30,7 @@ from dsdbd.meta.commands import CreateFields
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, field_of, key_for, may_coexist, type_conflict
-from dsdbd.model.point_sets import columns_of, count_parts, filter_rows
+from dsdbd.model.point_sets import columns_of, count_parts, count_rows, filter_rows
 from dsdbd.model.samples import SampledField, Samples
 from dsdbd.model.summary_fields import field_of_state
 
@@ -49,8 +50,28 @@ _TYPE_CACHE_TTL_S = 60.0
 _MAX_TYPE_CACHE_ENTRIES = 10_000
 _TypesKey = tuple[tuple[int, ...], str]
 """The key of the field type cache: the shard IDs of a shard group, and a measurement name."""
-_ReadTypes = dict[_TypesKey, dict[str, FieldType]]
-"""The field types that one write has read from the shards, together with the types that the write adds."""
+_Conflicts = dict[SampledField, dict[tuple[int, int], FieldType]]
+"""For each rejected type of a field, the time ranges of the shard groups that reject it, and the type that each has."""
+
+
+class _ReadTypes(NamedTuple):
+    """The field types that one write has read from the shards, together with the types that the write adds.
+
+    The types of a trial are not cached, because its points may never be stored.
+    """
+
+    types: dict[_TypesKey, dict[str, FieldType]]
+    mixed: MixedTypes | None
+    is_trial: bool
+
+
+class SentPoint(NamedTuple):
+    """The properties of a point that determine whether it is dropped. ``types`` has the type of each field."""
+
+    measurement: str
+    series: bytes
+    time_ns: int
+    types: Mapping[str, FieldType]
 
 
 class DropCause(enum.Enum):
@@ -71,6 +92,8 @@ class DroppedPoints(msgspec.Struct, frozen=True):
     cause: DropCause = DropCause.OTHER
     stored: tuple[int, int] | None = None
     """In the last entry of a write with a ``KeepWhole`` function, the counts that this function has returned."""
+    explain: Callable[[SentPoint], str] | None = None
+    """Returns why a point of the write was dropped, or "" if it was not. Earlier entries of a write take precedence."""
 
 
 class FieldTypes:
@@ -111,30 +134,22 @@ class FieldTypes:
         if await run_or_offload(count_parts(points), have_first_types, points, policy):
             return points, []
         await self._wait_for_first_writes(database, points, finished)
-        if type(points) is Samples:
-            return await self._settle_samples(database, policy, points, mixed)
-        changed: dict[str, set[str]] = {}
-        settled: list[Points] = []
-        masks: list[Bools] = []
-        first = ""
-        read: _ReadTypes = {}
-        for part in points:
-            known = policy.schema.get(part.measurement) or {}
-            mask: Bools = np.ones(len(part), dtype=np.bool_)
-            if part.measurement not in changed:
-                changed[part.measurement] = _changed(known)
-            fields = _contested(part, known, changed[part.measurement])
-            if fields:
-                part = _with_keys(part, known)
-                reason = await self._find_conflicts(database, policy, part, fields, mask, read, mixed)
-                first = first or reason
-            settled.append(part)
-            masks.append(mask)
-        count = 0
-        if first:
-            settled, count = filter_rows(settled, masks)
-        await self._register(database, policy, settled, _every_key)
-        return settled, [DroppedPoints(first, count)] if count else []
+        points, dropped = await self._without_conflicts(database, policy, points, _ReadTypes({}, mixed, is_trial=False))
+        points = await run_or_offload(count_parts(points), _with_keys, points, policy)
+        await self._register(database, policy, points, _every_key)
+        return points, dropped
+
+    async def check(
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        points: Sequence[Points],
+        finished: asyncio.Future[None],
+        mixed: MixedTypes | None,
+    ) -> tuple[Sequence[Points], list[DroppedPoints]]:
+        """Return the points that ``settle`` would retain and those that it would drop, without any side effects."""
+        await self._wait_for_first_writes(database, points, finished)
+        return await self._without_conflicts(database, policy, points, _ReadTypes({}, mixed, is_trial=True))
 
     async def register_copies(self, database: str, policy_name: str, points: Sequence[Points]) -> Sequence[Points]:
         """Register the fields of rows from another shard or measurement, and return them with their storage keys."""
@@ -154,18 +169,43 @@ class FieldTypes:
                 if name == database and not measurements.isdisjoint(sent):
                     await asyncio.wait([finished])
 
-    async def _settle_samples(
-        self, database: str, policy: RetentionPolicy, samples: Samples, mixed: MixedTypes | None
-    ) -> tuple[Samples, list[DroppedPoints]]:
-        """Drop the samples (single field values) whose type conflicts with their shard group.
+    async def _without_conflicts(
+        self, database: str, policy: RetentionPolicy, points: Sequence[Points], read: _ReadTypes
+    ) -> tuple[Sequence[Points], list[DroppedPoints]]:
+        """Drop the points that have a value whose type conflicts with their shard group or with another point."""
+        contested = await run_or_offload(count_parts(points), _contested, points, policy)
+        if not contested:
+            return points, []
+        conflicts: _Conflicts = {}
+        remaining: Sequence[Points]
+        if type(points) is Samples:
+            remaining = points.without(await self._mark_samples(database, policy, points, contested, read, conflicts))
+        else:
+            masks = [
+                await self._mask_rows(database, policy, part, contested.get(part.measurement, set()), read, conflicts)
+                for part in points
+            ]
+            remaining = filter_rows(points, masks)[0] if conflicts else points
+        if not conflicts:
+            return points, []
+        (measurement, field, kind), held = next(iter(conflicts.items()))
+        reason = type_conflict(measurement, field, kind, next(iter(held.values())))
+        count = count_rows(points) - count_rows(remaining)
+        return remaining, [DroppedPoints(reason, count, explain=partial(_conflict_of, conflicts))]
 
-        This implements ``settle`` for a ``Samples`` table in which some field has values of several types.
-        """
-        samples = samples.with_fields(
-            [_with_key(one, policy.schema.get(one.measurement) or {}) for one in samples.fields]
-        )
+    async def _mark_samples(
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        samples: Samples,
+        contested: Mapping[str, set[str]],
+        read: _ReadTypes,
+        conflicts: _Conflicts,
+    ) -> Bools:
+        """Return the mask of the samples whose type conflicts with their shard group, and add to ``conflicts``."""
         groups = policy.shard_groups
-        at = np.flatnonzero(np.isin(samples.field_of, _contested_fields(samples, policy)))
+        is_contested = [field_of(one.key) in contested.get(one.measurement, ()) for one in samples.fields]
+        at = np.flatnonzero(np.array(is_contested, np.bool_)[samples.field_of])
         in_groups = samples.field_of[at] * np.int64(len(groups)) + group_positions(samples.time_ns[at], groups)
         numbers = np.unique(in_groups).tolist()
         sent: dict[int, list[SampledField]] = {}
@@ -173,24 +213,17 @@ class FieldTypes:
             place, position = divmod(number, len(groups))
             sent.setdefault(position, []).append(samples.fields[place])
         types = {
-            position: await self._types_in(database, policy, groups[position], fields, {})
+            position: await self._types_in(database, policy, groups[position], fields, read)
             for position, fields in sent.items()
         }
-        refused, first = [], ""
+        refused = []
         for number in numbers:
             place, position = divmod(number, len(groups))
-            measurement, key, kind = samples.fields[place]
-            held = types[position][measurement]
-            if not may_coexist(mixed, measurement, field_of(key), kind, held.setdefault(field_of(key), kind)):
+            if not _accept(samples.fields[place], groups[position], types[position], read.mixed, conflicts):
                 refused.append(number)
-                first = first or type_conflict(measurement, field_of(key), kind, held[field_of(key)])
-        left = samples
-        if refused:
-            marked: Bools = np.zeros(len(samples.words), dtype=np.bool_)
-            marked[at[np.isin(in_groups, refused)]] = True
-            left = samples.without(marked)
-        await self._register(database, policy, left, _every_key)
-        return left, [DroppedPoints(first, samples.rows - left.rows)] if refused else []
+        marked: Bools = np.zeros(len(samples.words), dtype=np.bool_)
+        marked[at[np.isin(in_groups, refused)]] = True
+        return marked
 
     async def _register(
         self,
@@ -212,22 +245,20 @@ class FieldTypes:
             await self._node.metadata.propose(CreateFields(database, policy.name, fields))
         return lookups.policy(self._node.metadata.state, database, policy.name)
 
-    async def _find_conflicts(
+    async def _mask_rows(
         self,
         database: str,
         policy: RetentionPolicy,
         part: Points,
-        fields: set[str],
-        mask: Bools,
+        contested: set[str],
         read: _ReadTypes,
-        mixed: MixedTypes | None,
-    ) -> str:
-        """Clear ``mask`` for rows whose field types conflict with their shard group.
-
-        Returns the message for the first conflict, or an empty string.
-        """
-        columns = [(field_of(key), column) for key, column in part.fields.items() if field_of(key) in fields]
-        reason = ""
+        conflicts: _Conflicts,
+    ) -> Bools:
+        """Return the mask of the rows whose field types agree with their shard group, and add to ``conflicts``."""
+        mask: Bools = np.ones(len(part), dtype=np.bool_)
+        columns = [(field_of(key), column) for key, column in part.fields.items() if field_of(key) in contested]
+        if not columns:
+            return mask
         groups = policy.shard_groups
         positions = group_positions(part.time_ns, groups)
         for position in np.unique(positions).tolist():
@@ -238,12 +269,10 @@ class FieldTypes:
                 if with_value.any():
                     sent[SampledField(part.measurement, field, column.type)] = with_value
             types = await self._types_in(database, policy, groups[position], list(sent), read)
-            for (measurement, field, kind), with_value in sent.items():
-                held = types[measurement].setdefault(field, kind)
-                if not may_coexist(mixed, measurement, field, kind, held):
+            for one, with_value in sent.items():
+                if not _accept(one, groups[position], types, read.mixed, conflicts):
                     mask &= ~with_value
-                    reason = reason or type_conflict(measurement, field, kind, held)
-        return reason
+        return mask
 
     async def _types_in(
         self, database: str, policy: RetentionPolicy, group: ShardGroup, sent: Sequence[SampledField], read: _ReadTypes
@@ -261,9 +290,9 @@ class FieldTypes:
         types: dict[str, dict[str, FieldType]] = {}
         for name in names:
             until_s, cached = cache.get((shards, name), (0.0, {}))
-            types[name] = read.get((shards, name), cached if until_s > now_s else {})
+            types[name] = read.types.get((shards, name), cached if until_s > now_s else {})
         doubtful = {name for name, key, kind in sent if types[name].get(field_of(key)) is not kind}
-        unknown = [name for name in doubtful if (shards, name) not in read]
+        unknown = [name for name in doubtful if (shards, name) not in read.types]
         if not unknown:
             return types
         try:
@@ -278,8 +307,9 @@ class FieldTypes:
         if len(cache) + len(unknown) > _MAX_TYPE_CACHE_ENTRIES:
             cache.clear()
         for name in unknown:
-            types[name] = read[shards, name] = dict(found[name].fields) if name in found else {}
-            cache[shards, name] = now_s + _TYPE_CACHE_TTL_S, types[name]
+            types[name] = read.types[shards, name] = dict(found[name].fields) if name in found else {}
+            if not read.is_trial:
+                cache[shards, name] = now_s + _TYPE_CACHE_TTL_S, types[name]
         return types
 
 
@@ -332,46 +362,62 @@ def _with_key(field: SampledField, known: Mapping[str, FieldType]) -> SampledFie
     return field._replace(key=key_for(name, field.type, known.get(name, field.type)))
 
 
-def _contested_fields(samples: Samples, policy: RetentionPolicy) -> list[int]:
-    """Return the indexes of fields that have several types, in these samples or in earlier writes."""
-    changed: dict[str, set[str]] = {}
-    contested: set[tuple[str, str]] = set()
-    for measurement, key, kind in samples.fields:
-        known = policy.schema.get(measurement) or {}
-        if measurement not in changed:
-            changed[measurement] = _changed(known)
-        if known.get(key) is not kind or field_of(key) in changed[measurement]:
-            contested.add((measurement, field_of(key)))
-    return [place for place, one in enumerate(samples.fields) if (one.measurement, field_of(one.key)) in contested]
+def _contested(points: Sequence[Points], policy: RetentionPolicy) -> dict[str, set[str]]:
+    """Return the fields that may have several types, in these points or in earlier writes, by measurement.
 
-
-def _changed(known: Mapping[str, FieldType]) -> set[str]:
-    """Return the names of the fields that are registered with more than one type."""
-    return {field_of(key) for key in known if field_of(key) != key}
-
-
-def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) -> set[str]:
-    """Return the fields in these points that have more than one type.
-
-    A field qualifies if its type differs from the registered type in ``known``, or if it is listed in ``changed``.
+    The fields need not be registered. The states of summaries never are, so they always qualify.
     """
-    return {
-        field_of(key)
-        for key, column in part.fields.items()
-        if known.get(key) is not column.type or field_of(key) in changed
-    }
+    contested: dict[str, set[str]] = {}
+    first = _first_types(points)
+    known = {name: policy.schema.get(name) or {} for name in first}
+    changed = {name: {field_of(key) for key in keys if field_of(key) != key} for name, keys in known.items()}
+    for measurement, key, kind in columns_of(points):
+        field = field_of(key)
+        is_first = known[measurement].get(field, first[measurement][field]) is kind
+        if not is_first or field in changed[measurement] or field_of_state(key) is not None:
+            contested.setdefault(measurement, set()).add(field)
+    return contested
 
 
-def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
-    """Return the points with each field column renamed to its storage key.
+def _accept(
+    sent: SampledField,
+    group: ShardGroup,
+    types: Mapping[str, dict[str, FieldType]],
+    mixed: MixedTypes | None,
+    conflicts: _Conflicts,
+) -> bool:
+    """Add a field to the ``types`` of a shard group. If it has another type, record the conflict and return False."""
+    field = field_of(sent.key)
+    held = types[sent.measurement].setdefault(field, sent.type)
+    if may_coexist(mixed, sent.measurement, field, sent.type, held):
+        return True
+    conflicts.setdefault(sent._replace(key=field), {})[group.start_ns, group.end_ns] = held
+    return False
+
+
+def _conflict_of(conflicts: _Conflicts, point: SentPoint) -> str:
+    for field, kind in point.types.items():
+        for (start_ns, end_ns), held in conflicts.get(SampledField(point.measurement, field, kind), {}).items():
+            if start_ns <= point.time_ns < end_ns:
+                return type_conflict(point.measurement, field, kind, held)
+    return ""
+
+
+def _with_keys(points: Sequence[Points], policy: RetentionPolicy) -> Sequence[Points]:
+    """Return the points with each field renamed to its storage key.
 
     The key differs from the field name if the column's type is not the field's first registered type.
     """
-    fields = {}
-    for key, column in part.fields.items():
-        field = field_of(key)
-        fields[key_for(field, column.type, known.get(field, column.type))] = column
-    return structs.replace(part, fields=fields)
+    if type(points) is Samples:
+        return points.with_fields([_with_key(one, policy.schema.get(one.measurement) or {}) for one in points.fields])
+    tables = []
+    for part in points:
+        known, fields = policy.schema.get(part.measurement) or {}, {}
+        for key, column in part.fields.items():
+            field = field_of(key)
+            fields[key_for(field, column.type, known.get(field, column.type))] = column
+        tables.append(structs.replace(part, fields=fields))
+    return tables
 
 
 def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list[Points]:

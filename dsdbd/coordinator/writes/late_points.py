@@ -8,6 +8,7 @@ too, as they receive deletes and schema changes. UNDROP and point-in-time restor
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -38,11 +39,12 @@ from dsdbd.query.downsampling.collisions import Collision, colliding_rows, colli
 from dsdbd.query.summaries.stored_rows import interval_end
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
+    from dsdbd.coordinator.writes.field_types import SentPoint
     from dsdbd.meta.state import Database, RetentionPolicy, SchemaChange, ShardGroup
     from dsdbd.model.columns import Bools, Points
 
@@ -50,6 +52,15 @@ _NEEDS_UPGRADE = (
     "nothing was stored, because a downsampled time range accepts points only if every node runs DSDB 0.4.0 or later; "
     "upgrade the remaining nodes, and retry"
 )
+_COLLIDES = (
+    "the point is in a downsampled time range: its series would have both a summary and other values of a field, which "
+    "could count points twice; write it to another series or retention policy"
+)
+_BOUNDARY = (
+    "crosses the boundary between two shard groups; use a new retention policy whose shard duration is a multiple of "
+    "the downsampling interval"
+)
+_CROSSES = f"the summary {_BOUNDARY}"
 
 
 class Admitted(NamedTuple):
@@ -82,9 +93,18 @@ class LatePoints(msgspec.Struct):
     """The raw values written to each downsampled group since startup, and the time of the last, by first shard ID."""
 
     async def admit(
-        self, database: str, policy: RetentionPolicy, points: Sequence[Points], *, is_restore: bool
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        points: Sequence[Points],
+        *,
+        is_restore: bool,
+        is_trial: bool = False,
     ) -> Admitted:
-        """Remove the points that collide. Raises Unavailable if that cannot be decided now."""
+        """Remove the points that collide. Raises Unavailable if that cannot be decided now.
+
+        A trial only finds the dropped points. Its other points must be admitted again before they are stored.
+        """
         groups = await run_or_offload(count_rows(points), _groups_of, points, policy)
         if not self.node.shards.closed().isdisjoint(group.shards[0].id for group in groups):
             policy = await self._cancel_attempt(database, policy, groups)
@@ -102,13 +122,16 @@ class LatePoints(msgspec.Struct):
         tables = await asyncio.to_thread(lambda: [table for table in points if len(table)])
         collisions = []
         if copies := [table for table in tables if may_have_summaries(table.fields)]:
-            await self._announce(database, policy, await asyncio.to_thread(_end_of_summaries, copies))
+            if not is_trial:
+                await self._announce(database, policy, await asyncio.to_thread(_end_of_summaries, copies))
             collisions = await asyncio.to_thread(collisions_within, tables)
         collisions += await self._collisions(database, policy, tables, intervals, is_restore=is_restore)
         tables, dropped = await asyncio.to_thread(_without_rows, tables, collisions) if collisions else (tables, [])
         if copies:
             tables, crossing = await asyncio.to_thread(_within_groups, tables, policy)
             dropped += crossing
+        if is_trial:
+            return Admitted(policy, tables, dropped)
         for shard_id, values in (await run_or_offload(count_rows(tables), _raw_values, tables, policy)).items():
             self.backfills[shard_id] = self.backfills.get(shard_id, (0, 0))[0] + values, time.monotonic()
         retained = retained_groups(self.node.metadata.state, groups)
@@ -227,7 +250,8 @@ def _masks(tables: Sequence[Points], collisions: Sequence[Collision]) -> list[Bo
 
 
 def _without_rows(tables: list[Points], collisions: Sequence[Collision]) -> tuple[list[Points], list[DroppedPoints]]:
-    remaining, count = filter_rows(tables, _masks(tables, collisions))
+    masks = _masks(tables, collisions)
+    remaining, count = filter_rows(tables, masks)
     one = collisions[0]
     reason = (
         f"points are in a downsampled time range: series {one.series.decode()} would have both a summary "
@@ -235,7 +259,27 @@ def _without_rows(tables: list[Points], collisions: Sequence[Collision]) -> tupl
         f"{format_rfc3339nano(one.last_ns)}, which could count points twice; write them to another series or "
         "retention policy"
     )
-    return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED)]
+    explain = _explanation(tables, masks, _COLLIDES)
+    return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED, explain=explain)]
+
+
+def _explanation(tables: Sequence[Points], masks: Sequence[Bools], reason: str) -> Callable[[SentPoint], str]:
+    """Return a function that gives ``reason`` for the rows whose mask is False."""
+    rejected, _ = filter_rows(tables, [~mask for mask in masks])
+
+    @functools.cache
+    def rows() -> set[tuple[bytes, int, frozenset[str]]]:
+        return {
+            (table.series[series], time_ns, _fields_in(table, row))
+            for table in rejected
+            for row, (series, time_ns) in enumerate(np.stack([table.series_index, table.time_ns], 1).tolist())
+        }
+
+    return lambda point: reason if (point.series, point.time_ns, frozenset(point.types)) in rows() else ""
+
+
+def _fields_in(table: Points, row: int) -> frozenset[str]:
+    return frozenset(field_of(key) for key, one in table.fields.items() if one.valid is None or one.valid[row])
 
 
 def _within_groups(tables: list[Points], policy: RetentionPolicy) -> tuple[list[Points], list[DroppedPoints]]:
@@ -248,10 +292,10 @@ def _within_groups(tables: list[Points], policy: RetentionPolicy) -> tuple[list[
             first, last = (format_rfc3339nano(int(times[row])) for times in (first_times(table), table.time_ns))
             reason = (
                 f"the summary of series {table.series[table.series_index[row]].decode()} from {first} to {last} "
-                "crosses the boundary between two shard groups; use a new retention policy whose shard duration is a "
-                "multiple of the downsampling interval"
+                f"{_BOUNDARY}"
             )
-            return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED)]
+            explain = _explanation(tables, masks, _CROSSES)
+            return remaining, [DroppedPoints(reason, count, cause=DropCause.DOWNSAMPLED, explain=explain)]
     return tables, []
 
 

@@ -31,7 +31,13 @@ from dsdbd.coordinator.writes.recent_points import RecentPoints
 from dsdbd.coordinator.writes.remote_writer import ShardBatch
 from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.coordinator.writes.series_admission import SeriesAdmission
-from dsdbd.coordinator.writes.shard_mapper import have_first_types, is_covered, split_by_shard, uncovered_times
+from dsdbd.coordinator.writes.shard_mapper import (
+    group_positions,
+    have_first_types,
+    is_covered,
+    split_by_shard,
+    uncovered_times,
+)
 from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, RequestError, Unavailable, VersionBehind
 from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
@@ -55,7 +61,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
-    from dsdbd.coordinator.writes.field_types import FieldTypes
+    from dsdbd.coordinator.writes.field_types import FieldTypes, SentPoint
     from dsdbd.coordinator.writes.local_writer import LocalWriter, Results
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
     from dsdbd.meta.state.lookups import ShardPlace
@@ -68,6 +74,7 @@ log = structlog.get_logger("write")
 Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
+_REFUSED_REASON = "nothing was stored, because other points of the request were rejected"
 _SEPARATE_RETRY_DEADLINE_S = 1.0
 """The time limit for retrying client write requests one by one after storing them as one write has failed."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
@@ -86,6 +93,8 @@ class _Kind(enum.Enum):
 
     SINGLE = enum.auto()
     """The new points of one request."""
+    ALL_OR_NOTHING = enum.auto()
+    """The new points of one request. If any point is dropped, nothing is stored and no field is registered."""
     COMBINED = enum.auto()
     """The new points of several requests. Nothing is stored if any point is dropped."""
     RESTORED = enum.auto()
@@ -105,7 +114,7 @@ class _Write(msgspec.Struct, frozen=True):
     mixed_types: MixedTypes | None = None
 
 
-_NEW_KINDS = (_Kind.SINGLE, _Kind.COMBINED)
+_NEW_KINDS = (_Kind.SINGLE, _Kind.ALL_OR_NOTHING, _Kind.COMBINED)
 
 
 class PointsWriter:
@@ -159,14 +168,16 @@ class PointsWriter:
         consistency: Consistency | None,
         keep_whole: KeepWhole | None = None,
         mixed_types: MixedTypes | None = None,
+        stores_rest: bool = True,
     ) -> list[DroppedPoints]:
         """Store points, and return any points that were dropped, with the reasons.
 
-        If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Raises NotFound,
-        RequestError, Unavailable (nothing was stored) or OutcomeUnknown. A copy lists in ``mixed_types`` the types
-        that may share a shard group.
+        If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Without
+        ``stores_rest``, either all points are stored or all are dropped. Raises NotFound, RequestError, Unavailable
+        (nothing was stored) or OutcomeUnknown. A copy lists in ``mixed_types`` the types that may share a shard group.
         """
-        write = _Write(_Kind.SINGLE, database, policy, points, consistency, 0, keep_whole, mixed_types=mixed_types)
+        kind = _Kind.SINGLE if stores_rest else _Kind.ALL_OR_NOTHING
+        write = _Write(kind, database, policy, points, consistency, 0, keep_whole, mixed_types)
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
             return await self._write(write)
@@ -180,11 +191,14 @@ class PointsWriter:
         except DSDBError:
             self.stats.write_error += 1
             raise
+        if dropped:
+            self.admission.count_rejected(dropped)
+            if not stores_rest:
+                self.stats.write_error += 1
+                return dropped
+            self.stats.write_partial += 1
         self.stats.write_ok += 1
         self.recent.add(database, points)
-        if dropped:
-            self.stats.write_partial += 1
-            self.admission.count_rejected(dropped)
         return dropped
 
     async def restore(
@@ -267,9 +281,12 @@ class PointsWriter:
             policy, points, dropped, is_copy = await self._storable(write, policy, finished)
             late = None
             if points and (is_copy or are_late(points, policy)):
-                late = await self.late.admit(database, policy, points, is_restore=not is_new)
+                is_refused = bool(dropped) and write.kind is _Kind.ALL_OR_NOTHING
+                late = await self.late.admit(database, policy, points, is_restore=not is_new, is_trial=is_refused)
                 policy, points = late.policy, late.points
                 dropped += late.dropped
+            if dropped and write.kind is _Kind.ALL_OR_NOTHING:
+                return await self._refuse(write, policy, dropped)
             if dropped and write.keep_whole is not None:
                 rows = count_rows(points)
                 points, stored = await run_or_offload(count_rows(write.points), write.keep_whole, points)
@@ -328,6 +345,11 @@ class PointsWriter:
         if is_new and not is_ready:
             points, rejected = await self.admission.filter_new_fields(database, policy, points)
             dropped += rejected
+        if not is_ready and write.kind is _Kind.ALL_OR_NOTHING:
+            # Run the remaining checks before any field is registered.
+            dropped += await self._trial(write, policy, points, finished)
+            if dropped:
+                return policy, [], dropped, False
         if not is_ready:
             points, conflicting = await self._field_types.settle(
                 database, policy, points, finished, is_copy=not is_new, mixed=write.mixed_types
@@ -340,6 +362,28 @@ class PointsWriter:
             dropped,
             not is_ready and await run_or_offload(count_parts(points), has_summaries, points),
         )
+
+    async def _trial(
+        self, write: _Write, policy: RetentionPolicy, points: Sequence[Points], finished: asyncio.Future[None]
+    ) -> list[DroppedPoints]:
+        """Return the points that would be dropped for their field types or because they collide with summaries."""
+        database = write.database
+        points, dropped = await self._field_types.check(database, policy, points, finished, write.mixed_types)
+        if points and (are_late(points, policy) or await run_or_offload(count_parts(points), has_summaries, points)):
+            dropped += (await self.late.admit(database, policy, points, is_restore=False, is_trial=True)).dropped
+        return dropped
+
+    async def _refuse(
+        self, write: _Write, policy: RetentionPolicy, dropped: list[DroppedPoints]
+    ) -> list[DroppedPoints]:
+        """Release the series of a write that stores nothing, and return ``dropped`` with an entry for the rest."""
+        groups = policy.shard_groups
+        covered, _ = await run_or_offload(
+            count_rows(write.points), drop_by_time, write.points, lambda times: group_positions(times, groups) < 0
+        )
+        await self.admission.release(policy, covered)
+        rest = count_rows(write.points) - sum(one.count for one in dropped)
+        return [*dropped, DroppedPoints(_REFUSED_REASON, rest)] if rest else dropped
 
     def _is_covered(self, points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
         """Return True if all rows have registered field types and existing shard groups, and none has expired."""
@@ -364,12 +408,19 @@ class PointsWriter:
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
         if policy.duration_ns == 0:
             return points, []
-        remaining, count = drop_before(points, self._node.clock.now_ns() - policy.duration_ns)
+        oldest_ns = self._node.clock.now_ns() - policy.duration_ns
+        remaining, count = drop_before(points, oldest_ns)
         if count and clock_problem(self._node, self._detector, self.clock):
             # The clock may be wrong, and clients discard points that are rejected as too old. Store the points;
             # retention removes them later if they have really expired.
             return points, []
-        return remaining, [DroppedPoints(EXPIRED_REASON, count, cause=DropCause.EXPIRED)] if count else []
+
+        def explain(point: SentPoint) -> str:
+            return EXPIRED_REASON if point.time_ns < oldest_ns else ""
+
+        return remaining, [
+            DroppedPoints(EXPIRED_REASON, count, cause=DropCause.EXPIRED, explain=explain)
+        ] if count else []
 
     async def _ensure_shard_groups(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]

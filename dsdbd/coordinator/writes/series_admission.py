@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.coordinator.writes.field_types import SentPoint
     from dsdbd.meta.state import Database, MetaState, RetentionPolicy, Shard
     from dsdbd.model.columns import Bools, Int64s, Points
     from dsdbd.storage import Store
@@ -115,7 +116,8 @@ class SeriesRequest(msgspec.Struct, frozen=True):
 
     ``series`` holds the series keys by measurement, and ``index`` is the coordinator's metadata index. ``rejected`` has
     a one-byte flag for each key that marks whether another owner has rejected it, or is empty. Rejected keys do not
-    count toward the limits. With ``wants_usage``, another process of the owner's host asks only for ``used``.
+    count toward the limits. With ``wants_usage``, another process of the owner's host asks only for ``used``. With
+    ``is_release``, the write has been refused as a whole, and no longer needs the room that was reserved for it.
     """
 
     shard_id: int
@@ -123,6 +125,7 @@ class SeriesRequest(msgspec.Struct, frozen=True):
     series: dict[str, list[bytes]]
     rejected: bytes = b""
     wants_usage: bool = False
+    is_release: bool = False
 
 
 class SeriesVerdict(msgspec.Struct, frozen=True):
@@ -228,8 +231,25 @@ class SeriesAdmission:
         count = rows - count_rows(remaining)
         if not count:
             return points, []
-        what = f'series "{min(keys)[:_SHOWN_KEY_BYTES].decode(errors="replace")}"' if keys else "a field"
-        return remaining, [DroppedPoints(f"cannot create {what}: {verdicts[0].reason}", count, verdicts[0].cause)]
+        explain = partial(_why_rejected, keys, policy if is_full else None, verdicts[0].reason)
+        reason = _cannot_create(min(keys, default=None), verdicts[0].reason)
+        return remaining, [DroppedPoints(reason, count, verdicts[0].cause, explain=explain)]
+
+    async def release(self, policy: RetentionPolicy, points: Sequence[Points]) -> None:
+        """Return the room under the series limit that ``filter`` has reserved for points that will not be stored."""
+        owners = set(self._detector.series_epochs())
+        if self._node.data_id is not None and self.is_restricting:
+            owners.add(self._node.data_id)
+        if not owners or not points:
+            return
+        index = self._node.metadata.state.index
+        requests = [
+            self._request_verdict(owner, SeriesRequest(shard.id, index, series, is_release=True))
+            for _, shard, series in await asyncio.to_thread(_series_to_check, points, policy, owners, None)
+            for owner in owners.intersection(shard.owners)
+        ]
+        with contextlib.suppress(Overloaded):  # An earlier release treats the request as a check.
+            await asyncio.gather(*requests)
 
     async def filter_new_fields(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
@@ -248,7 +268,11 @@ class SeriesAdmission:
             "distinct names, give the node more memory ([data] max-memory), or remove measurements that you no longer "
             "need with DROP MEASUREMENT"
         )
-        return remaining, [DroppedPoints(reason, count, MEMORY)] if count else []
+
+        def explain(point: SentPoint) -> str:
+            return reason if _has_unknown_field(point, policy) else ""
+
+        return remaining, [DroppedPoints(reason, count, MEMORY, explain=explain)] if count else []
 
     def _must_reload(self, policy: RetentionPolicy, points: Sequence[Points]) -> bool:
         """Return whether any of the points may belong to a local shard that has been unloaded from memory."""
@@ -333,6 +357,10 @@ class SeriesAdmission:
         if state.index != self._metadata_index:
             self._metadata_index = state.index
             store.index.limit.keep_only(state.databases)
+        if request.is_release:
+            keys = [key for some in request.series.values() for key in some]
+            await asyncio.to_thread(store.index.limit.release, request.shard_id, keys)
+            return SeriesVerdict()
         try:
             if request.wants_usage:
                 scope, limit = group_scope(place.database.name, place.group), self._node.config.data.series_limit
@@ -460,6 +488,23 @@ def _has_new_field(points: Sequence[Points], policy: RetentionPolicy) -> bool:
     return not have_first_types(points, policy) and any(
         field not in (policy.schema.get(measurement) or ()) for measurement, field, _ in columns_of(points)
     )
+
+
+def _has_unknown_field(point: SentPoint, policy: RetentionPolicy) -> bool:
+    known = policy.schema.get(point.measurement) or ()
+    return any(field not in known for field in point.types)
+
+
+def _cannot_create(key: bytes | None, reason: str) -> str:
+    what = "a field" if key is None else f'series "{key[:_SHOWN_KEY_BYTES].decode(errors="replace")}"'
+    return f"cannot create {what}: {reason}"
+
+
+def _why_rejected(keys: AbstractSet[bytes], policy: RetentionPolicy | None, reason: str, point: SentPoint) -> str:
+    """Return the error for a point that ``_without`` removes, and otherwise ""."""
+    if point.series in keys:
+        return _cannot_create(point.series, reason)
+    return _cannot_create(None, reason) if policy is not None and _has_unknown_field(point, policy) else ""
 
 
 def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: RetentionPolicy | None) -> Sequence[Points]:

@@ -16,7 +16,7 @@ from dsdbd.model.line_protocol.parsed import reserved_name
 from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.samples import SampledField, Samples
 
-_TYPES = {float: FieldType.FLOAT, int: FieldType.INTEGER, str: FieldType.STRING, bool: FieldType.BOOLEAN}
+VALUE_TYPES = {float: FieldType.FLOAT, int: FieldType.INTEGER, str: FieldType.STRING, bool: FieldType.BOOLEAN}
 _DTYPES: dict[FieldType, Any] = {FieldType.FLOAT: np.float64, FieldType.INTEGER: np.int64, FieldType.BOOLEAN: np.bool_}
 
 
@@ -46,7 +46,7 @@ class MeasurementRows:
         given: dict[str, tuple[str, Value]] = {}
         for name, value in cells:
             if name != "time":
-                sent = _TYPES[type(value)]
+                sent = VALUE_TYPES[type(value)]
                 key = key_for(name, sent, self.types.setdefault(name, sent))
                 self.types[key] = sent
                 given[name] = key, value

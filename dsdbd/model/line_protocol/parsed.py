@@ -89,6 +89,11 @@ class Parsed(_Described, frozen=True):
         """The function to apply if points are dropped, or None if all points are independent of each other."""
         return None
 
+    @property
+    def stores_rest(self) -> bool:
+        """Whether the other points are stored if some are dropped."""
+        return True
+
 
 def reserved_name(kind: str, measurement: str) -> str:
     """Return the error for a row that has a tag named ``time``, or whose only field is named ``time``.

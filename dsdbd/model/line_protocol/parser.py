@@ -41,7 +41,7 @@ def parse_lines(body: bytes, *, precision: str, default_time_ns: int) -> Parsed:
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, µ, ms, s, m or h)')
     unit_ns = PRECISION_NS[precision]
-    return read_bodies([(_as_text(body), default_time_ns - default_time_ns % unit_ns)], unit_ns, [])
+    return read_bodies([(as_text(body), default_time_ns - default_time_ns % unit_ns)], unit_ns, [])
 
 
 def parse_bodies(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int, rows: list[int]) -> Parsed:
@@ -50,10 +50,11 @@ def parse_bodies(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int, rows: lis
     Each body is paired with the default timestamp for its lines, which is not truncated to the unit. Line numbers in
     errors start at 1 in each body. Raises the same errors as ``parse_lines``.
     """
-    return read_bodies([(_as_text(body), default_time_ns) for body, default_time_ns in bodies], unit_ns, rows)
+    return read_bodies([(as_text(body), default_time_ns) for body, default_time_ns in bodies], unit_ns, rows)
 
 
-def _as_text(body: bytes) -> bytes:
+def as_text(body: bytes) -> bytes:
+    """Return a body as UTF-8 without byte-order marks. Raises RequestError if it is invalid UTF-16."""
     # Fast path: a body that starts with two letters is not a comment or UTF-16, and a UTF-8 BOM contains 0xEF.
     if body[:2].isalpha() and 0xEF not in body:
         return body

@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
-from operator import attrgetter
+import asyncio
+from itertools import islice
 from typing import TYPE_CHECKING
 
+import msgspec
 import numpy as np
 from msgspec import structs
 from msgspec.structs import replace
 
-from dsdbd.errors import PartialWrite, RequestError
+from dsdbd.coordinator.writes.field_types import SentPoint
+from dsdbd.errors import PartialWrite, RequestError, UnparsablePoints
 from dsdbd.http.api.bucket_name import split_bucket
 from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.request_params import normalize_params
-from dsdbd.http.server.responses import json_response
+from dsdbd.http.server.responses import error_response, no_content
+from dsdbd.limits import MAX_LISTED_LINES
+from dsdbd.model.line_protocol.grammar import LineProblem, read_point
+from dsdbd.model.line_protocol.line_reader import numbered_lines
+from dsdbd.model.line_protocol.measurement_rows import VALUE_TYPES
+from dsdbd.model.line_protocol.parsed import LineError, Parsed, reserved_name
+from dsdbd.model.line_protocol.parser import as_text
 from dsdbd.model.timestamps import PRECISION_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from aiohttp import web
 
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.model.columns import Int64s
-    from dsdbd.model.line_protocol.parsed import LineError, Parsed
 
 GUESSED = "auto"
 """The precision that infers the unit of each timestamp from its magnitude."""
@@ -33,6 +41,23 @@ _GUESSES = ((5 * 10**9, 10**9), (5 * 10**12, 10**6), (5 * 10**15, 10**3))
 
 For example, timestamps below 5e9 (the year 2128) are seconds.
 """
+_BOOLEANS = {
+    **dict.fromkeys(("true", "t", "1", "yes", "on", ""), "true"),
+    **dict.fromkeys(("false", "f", "0", "no", "off"), "false"),
+}
+
+
+class _Request(Parsed, frozen=True):
+    """A parsed body, with everything that is needed to find the lines of dropped points in it."""
+
+    body: bytes
+    target: Target
+    now_ns: int
+
+    @property
+    def stores_rest(self) -> bool:
+        """Whether the other points are stored if some are dropped."""
+        return self.target.stores_rest
 
 
 class V3Format(BodyFormat):
@@ -49,20 +74,25 @@ class V3Format(BodyFormat):
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:
         """Parse the points in a body, inferring the timestamp unit if the precision is ``auto``."""
-        if target.precision != GUESSED:
-            return super().read(body, content_type, target, now_ns)
-        return with_guessed_units(super().read(body, content_type, target._replace(precision="ns"), now_ns))
+        if target.precision == GUESSED:
+            read = with_guessed_units(super().read(body, content_type, target._replace(precision="ns"), now_ns))
+        else:
+            read = super().read(body, content_type, target, now_ns)
+        return _Request(**structs.asdict(read), body=body, target=target, now_ns=now_ns)
 
-    def answer(
+    async def respond(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """Return 204, or an error response that lists the rejected lines."""
-        rejected = sorted((*parsed.errors, *parsed.conflicts), key=attrgetter("line_number"))
-        if rejected:
-            return json_response(
-                rejection_document(rejected, stored_rest=target.stores_rest), status=PartialWrite.http_status
-            )
-        return super().answer(request, target, parsed, dropped)
+        """Return 204, or an error response that lists the rejected lines. Its headers are those of ``/write``."""
+        assert isinstance(parsed, _Request)
+        try:
+            self.check(parsed, dropped)
+        except (PartialWrite, UnparsablePoints) as error:
+            response = error_response(error, request)
+            response.body = await asyncio.to_thread(_error_body, parsed, dropped, error.code) or response.body
+            return response
+        del target
+        return no_content(request)
 
 
 def write_params(params: Mapping[str, str]) -> dict[str, str]:
@@ -77,12 +107,15 @@ def write_params(params: Mapping[str, str]) -> dict[str, str]:
         raise RequestError(
             f'invalid precision "{precision}" (use auto, nanosecond, microsecond, millisecond or second)'
         )
+    accept_partial = params.get("accept_partial", "").strip().lower()
+    if accept_partial not in _BOOLEANS:
+        raise RequestError(f'invalid accept_partial "{accept_partial}" (use true or false)')
     return {
         "db": database,
         "rp": policy,
         "precision": precision,
         "consistency": params.get("consistency", ""),
-        "accept_partial": params.get("accept_partial", "true").strip().lower(),
+        "accept_partial": _BOOLEANS[accept_partial],
     }
 
 
@@ -96,6 +129,52 @@ def with_guessed_units(parsed: Parsed) -> Parsed:
 def _guessed(times: Int64s) -> Int64s:
     size = np.abs(times)
     return np.select([size < limit for limit, _ in _GUESSES], [times * unit_ns for _, unit_ns in _GUESSES], times)
+
+
+def _error_body(sent: _Request, dropped: Sequence[DroppedPoints], code: str) -> bytes:
+    """Return the document that lists the rejected lines, or nothing if the counts of ``/write`` must be reported."""
+    count = sent.error_count + sent.conflict_count + sum(one.count for one in dropped)
+    if dropped and sent.stores_rest and count > MAX_LISTED_LINES:
+        return b""
+    listed = min(count, MAX_LISTED_LINES) if sent.stores_rest else 1
+    rejected = sorted((*sent.errors, *sent.conflicts), key=lambda line: line.line_number)
+    if dropped or len(rejected) < listed:
+        rejected = list(islice(_rejected_lines(sent, [one.explain for one in dropped if one.explain]), listed))
+    if not rejected:
+        return b""
+    document: dict[str, object]
+    if sent.stores_rest:
+        if count > len(rejected):  # Clients show only the entries.
+            more = f"{rejected[-1].reason}; {count - len(rejected)} more lines were also rejected"
+            rejected[-1] = replace(rejected[-1], reason=more)
+        document = {**rejection_document(rejected, stored_rest=True), "rejected_lines": count}
+    else:
+        document = rejection_document(rejected, stored_rest=False)
+    return msgspec.json.encode({**document, "code": code}) + b"\n"
+
+
+def _rejected_lines(sent: _Request, causes: Sequence[Callable[[SentPoint], str]]) -> Iterator[LineError]:
+    """Yield the lines that were invalid or dropped. The body is read again, because columns have no line numbers."""
+    is_guessed = sent.target.precision == GUESSED
+    unit_ns = 1 if is_guessed else PRECISION_NS[sent.target.precision]
+    for number, line in numbered_lines(as_text(sent.body)):
+        try:
+            point = read_point(line, unit_ns)
+        except LineProblem as problem:
+            yield LineError.of(number, line, str(problem))
+            continue
+        name = point.series.measurement
+        types = {field: VALUE_TYPES[type(value)] for field, value in point.cells if field != "time"}
+        has_time_tag = any(key == "time" for key, _ in point.series.tags)
+        if has_time_tag or not types:
+            yield LineError.of(number, line, reserved_name("tag" if has_time_tag else "field", name))
+            continue
+        time_ns = sent.now_ns - sent.now_ns % unit_ns if point.time is None else point.time * unit_ns
+        if is_guessed:
+            time_ns *= next((guessed_ns for limit, guessed_ns in _GUESSES if abs(time_ns) < limit), 1)
+        row = SentPoint(name, point.series.key(), time_ns, types)
+        if reason := next(filter(None, (explain(row) for explain in causes)), ""):
+            yield LineError.of(number, line, reason)
 
 
 def rejection_document(rejected: list[LineError], *, stored_rest: bool) -> dict[str, object]:
