@@ -538,12 +538,13 @@ class CreateContinuousQuery(Statement, frozen=True):
 
 
 class BackfillContinuousQuery(Statement, frozen=True):
-    """BACKFILL CONTINUOUS QUERY name ON database FROM start [TO end]."""
+    """BACKFILL CONTINUOUS QUERY name ON database FROM start [TO end] [REMOVE ORPHANS]."""
 
     name: str
     database: str
     start: Expr
     end: Expr | None = None
+    removes_orphans: bool = False
 
 
 class DropContinuousQuery(Statement, frozen=True):
