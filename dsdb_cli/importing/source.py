@@ -11,7 +11,7 @@ from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.lines import parse_body
 from dsdbd.model.columns import Int64s
 from dsdbd.model.columns import Points as Columns
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, MixedTypes
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +42,7 @@ class Points:
         read_again: The number of points in this and earlier batches that are reread after resuming at ``position``.
         parsed: The body as columns, if the source has already parsed it.
         row_numbers: For a table, the line or row number of each point. It is used instead of ``line``.
+        mixed_types: The fields that have several types in the source. These types may share a shard group.
     """
 
     database: str
@@ -57,6 +58,7 @@ class Points:
     read_again: int = 0
     parsed: Sequence[Columns] | None = field(default=None, compare=False, repr=False)
     row_numbers: Int64s | None = field(default=None, compare=False, repr=False)
+    mixed_types: MixedTypes | None = field(default=None, repr=False)
 
     def place(self, newlines: int, index: int) -> str:
         """Return a point's location in the input, given the number of newlines and points before it in the body."""

@@ -12,6 +12,7 @@ from dsdb_cli.importing.source import Points
 from dsdb_cli.server.causes import Cause, has_cause, line_reason, rejected_count
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
+from dsdbd.model.line_protocol.mixed_types import declaration
 
 MAX_LOCATED_LINES = 20
 """The maximum number of rejected lines per batch to identify individually. The server's count covers the rest."""
@@ -103,6 +104,7 @@ class BatchWriter:
                 retention_policy=points.retention_policy,
                 precision="n" if points.precision == "ns" else points.precision,
                 consistency=self._consistency,
+                declaration=declaration(points.mixed_types) if points.mixed_types else b"",
             ),
             self._on_retry,
         )

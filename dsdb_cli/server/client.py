@@ -193,9 +193,23 @@ class Client:
         names = document.get("data") if isinstance(document, Mapping) else None
         return [str(name) for name in names[:limit]] if isinstance(names, list) else []
 
-    def write(self, body: bytes, *, database: str, retention_policy: str, precision: str, consistency: str) -> None:
-        """Write line protocol. Raises RequestRejected unless the server accepts all lines."""
+    def write(
+        self,
+        body: bytes,
+        *,
+        database: str,
+        retention_policy: str,
+        precision: str,
+        consistency: str,
+        declaration: bytes = b"",
+    ) -> None:
+        """Write line protocol. Raises RequestRejected unless the server accepts all lines.
+
+        ``declaration`` is the line in which a copy lists the types that may share a shard group.
+        """
         parameters = {"db": database, "rp": retention_policy, "precision": precision, "consistency": consistency}
+        if declaration:
+            parameters["mixed_types"], body = "true", declaration + body
         target = "/write?" + _form(parameters)
         headers = {"Content-Type": "text/plain; charset=utf-8"}
         # If a write were resent, points without timestamps would be stored twice.

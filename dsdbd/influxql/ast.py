@@ -29,7 +29,7 @@ class WildcardKind(enum.StrEnum):
 class VarRef(msgspec.Struct, frozen=True):
     """A field, tag or ``time``; ``type`` is the cast after ``::``.
 
-    Casts are float, integer, unsigned, string, boolean, field and tag.
+    Casts are float, integer, unsigned, string, boolean, field and tag, and the ``EXACT_CASTS``.
     """
 
     name: str

@@ -120,3 +120,16 @@ def type_conflict(measurement: str, field: str, sent: FieldType, held: FieldType
         f'field type conflict: input field "{field}" on measurement "{measurement}" is type {sent.value}, '
         f"already exists as type {held.value}"
     )
+
+
+def exact_cast(field_type: FieldType) -> str:
+    """Return the name of the cast that reads every stored value of a type, and no converted values."""
+    return f"exact_{field_type.value}"
+
+
+EXACT_CASTS = {exact_cast(kind): kind for kind in TYPES}
+
+
+def hidden_key(field: str, field_type: FieldType) -> str:
+    """Return the column name in a scan for values whose point also has the field with a type of higher precedence."""
+    return possible_keys(field, field_type)[1]

@@ -245,6 +245,9 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     Only rows with a value in at least one of ``fields`` are returned, unless ``fields`` is empty or ``every_row`` is
     set. Fields that the shard does not have are omitted from the result.
+
+    A chunk has one type for each field. If a row has several, only the first is returned, unless ``every_type`` is set.
+    The other values are then in additional columns, which are named by ``field_type.hidden_key``.
     """
 
     measurement: str
@@ -254,6 +257,7 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
     fields: Sequence[str]
     edge: Edge | None = None
     every_row: bool = False
+    every_type: bool = False
 
     @property
     def only_with_values(self) -> bool:

@@ -16,7 +16,7 @@ import numpy as np
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import EXACT_CASTS, FieldType
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.calendar_buckets import CalendarBuckets, ValueTime
@@ -77,12 +77,13 @@ Expr: TypeAlias = Lit | Pattern | Slot | FieldLeaf | TagLeaf | Op | MathCall
 
 
 _TYPES_OF_REFS = {kind.value: kind for kind in FieldType} | {"unknown": FieldType.FLOAT, "tag": FieldType.STRING}
+_TYPES_OF_REFS |= EXACT_CASTS
 
 
 class Ref(msgspec.Struct, array_like=True, frozen=True):
     """A field or tag whose values are read.
 
-    ``type`` is one of the four field types, ``tag``, or ``unknown`` for a name that no source has.
+    ``type`` is one of the four field types, an exact cast, ``tag``, or ``unknown`` for a name that no source has.
     """
 
     name: str
@@ -92,6 +93,11 @@ class Ref(msgspec.Struct, array_like=True, frozen=True):
     def is_tag(self) -> bool:
         """True if the reference is to a tag."""
         return self.type == "tag"
+
+    @property
+    def is_exact(self) -> bool:
+        """True if the reference reads every value that is stored with its type, and no converted values."""
+        return self.type in EXACT_CASTS
 
     @property
     def field_type(self) -> FieldType:

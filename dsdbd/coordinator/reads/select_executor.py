@@ -56,6 +56,8 @@ if TYPE_CHECKING:
 
 _MAX_SHARDS_OF_PANEL = 16
 """A panel does not keep a larger choice of shards, which would exceed its estimated size."""
+EXACT_CASTS_LEVEL = 11
+"""The feature level from which every shard owner supports casts such as ``::exact_integer``."""
 
 
 class _Found(msgspec.Struct, frozen=True):
@@ -184,11 +186,11 @@ class SelectExecutor:
 
     async def _plans(self, parsed: ParsedSelect, found: _Found, cancelled: Cancellation) -> list[query.NestedPlan]:
         if found.prefetched and prefetch.have_same_columns(found.prefetched.guessed, found.schemas):
-            plans, warning = found.prefetched.typed
+            plans, warning, _ = found.prefetched.typed
         elif parsed.is_small and query.is_small_schema(found.schemas):
-            plans, warning = self._plan(parsed, found.schemas)
+            plans, warning, _ = self._plan(parsed, found.schemas)
         else:
-            plans, warning = await cancelled.guard(self.work(self._plan, parsed, found.schemas))
+            plans, warning, _ = await cancelled.guard(self.work(self._plan, parsed, found.schemas))
         if warning:
             cancelled.options.warning = cancelled.options.warning or warning
         return plans
@@ -196,6 +198,11 @@ class SelectExecutor:
     def _plan(self, parsed: ParsedSelect, schemas: Schemas) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
         typed, has_summaries = parsed.plan(schemas)
+        if self._node.metadata.state.feature_level < EXACT_CASTS_LEVEL and any(map(_has_exact_cast, typed.plans)):
+            raise RequestError(
+                "exact casts are not available until every node runs a version that supports them; finish the upgrade, "
+                "and check the nodes with `dsdb status`"
+            )
         if parsed.since_ns is not None:
             plans = [replace(one, plan=replace(one.plan, min_ns=parsed.since_ns)) for one in typed.plans]
             typed = query.TypedPlans(plans, typed.warning)
@@ -404,6 +411,11 @@ class SelectExecutor:
         wanted, patterns = ([], [""]) if names is None else (list(names), [])
         request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
         return await self.cluster.schemas(request, (min_ns, max_ns), cancelled, places)
+
+
+def _has_exact_cast(nested: query.NestedPlan) -> bool:
+    refs = (*nested.plan.refs, *(call.ref for call in nested.plan.calls))
+    return any(ref.is_exact for ref in refs) or any(map(_has_exact_cast, nested.inner))
 
 
 def _finish(emit: query.Emit, cancelled: Cancellation) -> ResultPart:

@@ -28,6 +28,7 @@ from dsdbd.influxql.durations import MISPLACED_MONTHS, parse_duration, parse_mon
 from dsdbd.influxql.parser.cursor import Cursor
 from dsdbd.influxql.parser.lexer import is_bare_identifier
 from dsdbd.limits import MAX_EXPRESSION_DEPTH
+from dsdbd.model.field_type import EXACT_CASTS
 
 if TYPE_CHECKING:
     from dsdbd.errors import QueryParseError
@@ -280,7 +281,7 @@ def _cast(cursor: Cursor) -> str | None:
         return cursor.take().kind.lower()
     if token.kind != "IDENT" or token.space:
         raise cursor.expected_adjacent("float", "integer", "string", "boolean", "field", "tag")
-    if token.text.lower() not in _CASTS:
+    if token.text.lower() not in _CASTS and token.text.lower() not in EXACT_CASTS:
         raise cursor.expected(token, *_CASTS, "field", "tag")
     return cursor.take().text.lower()
 

@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, hidden_key
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.scan import Edge, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, runs_of
 from dsdbd.query.functions.expressions import evaluate, to_mask
@@ -72,10 +72,11 @@ class ScannedRows(msgspec.Struct, frozen=True):
         If ``every_row`` is set, rows without a value in any of the plan's columns are included, unless they have only
         marker fields that the plan does not name.
         """
-        derived, field_names = measurement.derived, {*measurement.filter_fields}
+        derived, field_names, every_type = measurement.derived, {*measurement.filter_fields}, False
         for ref in [*plan.refs, *map(_REF, plan.calls)]:
             if ref.type != "unknown" and (derived or ref.type != "tag"):
                 field_names.add(ref.name)
+            every_type = every_type or ref.is_exact
         if every_row and (visible := _visible_fields(reader, measurement.name, field_names)) is not None:
             if not visible:
                 return
@@ -89,6 +90,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
             fields=sorted(field_names),
             edge=None if plan.calls and plan.interval_ns else row_limit(plan, measurement, reader, field_names),
             every_row=every_row,
+            every_type=every_type,
         )
         series: SeriesSet | None = None
         for points in reader.scan(request):
@@ -170,6 +172,8 @@ class ScannedRows(msgspec.Struct, frozen=True):
             texts, codes = tag_values(self.points.series, ref.name, self.run_series)
             return dictionary_column(texts, self.repeat_per_row(codes))
         column = self.points.fields.get(ref.name)
+        if column is not None and ref.is_exact and column.type is not ref.field_type:
+            column = self.points.fields.get(hidden_key(ref.name, ref.field_type))
         if column is None:
             return Column.missing(ref.field_type, len(self))
         column = column if self.row_numbers is None else column.take(self.row_numbers)
@@ -201,7 +205,7 @@ def row_limit(
         ref.is_tag or ref.type == "unknown" or can_cast(stored.get(ref.name, ref.field_type), ref.field_type)
         for ref in refs
     )
-    return edge if readable else None
+    return edge if readable and not any(ref.is_exact for ref in refs) else None
 
 
 def _edge(plan: SelectPlan, fields: int) -> Edge | None:

@@ -154,8 +154,8 @@ def _add_small(
     if any(one.filter is not None or one.derived or one.predicate != first.predicate for one in measurements):
         return None
     refs = {ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")}
-    if len({ref.name for ref in refs}) < len(refs):
-        return None  # a combined scan reads each field as a single type
+    if len({ref.name for ref in refs}) < len(refs) or any(ref.is_exact for ref in refs):
+        return None  # a combined scan converts each field to a single type
     scanned = read_range(plan)
     found, left = ScannedRows.read_combined(plan, measurements, reader, *scanned)
     for rows in found:

@@ -37,11 +37,20 @@ _KINDS: Final = (*(kind.value for kind in TYPES), _TAG)
 _MAX_WARNED_FIELDS: Final = 5
 
 
+class Omitted(NamedTuple):
+    """The types of a field's values that a statement omits, if its time range and condition select any."""
+
+    measurement: str
+    field: str
+    kinds: tuple[str, ...]
+
+
 class TypedPlans(NamedTuple):
     """The plans of a statement, one per type-compatible set of measurements, and any warning about omitted values."""
 
     plans: list[NestedPlan]
     warning: str = ""
+    omitted: Sequence[Omitted] = ()
 
 
 def plan_by_types(select: ast.Select, schemas: Schemas, now_ns: int, times: Sequence[TimePart] = ()) -> TypedPlans:
@@ -63,7 +72,8 @@ def plan_by_types(select: ast.Select, schemas: Schemas, now_ns: int, times: Sequ
         return TypedPlans([whole])
     classes = _classes(levels)
     plans = [whole] if len(classes) < 2 else [build_plans(_narrowed(resolved, names)) for names in classes]
-    return TypedPlans(plans, _warning(levels))
+    omitted = sorted({Omitted(name, field, tuple(kinds)) for level in levels for name, field, kinds in level.omitted()})
+    return TypedPlans(plans, omission_warning(omitted), omitted)
 
 
 def _planners(resolved: ResolvedSelect) -> Iterator[Planner]:
@@ -274,8 +284,8 @@ def _narrowed(resolved: ResolvedSelect, names: Collection[str]) -> ResolvedSelec
     return ResolvedSelect(resolved.select, planner, inner)
 
 
-def _warning(levels: Sequence[_Level]) -> str:
-    omitted = sorted({(name, field, tuple(kinds)) for level in levels for name, field, kinds in level.omitted()})
+def omission_warning(omitted: Sequence[Omitted]) -> str:
+    """Return the message that names omitted values, or an empty string if there are none."""
     if not omitted:
         return ""
     listed = [

@@ -15,7 +15,7 @@ from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name, to_text
 from dsdbd.influxql.where import TimePart, TimeRange, split_by_time
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import EXACT_CASTS, FieldType
 from dsdbd.model.memo import BoundedCache
 from dsdbd.model.metric_storage import BOUND_TAG, HISTOGRAM, NATIVE, VALUE
 from dsdbd.model.patterns import pattern_of
@@ -75,6 +75,7 @@ _ARITHMETIC = ("sum", "mean", "median", "stddev", "spread", "min", "max", "perce
 """The functions that have no value for a tag."""
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
+_CASTS |= {cast: cast for cast in EXACT_CASTS}
 
 
 def plan_select(select: ast.Select, schemas: Schemas, now_ns: int) -> SelectPlan:
@@ -438,6 +439,8 @@ class Planner:
 
     def _subquery_ref(self, ref: ast.VarRef) -> Ref:
         """Resolve a reference to a subquery column. Only casts between numeric types have an effect."""
+        if ref.type in EXACT_CASTS:
+            raise RequestError(f"{to_text(ref)} applies only to stored values; use the cast inside the subquery")
         kind = self.source_schema.fields.get(ref.name)
         if kind is None:
             return Ref(ref.name, "string" if ref.name in self.source_schema.tags else "unknown")
@@ -504,6 +507,10 @@ class Planner:
             transforms.insert(0, plan_transform(call))
             inner = call.args[0]
             if isinstance(inner, ast.VarRef):
+                if inner.type in EXACT_CASTS:
+                    raise RequestError(
+                        f"{call.name}() does not accept {to_text(inner)}; select the values in a subquery"
+                    )
                 # A transformation of raw points needs no extra buckets, even if a subquery inherits GROUP BY time.
                 return check_input_type(CallPlan("raw", self._ref(inner), 0.0, transforms, lead=0))
             assert isinstance(inner, ast.Call)
@@ -517,6 +524,8 @@ class Planner:
             name, first = "count_distinct", first.args[0]
         assert isinstance(first, ast.VarRef)
         ref = self._ref(first)
+        if ref.is_exact and name != "count":
+            raise RequestError(f"{name}() does not accept {to_text(first)}; select the values in a subquery")
         if ref.is_tag and name in _ARITHMETIC:
             ref = Ref(ref.name, "unknown")
         planned = plan_aggregate(name, ref, call, transforms, self._partition_ref, self._now_ns)

@@ -171,7 +171,7 @@ class ColdShard:
         request = changed_types.with_all_keys(request, changed)
         wanted = Wanted(request.predicate, frozenset(request.fields), not request.only_with_values)
         for batch in self._read(name, wanted, partial(self._scan, request), request.min_ns, request.max_ns):
-            yield from changed_types.of_one_type(batch, changed)
+            yield from changed_types.of_one_type(batch, changed, every_type=request.every_type)
 
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, ColdShard]]:
         """Return the rows of the small measurements, and a reader for each other measurement."""

@@ -9,7 +9,7 @@ import msgspec
 import numpy as np
 
 from dsdbd.model.columns import Bools
-from dsdbd.model.field_type import FieldType, field_of, wider_type
+from dsdbd.model.field_type import FieldType, field_of, hidden_key, wider_type
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest
 
 _NUMERIC_TYPES = {FieldType.FLOAT, FieldType.INTEGER}
@@ -56,16 +56,21 @@ def of_other_types(request: MultiScanRequest) -> Iterator[MultiScanRequest]:
                 yield msgspec.structs.replace(request, types={field: kind})
 
 
-def of_one_type(batch: ScanChunk, changed: Mapping[str, Mapping[str, FieldType]]) -> Iterator[ScanChunk]:
-    """Split a batch so that each field has a single type per batch and appears under its field name."""
+def of_one_type(
+    batch: ScanChunk, changed: Mapping[str, Mapping[str, FieldType]], *, every_type: bool = False
+) -> Iterator[ScanChunk]:
+    """Split a batch so that each field has a single type per batch and appears under its field name.
+
+    See ``ScanRequest`` for ``every_type``.
+    """
     batches = [batch]
     for field, kinds in changed.items():
         if not kinds.keys().isdisjoint(batch.fields):
-            batches = [one for held in batches for one in _split(held, field, kinds)]
+            batches = [one for held in batches for one in _split(held, field, kinds, every_type=every_type)]
     yield from batches
 
 
-def _split(batch: ScanChunk, field: str, kinds: Mapping[str, FieldType]) -> Iterator[ScanChunk]:
+def _split(batch: ScanChunk, field: str, kinds: Mapping[str, FieldType], *, every_type: bool) -> Iterator[ScanChunk]:
     """Yield one batch per type of a field, plus one for the rows in which the field is null.
 
     Two coordinators may have concurrently stored different types in the same row. In that case, the type that SHOW
@@ -74,13 +79,15 @@ def _split(batch: ScanChunk, field: str, kinds: Mapping[str, FieldType]) -> Iter
     others = {key: column for key, column in batch.fields.items() if key not in kinds}
     held = sorted((key for key in kinds if key in batch.fields), key=lambda key: list(FieldType).index(kinds[key]))
     left: Bools = np.ones(len(batch), dtype=np.bool_)
-    for key in held:
+    for place, key in enumerate(held, 1):
         column = batch.fields[key]
         rows = left if column.valid is None else left & column.valid
         left = left & ~rows
         if rows.any():
+            later = [batch.fields[other] for other in held[place:]] if every_type else []
+            hidden = {hidden_key(field, one.type): one for one in later}
             of_type = ScanChunk(
-                batch.series, batch.run_series, batch.run_starts, batch.time_ns, {**others, field: column}
+                batch.series, batch.run_series, batch.run_starts, batch.time_ns, {**others, **hidden, field: column}
             )
             yield of_type.where(rows)
     if left.any():

@@ -320,7 +320,7 @@ class ShardSet:
         if within._has_changed_types(request.measurement):
             changed = within.summary(request.measurement).changed
             for batch in within._scan(changed_types.with_all_keys(request, changed)):
-                yield from changed_types.of_one_type(batch, changed)
+                yield from changed_types.of_one_type(batch, changed, every_type=request.every_type)
         elif len(within.spans) < _MIN_SHARDS_TO_CACHE:
             yield from scan_shards(within._known.states, request)
         else:

@@ -204,6 +204,8 @@ class WriteCoalescer:
             request.finish(dropped)
 
     async def _join_lines(self, target: Target, group: list[_Lines]) -> _Joined:
+        if target.declares_types:
+            return None  # Each declaration applies only to its own request.
         unit_ns = PRECISION_NS[target.precision]
         rows: list[int] = []
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
+
 from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency
 from dsdbd.errors import DSDBError, PartialWrite, RequestError, UnparsablePoints
 from dsdbd.http.api import bucket_name as v2
@@ -12,6 +14,7 @@ from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES, Destination
 from dsdbd.limits import MAX_REPORTED_LINES
+from dsdbd.model.line_protocol.mixed_types import declared_types
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.timestamps import PRECISION_NS
 
@@ -35,6 +38,8 @@ class Target(NamedTuple):
     """Whether the valid lines are stored even if other lines are rejected."""
     packs_histograms: bool = True
     """Whether remote write stores a native histogram as one value, rather than as a series for each bucket."""
+    declares_types: bool = False
+    """Whether the first line of the body declares the types that may share a shard group."""
 
     @property
     def destination(self) -> Destination:
@@ -53,7 +58,10 @@ def target_of(params: Mapping[str, str]) -> Target:
     precision = params.get("precision") or "ns"
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, ms, s, m or h)')
-    return Target(database, params.get("rp", ""), precision, parse_consistency(params.get("consistency", "")))
+    consistency = parse_consistency(params.get("consistency", ""))
+    return Target(
+        database, params.get("rp", ""), precision, consistency, declares_types=params.get("mixed_types") == "true"
+    )
 
 
 class BodyFormat:
@@ -89,7 +97,8 @@ class BodyFormat:
         """
         if body[:64].lstrip()[:1] == b"{":
             raise RequestError("JSON write protocol has been deprecated")
-        return parse_lines(body, precision=target.precision, default_time_ns=now_ns)
+        parsed = parse_lines(body, precision=target.precision, default_time_ns=now_ns)
+        return replace(parsed, mixed_types=declared_types(body)) if target.declares_types else parsed
 
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
