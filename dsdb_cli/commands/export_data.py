@@ -19,6 +19,7 @@ from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.exporting.target_path import is_stream, new_directory, new_file
 from dsdb_cli.flags import parse_interspersed
+from dsdb_cli.importing.database_options import read_options
 from dsdb_cli.importing.options import parse_time_flag
 from dsdb_cli.importing.report import Report
 from dsdb_cli.output.table import counted
@@ -156,11 +157,11 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
     with _target(options) as target:
         watch = RewriteWatch(client, *options.whole, _REWRITTEN).started(options.database, options.policy)
         catalog = read_catalog(client, options.database, options.policy, stale)
+        database_options = read_options(client)
         watch.check(options.database, options.policy)
-        points = Exporter(client.copy, target, report, stale, watch).export(catalog, options.whole)
+        points = Exporter(client.copy, target, report, stale, watch).export(catalog, database_options, options.whole)
     measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
     skipped = target.skipped if isinstance(target, LineFile) else Counter()
-    points -= skipped.total()
     written = (
         f"{counted(points, 'point')} from {counted(measurements, 'measurement')} {('was' if points == 1 else 'were')}"
     )
@@ -200,6 +201,8 @@ def _target(options: ExportOptions) -> Iterator[Target]:
             except BaseException:
                 lines.mark_incomplete()
                 raise
+            if lines.skipped:
+                lines.mark_incomplete()
     else:
         with new_directory(options.target) as directory:
             yield (

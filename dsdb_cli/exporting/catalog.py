@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from itertools import islice
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.exporting.ranges import TimeRange, periods_of
@@ -16,22 +17,35 @@ from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.metric_storage import NATIVE
+from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse_time
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
 _OPTIONAL_CLAUSES = ("CONSISTENCY", "", "", "READ CONSISTENCY", "PARTITION", "SHARDS")
 """The clause for each optional column of SHOW RETENTION POLICIES. The downsampling rule is not exported."""
+_NUMBERS = frozenset({"float", "integer"})
 _ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """The tag keys and field types of a measurement. A field has several types if its type differs between shards."""
+    """The tag keys and field types of a measurement.
+
+    ``markers`` is set in a part of a measurement. It lists the marker fields that a query must name to get the rows as
+    they are stored, instead of the points that summaries and native histograms stand for.
+    """
 
     name: str
     tags: tuple[str, ...]
     fields: tuple[tuple[str, tuple[str, ...]], ...]
+    markers: tuple[str, ...] = ()
+
+    @property
+    def typed_fields(self) -> list[tuple[str, str]]:
+        """The key and the type of each field column, with one column for each type of a field."""
+        return [(key, kind) for key, types in self.fields for kind in types]
 
     @property
     def types_differ(self) -> bool:
@@ -40,8 +54,10 @@ class Measurement:
 
     def parts(self, max_fields: int) -> Iterator[Measurement]:
         """Yield copies of the measurement that each contain at most ``max_fields`` of its fields."""
+        keys = [key for key, _ in self.fields] if len(self.fields) > max_fields else []
+        markers = (*filter(NATIVE.__eq__, keys), *islice(filter(is_summary_field, keys), 1))
         for start in range(0, len(self.fields), max_fields):
-            yield replace(self, fields=self.fields[start : start + max_fields])
+            yield replace(self, fields=self.fields[start : start + max_fields], markers=markers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,8 +84,8 @@ class Policy:
     def periods(self) -> Sequence[Period]:
         """The shard durations, by time period, that a later import needs to recreate this policy's shard groups.
 
-        The sequence is usually empty. It is needed only if a field changed its type, because each type must stay in a
-        separate shard.
+        The sequence is usually empty. It matters only if a field changed its type: queries return one type of a shard
+        group, so an import keeps the types apart where a shard duration can reproduce the boundary.
         """
         types_differ = any(one.types_differ for one in self.measurements)
         return periods_of(self.groups, self.shard_duration_ns) if types_differ else ()
@@ -140,14 +156,19 @@ def _with_contents(
     own = [_ALL_TIME] if groups is None else groups.get((policy.database, policy.name), [])
     # Ask even if there are no shard groups, because the response reports whether that list may be outdated.
     listed = list(_measurements(client, policy.database, policy.name, stale))
-    measurements = listed if own else []
-    changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
-    if changed:
-        raise ShellError(
-            f"{changed} has fields whose type has changed: exporting them requires admin privileges, because the "
-            "shard groups must be listed."
-        )
-    return replace(policy, groups=own, measurements=measurements)
+    return replace(policy, groups=own, measurements=listed if own else [])
+
+
+def check_number_types(client: Client, policy: Policy, stale: StaleResults) -> None:
+    """Raise ShellError if a field has gained a second numeric type, whose values the export may have converted."""
+    listed = {(one.name, key): types for one in policy.measurements for key, types in one.fields}
+    for one in _series(_keys(client, "FIELD", policy.database, policy.name, stale)):
+        for key, kind in one.values:
+            if kind in _NUMBERS and listed.get((one.name, key)) == tuple(_NUMBERS - {kind}):
+                raise ShellError(
+                    f'The export is incomplete, because the field "{key}" of {one.name} received its first {kind} '
+                    "values during the export. Run it again."
+                )
 
 
 def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | None:
@@ -162,19 +183,21 @@ def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | No
 
 
 def _measurements(client: Client, database: str, policy: str, stale: StaleResults) -> Iterator[Measurement]:
-    source = f"ON {quote_identifier(database)} FROM {quote_identifier(policy)}./.*/"
-    tag_keys, field_keys = (
-        _query(client, f"SHOW {kind} KEYS {source}", stale.consistency, allow_stale=stale.are_allowed)
-        for kind in ("TAG", "FIELD")
-    )
-    for warning in (*tag_keys.warnings(), *field_keys.warnings()):
-        stale.check(warning)
+    tag_keys, field_keys = (_keys(client, kind, database, policy, stale) for kind in ("TAG", "FIELD"))
     tags = {one.name: tuple(row[0] for row in one.values) for one in _series(tag_keys)}
     for one in _series(field_keys):
         fields: dict[str, tuple[str, ...]] = {}
         for key, field_type in one.values:
             fields[key] = (*fields.get(key, ()), field_type)
         yield Measurement(one.name, tags.get(one.name, ()), tuple(sorted(fields.items())))
+
+
+def _keys(client: Client, kind: str, database: str, policy: str, stale: StaleResults) -> Response:
+    statement = f"SHOW {kind} KEYS ON {quote_identifier(database)} FROM {quote_identifier(policy)}./.*/"
+    response = _query(client, statement, stale.consistency, allow_stale=stale.are_allowed)
+    for warning in response.warnings():
+        stale.check(warning)
+    return response
 
 
 def _rows(client: Client, statement: str) -> Iterator[list[str]]:

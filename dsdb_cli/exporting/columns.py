@@ -39,15 +39,6 @@ def metadata_of(policy: Policy, measurement: Measurement) -> dict[str, str]:
     }
 
 
-def values_of(batch: Any, measurement: Measurement, columns: Sequence[ExportedColumn]) -> list[Any]:
-    """Return one Arrow array for each of ``columns``, taken from a record batch of the measurement."""
-    keys = [("tag", key) for key in measurement.tags] + [("field", key) for key, _ in measurement.fields]
-    found = dict(zip(keys, batch.columns[1:], strict=True))
-    return [_as_type(found[column.role, column.key], ARROW_TYPES[column.type]) for column in columns]
-
-
-def _as_type(values: Any, wanted: Any) -> Any:
-    """Return the values as type ``wanted``, or nulls if the field has a different type in this time range."""
-    if pa.types.is_dictionary(values.type):
-        return values.cast(wanted)
-    return values if values.type == wanted else pa.nulls(len(values), wanted)
+def values_of(batch: Any, columns: Sequence[ExportedColumn]) -> list[Any]:
+    """Return one Arrow array for each of ``columns``, taken from a record batch of their measurement."""
+    return [values.cast(ARROW_TYPES[column.type]) for column, values in zip(columns, batch.columns[1:], strict=True)]

@@ -56,7 +56,7 @@ class CsvFiles(MeasurementFiles):
             with csv.CSVWriter(file, schema, write_options=options) as writer:
                 for batch in itertools.chain([first], batches):
                     times = pc.strftime(batch.column(0), "%Y-%m-%dT%H:%M:%SZ")
-                    arrays = values_of(batch, measurement, columns)
+                    arrays = values_of(batch, columns)
                     if self.escaped:
                         arrays = [escape(one) if one.type == pa.string() else one for one in arrays]
                     writer.write_batch(pa.RecordBatch.from_arrays([times, *arrays], schema=schema))

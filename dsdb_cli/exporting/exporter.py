@@ -5,13 +5,14 @@ from __future__ import annotations
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import closing
 from functools import partial
 from typing import Any
 
 from dsdb_cli.errors import ShellError
-from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
+from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy, check_number_types
 from dsdb_cli.exporting.point_reader import read_points
 from dsdb_cli.exporting.ranges import TimeRange, query_ranges, rounded_up, split
 from dsdb_cli.exporting.stale_results import StaleResults
@@ -20,6 +21,7 @@ from dsdb_cli.importing.report import Report
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.server.rewrites import RewriteWatch
+from dsdbd.model.database_options import DatabaseOptions
 
 MAX_CONCURRENT_QUERIES = 4
 MAX_MEASUREMENTS_PER_QUERY = 100
@@ -52,12 +54,12 @@ class Exporter:
         self._done = 0
         self._ranges = 0
 
-    def export(self, catalog: Catalog, whole: TimeRange) -> int:
+    def export(self, catalog: Catalog, options: Mapping[str, DatabaseOptions], whole: TimeRange) -> int:
         """Export the points in the time range ``whole`` and return the number of points exported.
 
         Raises ShellError if the export fails.
         """
-        self._target.begin(catalog)
+        self._target.begin(catalog, options)
         policies = [policy for of_database in catalog.values() for policy in of_database]
         tasks = [self._tasks(policy, part) for policy in policies for part in split(whole, policy.periods)]
         self._ranges = sum(len(ranges) for of_policy in tasks for _, _, ranges in of_policy)
@@ -75,6 +77,8 @@ class Exporter:
                     points += future.result()
                     self._report.progress(points, self._done / max(self._ranges, 1), 0)
                 self._watch.check(policy.database, policy.name)
+                with closing(self._open_client()) as client:
+                    check_number_types(client, policy, self._stale)
         finally:
             self._stopped.set()
             pool.shutdown(cancel_futures=True)
@@ -91,7 +95,7 @@ class Exporter:
         tasks: list[Task] = []
         groups = rounded_up(policy.groups)
         for group in group_measurements(policy.measurements, takes_parts=self._target.takes_parts):
-            ranges = query_ranges(groups, whole, len(policy.measurements), types_differ=group[0].types_differ)
+            ranges = query_ranges(groups, whole, len(policy.measurements))
             if self._target.in_sequence:
                 tasks.append((policy, group, ranges))
             else:
@@ -109,18 +113,13 @@ class Exporter:
         return points
 
     def _write_range(self, policy: Policy, group: Sequence[Measurement], span: TimeRange) -> int:
-        points = 0
-
-        def counted() -> Iterator[Any]:
-            nonlocal points
+        def batches() -> Iterator[Any]:
             for batch in read_points(self._thread_local.client, policy, group, span, self._stale):
                 if self._stopped.is_set():
                     raise ShellError("The export was stopped.")
-                points += batch.num_rows
                 yield batch
 
-        self._target.write(policy, group, span, counted())
-        return points
+        return self._target.write(policy, group, span, batches())
 
     def _before_retry(self, policy: Policy, error: ShellError) -> None:
         self._watch.check_once(policy.database, policy.name)
@@ -137,7 +136,7 @@ def group_measurements(measurements: Sequence[Measurement], *, takes_parts: bool
     alike = defaultdict(list)
     for one in measurements:
         for part in one.parts(MAX_FIELDS) if takes_parts else (one,):
-            alike[part.tags, part.fields].append(part)
+            alike[part.tags, part.fields, part.markers].append(part)
     for group in alike.values():
         for start in range(0, len(group), size):
             yield group[start : start + size]

@@ -6,16 +6,20 @@ import contextlib
 import threading
 import zlib
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, BinaryIO
 
 from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
+from dsdb_cli.importing.database_options import alter_database
 from dsdb_cli.importing.exports.manifest import Period
 from dsdb_cli.importing.heading_values import heading_value
 from dsdb_cli.output.table_points import exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.database_options import DatabaseOptions
+from dsdbd.model.field_type import FieldType
+from dsdbd.model.line_protocol.mixed_types import declaration
 
 _GZIP_WBITS = 31
 _COMPRESSION_LEVEL = 3
@@ -39,9 +43,10 @@ class LineFile:
         self._policy: Policy | None = None
         self._periods: dict[tuple[str, str], Sequence[Period]] = {}
         self._shard_duration_ns = 0
+        self._declaration = b""
         self._has_begun = False
 
-    def begin(self, catalog: Catalog) -> None:
+    def begin(self, catalog: Catalog, options: Mapping[str, DatabaseOptions]) -> None:
         """Write the statements that create the databases and retention policies at the start of the export file."""
         statements = []
         for database, policies in sorted(catalog.items()):
@@ -52,35 +57,45 @@ class LineFile:
                 statements.append(policy.definition)
                 # InfluxDB rejects these clauses and DSDB 0.3.0 all but the last, so repeat the statement without them.
                 # The repetitions have no effect if an earlier statement has succeeded.
-                options = policy.options
+                clauses = policy.options
                 for clause in (" PARTITION ", " SHARDS ", " READ CONSISTENCY ", " CONSISTENCY "):
-                    options, has_clause, _ = options.partition(clause)
+                    clauses, has_clause, _ = clauses.partition(clause)
                     if has_clause:
-                        statements.append(replace(policy, options=options).definition)
+                        statements.append(replace(policy, options=clauses).definition)
+            if database in options:
+                statements.append(alter_database(database, options[database]))
         self._has_begun = True
         self._file.write(self._encoded("\n".join(["# DDL", *statements, "# DML\n"]).encode()))
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
-    ) -> None:
+    ) -> int:
         """Write the points of one time range. A retry can duplicate points, which does not affect the imported data."""
-        keys = [key for key, _ in measurements[0].fields]
+        keys = [key for key, _ in measurements[0].typed_fields]
+        mixed = {key: tuple(map(FieldType, types)) for key, types in measurements[0].fields if len(types) > 1}
+        declared = declaration({one.name: mixed for one in measurements}) if mixed else b""
         tag_keys = measurements[0].tags
         earlier = [one for one in self._periods[policy.database, policy.name] if one.start_ns <= span.start]
         shard_duration_ns = earlier[-1].shard_duration_ns if earlier else policy.shard_duration_ns
         skipped: Counter[str] = Counter()
+        written = 0
         for batch in batches:
             names, times, *columns = batch.columns
             tags = dict(zip(tag_keys, columns[: len(tag_keys)], strict=True))
             fields = list(zip(keys, columns[len(tag_keys) :], strict=True))
             lines = exact_lines(names, tags, times.view("int64"), fields)
             skipped.update(lines.skipped)
+            written += lines.points
             body = self._encoded(lines.body)
             with self._lock:
                 self._enter(policy, shard_duration_ns)
+                if declared not in (b"", self._declaration):
+                    self._declaration = declared
+                    self._file.write(self._encoded(declared))
                 self._file.write(body)
         with self._lock:
             self.skipped += skipped
+        return written
 
     def finish(self) -> None:
         """Write a heading that makes an import reset the last retention policy's shard duration, if it was changed."""
@@ -88,7 +103,7 @@ class LineFile:
             self._enter(self._policy, self._policy.shard_duration_ns)
 
     def mark_incomplete(self) -> None:
-        """End a failed export with a line that every importer rejects, because a pipe cannot take its output back."""
+        """End a failed or partial export with a line that every importer rejects, so that it cannot look complete."""
         if self._has_begun:
             with contextlib.suppress(OSError):
                 self.finish()
@@ -101,6 +116,7 @@ class LineFile:
         if policy is not self._policy:
             self.finish()
             self._policy, self._shard_duration_ns = policy, policy.shard_duration_ns
+            self._declaration = b""
             headings = f"# CONTEXT-DATABASE: {heading_value(policy.database)}\n"
             headings += f"# CONTEXT-RETENTION-POLICY: {heading_value(policy.name)}\n"
         if shard_duration_ns != self._shard_duration_ns:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
@@ -16,6 +16,7 @@ from dsdb_cli.exporting.names import distinct, file_name
 from dsdb_cli.exporting.point_reader import by_name
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedColumn, ExportedMeasurement, ExportedPolicy, Manifest
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 
 
 class MeasurementFiles(ABC):
@@ -36,13 +37,14 @@ class MeasurementFiles(ABC):
         self.paths: dict[tuple[str, str, str], Path] = {}
         self._directory = directory
         self._catalog: Catalog = {}
+        self._options: Mapping[str, DatabaseOptions] = {}
         self._databases: dict[str, Path] = {}
         self._policies: dict[tuple[str, str], Path] = {}
         self._points: dict[tuple[str, str, str], dict[TimeRange, int]] = defaultdict(dict)
 
-    def begin(self, catalog: Catalog) -> None:
+    def begin(self, catalog: Catalog, options: Mapping[str, DatabaseOptions]) -> None:
         """Assign a unique path to every database, retention policy and measurement in the catalog."""
-        self._catalog = catalog
+        self._catalog, self._options = catalog, options
         self._databases = _paths(self._directory, sorted(catalog))
         for database, policies in catalog.items():
             for policy, folder in zip(
@@ -54,13 +56,15 @@ class MeasurementFiles(ABC):
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
-    ) -> None:
+    ) -> int:
         """Write the points of the given measurements in one time range to the files of each measurement."""
         alike = {one.name: one for one in measurements}
+        written = 0
         for name, own in by_name(batches):
-            self.write_one(
-                policy, alike[name], span, _counted(own, self._points[policy.database, policy.name, name], span)
-            )
+            points = self._points[policy.database, policy.name, name]
+            self.write_one(policy, alike[name], span, _counted(own, points, span))
+            written += points[span]
+        return written
 
     @abstractmethod
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
@@ -74,7 +78,9 @@ class MeasurementFiles(ABC):
         """Write each exported database's manifest, the file that lists its retention policies and column types."""
         for database, folder in self._databases.items():
             policies = tuple(map(self._described, self._catalog[database]))
-            manifest = Manifest(1, self.format, database, self.escaped, policies)
+            manifest = Manifest(
+                1, self.format, database, self.escaped, policies, self._options.get(database, NO_OPTIONS)
+            )
             folder.mkdir(exist_ok=True)
             (folder / FILE_NAME).write_bytes(msgspec.json.encode(manifest) + b"\n")
 

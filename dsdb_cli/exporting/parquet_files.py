@@ -49,7 +49,7 @@ class ParquetFiles(MeasurementFiles):
             for batch in batches:
                 times = batch.column(0).view("int64")
                 below = pa.array((np.asarray(times) % 1000).astype(np.int32))
-                arrays = [_microseconds(times), below, *values_of(batch, measurement, columns)]
+                arrays = [_microseconds(times), below, *values_of(batch, columns)]
                 table = pa.Table.from_arrays(arrays, schema=schema)
                 for day, start, stop in _days(times):
                     if file is None or file.day != day:

@@ -16,8 +16,7 @@ _YEAR_ONE_TO_EPOCH_NS = 719_162 * 24 * PRECISION_NS["h"]
 MAX_READS = 200
 """The target number of reads in the export of a retention policy. A read is one measurement in one time range.
 
-Reading a measurement has a fixed cost even if it returns no rows. The limit does not apply if field types differ
-between shards.
+Reading a measurement has a fixed cost even if it returns no rows.
 """
 
 
@@ -28,18 +27,14 @@ class TimeRange(NamedTuple):
     stop: int
 
 
-def query_ranges(
-    groups: Sequence[TimeRange], whole: TimeRange, measurements: int, *, types_differ: bool
-) -> list[TimeRange]:
+def query_ranges(groups: Sequence[TimeRange], whole: TimeRange, measurements: int) -> list[TimeRange]:
     """Return time ranges that cover every shard group within ``whole``.
 
-    The more ``measurements`` the retention policy has, the more shard groups are combined into one range. If
-    ``types_differ`` is true, each shard group gets its own range, because a field has a single type within a shard
-    group.
+    The more ``measurements`` the retention policy has, the more shard groups are combined into one range.
     """
     inside = [TimeRange(max(one.start, whole.start), min(one.stop, whole.stop)) for one in sorted(groups)]
     inside = [one for one in inside if one.start < one.stop]
-    together = 1 if types_differ else -(-len(inside) * max(measurements, 1) // MAX_READS)
+    together = -(-len(inside) * max(measurements, 1) // MAX_READS)
     return [
         TimeRange(inside[at].start, max(one.stop for one in inside[at : at + together]))
         for at in range(0, len(inside), max(together, 1))
@@ -49,9 +44,7 @@ def query_ranges(
 def periods_of(groups: Sequence[TimeRange], shard_duration_ns: int) -> list[Period]:
     """Return the shard group durations that an import needs to reproduce the boundaries of ``groups``.
 
-    Each duration applies to a period of time. A field has one type per shard group, so an import must not merge groups
-    that were created with an earlier, shorter duration. The result is empty if every group matches
-    ``shard_duration_ns``.
+    Each duration applies to a period of time. The result is empty if every group matches ``shard_duration_ns``.
     """
     periods: list[Period] = []
     for group in sorted(groups):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Protocol
 
 from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
+from dsdbd.model.database_options import DatabaseOptions
 
 
 class Target(Protocol):
@@ -20,7 +21,7 @@ class Target(Protocol):
     in_sequence: bool
     takes_parts: bool
 
-    def begin(self, catalog: Catalog) -> None:
+    def begin(self, catalog: Catalog, options: Mapping[str, DatabaseOptions]) -> None:
         """Write everything that precedes the points in an export, such as DDL statements."""
         ...
 
@@ -30,9 +31,9 @@ class Target(Protocol):
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
-    ) -> None:
+    ) -> int:
         """Export the points that ``read_points`` returned for one time range of measurements with identical columns.
 
-        After an error, the same range may be written again from its start.
+        Return the number of lines or rows written. After an error, the same range may be written again from its start.
         """
         ...

@@ -9,6 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
+from dsdb_cli.importing.database_options import ALTER_DATABASE, copy_options
 from dsdb_cli.importing.definitions import check_default_policy, define, run
 from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.metrics.writer import write_metrics
@@ -152,7 +153,7 @@ class Copier:
             self.progress.reject(item.rows)
             self._report.print_error(item.place, item.cause, item.text, max(1, item.rows))
         else:
-            result = define(self._client, item.statement)
+            result = (copy_options if ALTER_DATABASE.match(item.statement) else define)(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None
             for remark in (result, warning):
                 if remark is not None:

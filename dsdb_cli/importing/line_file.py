@@ -20,6 +20,7 @@ from dataclasses import astuple, dataclass
 from itertools import islice
 from pathlib import Path
 
+from dsdb_cli.importing.database_options import ALTER_DATABASE
 from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.heading_values import name_in_heading
 from dsdb_cli.importing.implausible_times import implausible_time, modern_unit
@@ -48,8 +49,10 @@ from dsdb_cli.importing.source import (
 )
 from dsdb_cli.importing.tables.csv.delimiters import looks_like_table
 from dsdb_cli.importing.text_input import open_text
+from dsdbd.errors import RequestError
 from dsdbd.model.columns import Points as Columns
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
+from dsdbd.model.line_protocol.mixed_types import PREFIX, declared_types
 from dsdbd.model.point_sets import times_of
 from dsdbd.model.timestamps import PRECISION_NS
 
@@ -84,13 +87,17 @@ def open_source(found: Input, options: SourceOptions) -> LineFile:
 
 @dataclass(slots=True)
 class _ReadPosition:
-    """A position in a line protocol file, with the section, database and retention policy in effect there."""
+    """A position in a line protocol file, with the section, database and retention policy in effect there.
+
+    ``declaration`` is the last line that has declared mixed types in that retention policy.
+    """
 
     offset: int = 0
     line: int = 1
     in_points: bool = False
     database: str = ""
     retention_policy: str = ""
+    declaration: str = ""
 
 
 class LineFile:
@@ -134,12 +141,15 @@ class LineFile:
         for line in each_line(block):
             heading = _HEADING.fullmatch(line.text) if line.text.startswith(b"#") else None
             is_statement = not place.in_points and self._is_statement(line.text)
-            if heading is not None or is_statement:
+            is_declaration = line.text.startswith(PREFIX)
+            if heading is not None or is_statement or is_declaration:
                 yield from self._points(block[start : line.start], count, lines, share)
                 self._skip(block[line.start : line.end])
                 start, count, lines = line.end, 0, 0
                 if heading is not None:
                     yield from self._read_heading(heading[1].upper(), (heading[2] or b"").rstrip())
+                elif is_declaration:
+                    yield from self._read_declaration(line.text)
                 elif self._wants(statement := line.text.decode("utf-8", errors="replace")):
                     yield Definition(statement)
                 continue
@@ -153,8 +163,8 @@ class LineFile:
         return _STATEMENT.match(text) is not None and not _is_point(text)
 
     def _wants(self, statement: str) -> bool:
-        """Return False if a statement creates a database that -database excludes, or a retention policy in one."""
-        made = _DATABASE.match(statement)
+        """Return False if a statement defines a database that -database excludes, or a retention policy in one."""
+        made = _DATABASE.match(statement) or ALTER_DATABASE.match(statement)
         chosen = self._options.database if self._options.selects else ""
         return made is None or chosen in ("", made[1], made[1].removeprefix('"').removesuffix('"').replace('\\"', '"'))
 
@@ -164,14 +174,22 @@ class LineFile:
         if name in (b"DDL", b"DML"):
             self._place.in_points = name == b"DML"
         elif name == b"CONTEXT-DATABASE":
-            self._place.database = text
+            place.database, place.declaration = text, ""
         elif name == b"CONTEXT-RETENTION-POLICY":
-            self._place.retention_policy = text
+            place.retention_policy, place.declaration = text, ""
         elif text.isalnum() and (
             not options.selects
             or (options.database in ("", place.database) and options.retention_policy in ("", place.retention_policy))
         ):
             yield Definition(alter_shard_duration(place.database, place.retention_policy, text))
+
+    def _read_declaration(self, text: bytes) -> Iterator[InputProblem]:
+        try:
+            declared_types(text)
+        except RequestError as error:
+            yield InputProblem(f"{self._path}:{self._place.line - 1}", error.message)
+        else:
+            self._place.declaration = text.decode()
 
     def _skip(self, text: bytes) -> None:
         self._place.offset += len(text)
@@ -220,8 +238,19 @@ class LineFile:
             yield from self._check_times(parsed)
             yield from self._check_reserved_field(body)
             position, file = json.dumps(astuple(place)), str(self._path)
+            mixed = declared_types(place.declaration.encode()) if place.declaration else None
             yield Points(
-                database, policy, body, count, position, self._precision, share, file, first_line, parsed=parsed
+                database,
+                policy,
+                body,
+                count,
+                position,
+                self._precision,
+                share,
+                file,
+                first_line,
+                parsed=parsed,
+                mixed_types=mixed,
             )
 
     def _check_reserved_field(self, body: bytes) -> Iterator[Note]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -53,11 +54,44 @@ def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: S
     """Convert rows to line protocol losslessly. Rows that cannot be represented are skipped rather than altered.
 
     The arguments are the same as for ``points_of``, except that ``fields`` is a sequence of pairs, because a field can
-    have one array per type.
+    have one array per type. A row that has several types of one field needs an additional line for each further type.
     """
     if not len(times):
         return ExactLines(b"", 0, {})
     names = _names(measurement, len(times))
+    first, further = _first_values(fields)
+    found = _exact_lines(names, tags, times, first)
+    if not further:
+        return found
+    rows = functools.reduce(pc.or_, (values.is_valid() for _, values in further))
+    rest = exact_lines(
+        names.filter(rows),
+        {key: values.filter(rows) for key, values in tags.items()},
+        np.asarray(times)[np.asarray(rows)],
+        [(key, values.filter(rows)) for key, values in further],
+    )
+    return ExactLines(
+        found.body + rest.body, found.points + rest.points, Counter(found.skipped) + Counter(rest.skipped)
+    )
+
+
+def _first_values(fields: Sequence[tuple[str, Any]]) -> tuple[list[tuple[str, Any]], list[tuple[str, Any]]]:
+    """Divide the arrays into the first value of each field in each row, and the further values."""
+    first, further = [], []
+    earlier: dict[str, list[Any]] = {}
+    for key, values in fields:
+        own = values
+        if key in earlier:
+            is_taken = functools.reduce(pc.or_, map(pc.is_valid, earlier[key]))
+            if pc.and_(is_taken, values.is_valid()).true_count:
+                further.append((key, pc.if_else(is_taken, values, None)))
+                own = pc.if_else(is_taken, None, values)
+        first.append((key, own))
+        earlier.setdefault(key, []).append(values)
+    return first, further
+
+
+def _exact_lines(names: Any, tags: Mapping[str, Any], times: Any, fields: Sequence[tuple[str, Any]]) -> ExactLines:
     encoded = [one if pa.types.is_dictionary(one.type) else one.dictionary_encode() for one in (names, *tags.values())]
     columns = {}
     for key, values in sorted(fields, key=lambda field: field[0].startswith(_SKIPPED_BEFORE_FIELDS)):

@@ -22,6 +22,8 @@ class Cause(enum.Enum):
     NO_POLICY = "^retention policy not found"
     POLICY_CONFLICT = "^retention policy conflicts with an existing policy$"
     ALREADY_EXISTS = "already exists$"
+    UNKNOWN_STATEMENT = "^error parsing query"
+    NO_EXACT_CASTS = "found exact_[a-z]+, expected|^exact casts are not available"
     NEEDS_ADMIN = "requires admin privilege"
     ACCESS_DENIED = "authoriz|authentic"
     TOO_MANY_QUERIES = "max-concurrent-queries limit exceeded"

@@ -13,6 +13,7 @@ from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedMeasurement, 
 from dsdb_cli.importing.exports.parquet_file import open_parquet
 from dsdb_cli.importing.source import InputProblem, Note
 from dsdb_cli.output.table import counted
+from dsdbd.model.database_options import DatabaseOptions
 
 _LEVELS_BELOW_MANIFEST = 4
 """The maximum directory depth of an exported file below its database's manifest: POLICY/MEASUREMENT/day=…/FILE."""
@@ -29,6 +30,7 @@ class Contents:
 
     policies: dict[str, dict[str, ExportedPolicy]] = field(default_factory=dict)
     defaults: dict[str, ExportedPolicy] = field(default_factory=dict)
+    options: dict[str, DatabaseOptions] = field(default_factory=dict)
     files: list[ExportedFile] = field(default_factory=list)
     problems: list[InputProblem | Note] = field(default_factory=list)
 
@@ -52,6 +54,8 @@ def read_contents(path: Path, *, is_parquet: bool) -> Contents:
     expected: list[tuple[Path, ExportedMeasurement]] = []
     for folder, manifest in _manifests(path):
         selected = contents.policies.setdefault(manifest.database, {})
+        if manifest.options.replica_label or manifest.options.translates_otlp:
+            contents.options[manifest.database] = manifest.options
         for policy in manifest.policies:
             if policy.is_default:
                 contents.defaults[manifest.database] = policy

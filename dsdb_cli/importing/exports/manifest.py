@@ -11,6 +11,7 @@ import pyarrow as pa
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.decoding import json_decoder
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 
 FILE_NAME = "_dsdb_export.json"
 """The name of the file that describes an exported database, in that database's directory.
@@ -76,6 +77,7 @@ class Manifest(msgspec.Struct, frozen=True):
     database: str
     escaped: bool
     policies: tuple[ExportedPolicy, ...]
+    options: DatabaseOptions = NO_OPTIONS
 
 
 def read_manifest(path: Path) -> Manifest:

@@ -10,6 +10,7 @@ from pathlib import Path
 import numpy as np
 import pyarrow as pa
 
+from dsdb_cli.importing.database_options import alter_database
 from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.exports.contents import Contents, is_export, read_contents
 from dsdb_cli.importing.exports.exported_file import Batch, ExportedFile, NotAsExported
@@ -29,6 +30,7 @@ from dsdb_cli.importing.source import (
 from dsdb_cli.output.table import counted
 from dsdb_cli.output.table_points import ExactLines, exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.field_type import FieldType
 
 _PARQUET_MAGIC = b"PAR1"
 
@@ -76,6 +78,8 @@ class ExportSource:
             for database in self._contents.policies:
                 is_known = database in self._contents.defaults
                 yield from (Definition(text, names_default=is_known) for text in self._statements(database))
+        for database, options in self._contents.options.items():
+            yield Definition(alter_database(self._options.database or database, options))
         for (database, name), of_policy in files.items():
             yield from self._read_policy(database, self._contents.policies[database][name], of_policy)
 
@@ -115,8 +119,8 @@ class ExportSource:
     def _read_policy(self, database: str, policy: ExportedPolicy, files: Sequence[ExportedFile]) -> Iterator[Item]:
         """Yield the points of a retention policy, preceded by any statements that change its shard duration.
 
-        If a field changed its type, the exported shard groups are reproduced, so that each type is stored in a separate
-        shard group.
+        If a field changed its type, the exported shard groups are reproduced, so that types that were in separate
+        shard groups remain so.
         """
         if not policy.periods or self._options.retention_policy:
             for file in files:
@@ -144,6 +148,7 @@ class ExportSource:
             self._points_read += file.points // passes
             return
         database, policy_name, measurement = self._target(file.database, policy.name, file.measurement)
+        mixed = {measurement: fields} if (fields := _mixed_fields(file)) else None
         for number, batch in enumerate(_batches(file), 1):
             self._points_read += len(batch[0]) // passes
             if (self._step, number) <= self._start:
@@ -156,7 +161,15 @@ class ExportSource:
                 yield InputProblem(str(file.path), cause, count)
             if lines.points:
                 share = self._points_read / self._total_points
-                yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)
+                yield Points(
+                    database,
+                    policy_name,
+                    lines.body,
+                    lines.points,
+                    f"{self._step} {number}",
+                    read=share,
+                    mixed_types=mixed,
+                )
 
     def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> tuple[Batch, int]:
         """Return the rows of a batch to import, and the number of rows outside the time range that the user selected.
@@ -183,6 +196,15 @@ class ExportSource:
             else:
                 fields.append((column.key, array))
         return exact_lines(measurement, tags, times, fields)
+
+
+def _mixed_fields(file: ExportedFile) -> dict[str, list[FieldType]]:
+    """Return the types of each field that has several columns."""
+    types: dict[str, list[FieldType]] = {}
+    for column in file.columns:
+        if column.role == "field":
+            types.setdefault(column.key, []).append(FieldType(column.type))
+    return {key: kinds for key, kinds in types.items() if len(kinds) > 1}
 
 
 def _batches(file: ExportedFile) -> Iterator[Batch]:

@@ -199,8 +199,9 @@ def test_user_exports_only_readable_databases(
         assert node.rows("SELECT count(v) FROM yours..m", **admin)[0][1] == 2
         post(node, "REVOKE WRITE ON yours FROM r", **admin)
         assert node.write(f"m v=1i {100 * DAY_NS}", db="mine", **admin).status == 204
-        assert export(node, Path("-"), *reader) == 1
-        assert "exporting them requires admin privileges" in capsys.readouterr().err
+        capsys.readouterr()
+        assert export(node, Path("-"), *reader) == 0
+        assert capsys.readouterr().out.endswith(f"m v=1 {DAY_NS}\nm v=1i {100 * DAY_NS}\n")
     finally:
         node.kill()
 

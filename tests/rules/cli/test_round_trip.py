@@ -270,7 +270,7 @@ def test_names_that_line_protocol_cannot_express_are_reported(
     execute(plant, 'SELECT flow INTO plant.raw."#pump" FROM plant.raw.pump')
     exported = dsdb("export", "-port", plant.http_port, "-format", output_format, "out")
     imported = dsdb("import", "-port", new.http_port, "out")
-    assert (exported.returncode, imported.returncode) == ((1, 0) if output_format == "lines" else (0, 1))
+    assert (exported.returncode, imported.returncode) == (1 if output_format == "lines" else 0, 1)
     assert "line protocol cannot express the measurement name '#pump'" in exported.stderr + imported.stderr
     assert len(new.rows("SELECT flow FROM plant.raw.pump")) == 2
 

@@ -1,0 +1,84 @@
+"""An export has every value with its stored type and the database options, and an import restores them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.inprocess.cluster import InProcessCluster, Node
+from tests.inprocess.programs import run_cli
+from tests.rules.coordinator.mixed_types import POINTS, VALUES, stored_values, write_values
+
+FORMATS = pytest.mark.parametrize("output_format", ["lines", "parquet", "csv"])
+OPTIONS = 'REPLICA LABEL "off" OTLP TRANSLATION PROMETHEUS'
+
+
+@pytest.fixture
+def node(cluster: InProcessCluster) -> Node:
+    (node,) = cluster.grow(1)
+    node.rows(f"CREATE DATABASE d WITH SHARD DURATION 1h {OPTIONS}")
+    write_values(node, "d")
+    return node
+
+
+def export(node: Node, target: Path, output_format: str = "lines") -> str:
+    done = run_cli("export", "-host", node.address, "-format", output_format, "-database", "d", target)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+@FORMATS
+def test_import_restores_every_type(node: Node, tmp_path: Path, output_format: str) -> None:
+    target, options = tmp_path / "out", node.rows("SHOW OPTIONS")
+    report = export(node, target, output_format)
+    written = target.read_text().count(",host=") if output_format == "lines" else POINTS
+    assert f" {written} points from 3 measurements" in report
+    node.rows("DROP DATABASE d NOW")
+    for _ in range(2):
+        done = run_cli("import", "-host", node.address, target)
+        assert (done.returncode, "Not copied" in done.stderr) == (0, False), done.stderr
+        assert stored_values(node, "d") == VALUES
+        assert node.rows("SHOW OPTIONS") == options
+
+
+@FORMATS
+def test_existing_database_keeps_its_types_and_options(node: Node, tmp_path: Path, output_format: str) -> None:
+    export(node, tmp_path / "out", output_format)
+    node.rows("DROP DATABASE d NOW; CREATE DATABASE d")
+    assert node.write('pump,host=z level="low" 9\nplain,host=z level=1 9', db="d").status == 204
+    done = run_cli("import", "-host", node.address, tmp_path / "out")
+    assert (done.returncode, "4 rejected" in done.stdout + done.stderr) == (1, True), done.stderr
+    assert f'To set them, run: ALTER DATABASE "d" {OPTIONS}' in done.stderr
+    assert node.rows("SHOW OPTIONS") == [["d", "", "off"]]
+    assert {one for one in stored_values(node, "d") if one[1] != "z"} == {one for one in VALUES if one[0] == "door"}
+
+
+@pytest.mark.parametrize("heading", ["", "# MIXED-TYPES: {"])
+def test_file_without_a_declaration_has_conflicts(node: Node, tmp_path: Path, heading: str) -> None:
+    (tmp_path / "in.lp").write_text(f'{heading}\nm v=1 1\nm v="a" 2\n')
+    done = run_cli("import", "-host", node.address, "-database", "d", tmp_path / "in.lp")
+    assert (done.returncode, "field type conflict" in done.stderr) == (1, True)
+    assert ("in.lp:1: invalid declaration" in done.stderr) == bool(heading)
+
+
+def test_every_part_of_a_wide_measurement_has_the_stored_rows(node: Node, tmp_path: Path) -> None:
+    fields = ",".join(f"f{number}=1" for number in range(1001))
+    line = f"wide {fields},z=5,__summary_count_float__z=3i,__summary_firstage_float__z=2000000000i"
+    assert node.write(f"{line},__summary_rows_60s__=3i 5000000000", db="d").status == 204
+    export(node, tmp_path / "out")
+    assert (tmp_path / "out").read_text().count("z=5 ") == 1
+    assert (tmp_path / "out").read_text().count("\nwide ") == 2
+
+
+def test_export_fails_until_all_nodes_are_upgraded(
+    cluster: InProcessCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in ("startup.member", "cluster.membership.detection.failure_detector"):
+        monkeypatch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 10)
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d")
+    write_values(node, "d")
+    done = run_cli("export", "-host", node.address, tmp_path / "out")
+    assert (done.returncode, "needs DSDB 0.5.0 or later on every node" in done.stderr) == (1, True)
+    assert not (tmp_path / "out").exists()
