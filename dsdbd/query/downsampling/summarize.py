@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.limits import MAX_DOWNSAMPLED_FIELDS
 from dsdbd.model.columns import Bools, Column, Int64s, Points, non_empty_columns
-from dsdbd.model.field_type import FieldType, key_for
+from dsdbd.model.field_type import FieldType, field_of, key_for
 from dsdbd.model.metric_storage import HISTOGRAM, is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest, SeriesSet
@@ -93,6 +93,7 @@ class Summarizer:
             min_ns=MIN_TIME_NS,
             max_ns=MAX_TIME_NS,
             fields=list(self._fields),
+            every_type=True,
         )
         for chunk in self._reader.scan(request) if self._fields else ():
             parts = np.repeat(chunk.run_starts // _MAX_ROWS, chunk.run_lengths())
@@ -139,7 +140,9 @@ class Summarizer:
         for rows in (chosen[start : start + step] for start in range(0, len(chosen), step)):
             numbers, index = np.unique(series[rows], return_inverse=True)
             keys = SeriesSet(self._measurement, known.all_keys, numbers, {}).series_keys()
-            columns = {self._key(name, one.type): decode_dictionary(one.take(rows)) for name, one in fields.items()}
+            columns = {
+                self._key(field_of(name), one.type): decode_dictionary(one.take(rows)) for name, one in fields.items()
+            }
             yield Points(self._measurement, keys, index.astype(np.int32), time_ns[rows], non_empty_columns(columns))
 
     def _key(self, field: str, kind: FieldType) -> str:

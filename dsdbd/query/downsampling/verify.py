@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, exact_cast
 from dsdbd.model.metric_storage import is_marker
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import MeasurementSummary
@@ -59,13 +59,15 @@ def _windows(reader: ShardReader, name: str, interval_ns: int) -> Iterator[tuple
 
 
 def _calls(stored: MeasurementSummary) -> Iterator[list[CallPlan]]:
-    """Yield the function calls for each field and type. Integers are read as floats if a field has both types."""
+    """Yield the function calls for each field and type. The values of a field's types are counted separately."""
     for field, widest in stored.fields.items():
         if is_summary_field(field):
             continue
         functions = ("last",) if is_marker(field) else _FUNCTIONS
         for kind in {widest} | set(stored.changed.get(field, {}).values()) - {FieldType.INTEGER}:
             yield [CallPlan(one, Ref(field, kind.value)) for one in functions if kind in INPUT_TYPES[one]]
+        if len(kinds := set(stored.changed.get(field, {}).values())) > 1:
+            yield from ([CallPlan("count", Ref(field, exact_cast(kind)))] for kind in kinds)
 
 
 def _are_equal(calls: list[CallPlan], expected: AggregateStates | None, found: AggregateStates | None) -> bool:

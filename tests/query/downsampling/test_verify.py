@@ -53,6 +53,8 @@ def lines(*values):
         ("m a=1,v=1 1", "m a=1 1", V_OF_M),
         ("m,k=a v=1 1", "m,k=b v=1 1", V_OF_M),
         ("m v=1 1", "m v=1 2", V_OF_M),
+        ('m v=1 1\nm v="a" 1\nm v=2i 1', "m v=1 1", V_OF_M),
+        ("m v=1 1\nm v=2i 2", "m v=1 1\nm v=2 2", V_OF_M),
         (f"m v=1 1\nm v=1 {10**18}", "m v=1 1", V_OF_M),
         ('m v="a" 1\nm v="a" 2\nm v="a" 3', 'm v="a" 1\nm v="a" 3', V_OF_M),
         (lines('"a"', '"b"'), lines('"c"', '"b"'), V_OF_M),
