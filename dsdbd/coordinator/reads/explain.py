@@ -86,7 +86,7 @@ async def explain(
         statement = narrowed(statement, node.metadata.state)
     schemas = await reads.schemas(statement, now_ns, cancelled)
     schemas_s = clock.monotonic_s()
-    plans, _ = await cancelled.guard(reads.work(query.plan_by_types, statement, schemas, now_ns))
+    plans, _, _ = await cancelled.guard(reads.work(query.plan_by_types, statement, schemas, now_ns))
     planned_s = clock.monotonic_s()
     plan_lines: list[str] = []
     for nested in plans:

@@ -12,16 +12,25 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd import query
+from dsdbd.coordinator.reads.select_executor import EXACT_CASTS_LEVEL
+from dsdbd.coordinator.statements.mixed_fields import (
+    TypedSelect,
+    count_statement,
+    retyped_fields,
+    with_every_type,
+    with_field_names,
+)
 from dsdbd.coordinator.writes.field_types import DropCause
 from dsdbd.errors import NeedsRawPoints, PartialWrite, RequestError
 from dsdbd.influxql import ast
 from dsdbd.limits import INTO_ROWS, MAX_KEY_BYTES
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Bools, Column, Int32s, Points
-from dsdbd.model.field_type import FieldType, has_changed_types
+from dsdbd.model.field_type import FieldType, MixedTypes
 from dsdbd.model.series import Series
 from dsdbd.query import SeriesBlock, SeriesRows
 from dsdbd.query.functions.selectors import TOP_BOTTOM
+from dsdbd.query.plan.by_types import Omitted, omission_warning
 from dsdbd.query.tables.column_ops import decode_dictionary
 from dsdbd.query.tables.series_rows import slice_columns
 from dsdbd.query.tables.sorting import number_distinct_rows
@@ -78,6 +87,7 @@ class SelectInto(msgspec.Struct, frozen=True):
             RequestError, NotFound, ShardUnavailable, QueryCancelled: The read or a write failed.
             Unavailable: The source was downsampled, altered or dropped during the copy. Earlier points remain.
             PartialWrite: Some points could not be stored. Earlier points remain. Uses InfluxDB's message.
+                It is also raised after the copy if a function or a subquery has omitted values because of their type.
         """
         named = qualified_select(statement, database, default_policy(self.node, database, policy))
         target = named.target
@@ -87,6 +97,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         options.first_index = options.first_index or self.node.metadata.state.index
         written = 0
         collided: list[DroppedPoints] = []
+        omitted: list[Omitted] = []
         has_many = len(named.sources) > 1 or any(
             isinstance(one, ast.Measurement) and one.regex for one in named.sources
         )
@@ -98,38 +109,73 @@ class SelectInto(msgspec.Struct, frozen=True):
             if has_many:
                 statements = _split_by_field_types(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
             for one in statements:
-                written += await self._copy(one, target, now_ns, cancelled, collided)
+                earlier, options.warning = options.warning, ""
+                typed = await self._typed(one, now_ns, cancelled)
+                written += await self._copy(typed, target, now_ns, cancelled, collided)
+                if options.warning:
+                    omitted += await self._omitted(typed.select, now_ns, cancelled)
+                options.warning = earlier
+        if omitted:
+            raise PartialWrite(f"partial write: {omission_warning(sorted(set(omitted)))}")
         if collided:
             raise _partial_write(collided)
         return written
 
+    @property
+    def _has_exact_casts(self) -> bool:
+        return self.node.metadata.state.feature_level >= EXACT_CASTS_LEVEL
+
+    async def _typed(self, select: ast.Select, now_ns: int, cancelled: Cancellation) -> TypedSelect:
+        """Return a statement that copies every type of its fields, if that is possible."""
+        state = self.node.metadata.state
+        if not self._has_exact_casts or not any(retyped_fields(state, source) for source in select.sources):
+            return TypedSelect(select, {})
+        schemas = await self.reads.schemas(select, now_ns, cancelled)
+        return await cancelled.guard(self.reads.work(with_every_type, select, state, schemas, now_ns))
+
+    async def _omitted(self, select: ast.Select, now_ns: int, cancelled: Cancellation) -> list[Omitted]:
+        """Return the values that a statement omits. Its warning describes whole shards, whatever the condition is."""
+        schemas = await self.reads.schemas(select, now_ns, cancelled)
+        possible = (await self.reads.work(query.plan_by_types, select, schemas, now_ns)).omitted
+        if query.has_subqueries(select) or not self._has_exact_casts:
+            return list(possible)
+        found = []
+        for one in possible:
+            counting = count_statement(query.pin_fields(select, schemas), one)
+            async with contextlib.aclosing(await self.reads.select(counting, now_ns, cancelled)) as parts:
+                blocks = [block async for part in parts for block in part.series]
+            counts = [
+                (kind, column) for block in blocks for kind, column in zip(one.kinds, block.data[1:], strict=True)
+            ]
+            if kinds := tuple(dict.fromkeys(kind for kind, column in counts if any(column.to_arrow().to_pylist()))):
+                found.append(one._replace(kinds=kinds))
+        return found
+
     def _by_group(self, named: ast.Select) -> list[ast.Select]:
-        """Split a SELECT INTO by shard group if a field has changed type, so that each statement sees one type.
+        """Split a SELECT INTO by shard group if a field has changed type, and some node does not support exact casts.
 
         Only raw-point queries without limits are split, because other results can span several shard groups.
         """
         plain = all(isinstance(one.expr, ast.Wildcard | ast.RegexLiteral | ast.VarRef) for one in named.fields)
-        if not plain or named.limit or named.offset or named.slimit or named.soffset:
+        if self._has_exact_casts or not plain or named.limit or named.offset or named.slimit or named.soffset:
             return [named]
         edges: set[int] = set()
         for source in named.sources:
-            if isinstance(source, ast.Measurement):
+            if isinstance(source, ast.Measurement) and retyped_fields(self.node.metadata.state, source):
                 policy = lookups.policy(self.node.metadata.state, source.database or "", source.retention_policy or "")
-                schema = dict(policy.schema.items())
-                if any(has_changed_types(schema[name]) for name in query.select_measurements((source,), schema)):
-                    edges |= {edge for group in policy.shard_groups for edge in (group.start_ns, group.end_ns)}
+                edges |= {edge for group in policy.shard_groups for edge in (group.start_ns, group.end_ns)}
         ordered = sorted(edges)
         return [within(named, low, high - 1) for low, high in itertools.pairwise(ordered)] or [named]
 
     async def _copy(
         self,
-        named: ast.Select,
+        typed: TypedSelect,
         target: ast.Measurement,
         now_ns: int,
         cancelled: Cancellation,
         collided: list[DroppedPoints],
     ) -> int:
-        written = 0
+        written, (named, types) = 0, typed
         tags = selector_tags(named)
         if tags:
             named = replace(named, target=None)  # so that the result includes the selector's tags as columns
@@ -144,8 +190,9 @@ class SelectInto(msgspec.Struct, frozen=True):
                         pieces = _in_ranges(pieces, self.recomputed)
                     while points := await cancelled.guard(self.reads.work(next, pieces, None)):
                         if self.on_points is not None:
-                            await self.reads.work(self.on_points, points)
-                        collided += await self._store(target, points)
+                            await self.reads.work(self.on_points, with_field_names(points) if types else points)
+                        mixed = {one.measurement: types for one in points} if types else None
+                        collided += await self._store(target, points, mixed)
                         written += sum(map(len, points))
         self._check_exact(cancelled)
         return written
@@ -154,10 +201,14 @@ class SelectInto(msgspec.Struct, frozen=True):
         if self.recomputed is not None and cancelled.options.downsampled:
             raise NeedsRawPoints(cancelled.options.downsampled)
 
-    async def _store(self, target: ast.Measurement, points: list[Points]) -> list[DroppedPoints]:
+    async def _store(
+        self, target: ast.Measurement, points: list[Points], mixed: MixedTypes | None
+    ) -> list[DroppedPoints]:
         """Write points, and return those that collide with a summary, which fail the statement only at its end."""
         database, policy = target.database or "", target.retention_policy or ""
-        dropped = await self.writes.write(database=database, policy=policy, points=points, consistency=None)
+        dropped = await self.writes.write(
+            database=database, policy=policy, points=points, consistency=None, mixed_types=mixed
+        )
         if self.refused is not None:
             self.refused.extend(dropped)
             return []

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.statements.context import rows_of, table_rows
+from dsdbd.coordinator.statements.copy_check import CopyCheck
 from dsdbd.coordinator.statements.select_into import SelectInto
-from dsdbd.coordinator.writes.field_types import split_fields
-from dsdbd.errors import DSDBError, MetaRejected, NotFound, RequestError
+from dsdbd.coordinator.writes.field_types import DroppedPoints, split_fields
+from dsdbd.errors import DSDBError, MetaRejected, NotFound, PartialWrite, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta import commands, show_tables
@@ -26,11 +27,10 @@ from dsdbd.replication.transfer import file_client
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.statements.context import StatementContext
-    from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.meta.state import DataNode, DroppedObject, MetaState
     from dsdbd.query import SeriesRows
 
@@ -42,6 +42,7 @@ _LATE_WRITES_S = 1.0
 
 Most writes take milliseconds.
 """
+_MAX_NAMED_FIELDS = 5
 _MIN_UNDROP_PERIOD_NS = 3600 * 10**9
 
 
@@ -190,8 +191,8 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
     """Finish an UNDROP of a database or retention policy whose name was reused after the DROP.
 
     The points written under the reused name are copied into the restored data. The newer database or retention policy
-    is then dropped, unless some points could not be copied; it can itself be restored with UNDROP. Returns a message
-    that reports the outcome to the client.
+    is dropped once the copy has been verified; it can itself be restored with UNDROP. Returns a message for the client.
+    Raises DSDBError, and drops nothing, if any value is missing or the copy cannot be verified.
     """
     node = context.node
     await propagate_metadata(node, context.services.detector)
@@ -204,46 +205,71 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
     else:
         pairs = [(back.database, back.beside, back.policies[0])]
         drop = commands.DropRetentionPolicy(back.database, back.beside, keeping_ns)
-    written = 0
-    refused_points: list[DroppedPoints] = []
-    # A field's type may have changed. Conflicting points are rejected, and the remaining points are still copied.
-    copy = SelectInto(node, context.services.reader, context.services.writer, refused=refused_points)
-    for select in [select for pair in pairs for select in _selects(node.metadata.state, *pair, back.database)]:
-        try:
-            written += await copy.run(
-                select, database=back.database, now_ns=context.now_ns, cancelled=context.cancelled
-            )
-        except DSDBError as error:
-            raise type(error)(
-                f"{lookups.dropped_name(entry)} was restored, but some points written since the drop could not be "
-                f"copied into it: {error.message}; to retry the copy, run: {to_text(select)}"
-            ) from error
-    refused = sum(points.count for points in refused_points)
-    note = (
-        f"{quantity(written - refused, 'point')} written since the drop "
-        f"{'was' if written - refused == 1 else 'were'} copied into the restored "
-        f"{'database' if entry.kind is DroppedKind.DATABASE else 'retention policy'}"
-    )
-    if refused:
-        verb = "remains" if refused == 1 else "remain"
-        return f"{note}; {refused} could not be copied and {verb} in {back.beside}: {refused_points[0].reason}"
-    await node.metadata.propose(drop)
-    return note
-
-
-def _selects(state: MetaState, database: str, policy: str, target: str, into: str) -> Iterator[ast.Select]:
-    """Yield ``SELECT *::field INTO into.target.m FROM database.policy.m GROUP BY *`` for each measurement m.
-
-    Each measurement needs a separate statement, because a statement reads a field as one type and skips values of other
-    types.
-    """
-    for name in dict(lookups.policy(state, database, policy).schema.items()):
-        yield ast.Select(
-            fields=(ast.Field(ast.Wildcard(ast.WildcardKind.FIELD)),),
-            sources=(ast.Measurement(name, database=database, retention_policy=policy),),
-            target=ast.Measurement(name, database=into, retention_policy=target),
-            dimensions=(ast.Wildcard(),),
+    places = [
+        (
+            ast.Measurement(database=database, retention_policy=policy),
+            ast.Measurement(database=back.database, retention_policy=target),
         )
+        for database, policy, target in pairs
+    ]
+    written, problems = 0, []
+    try:
+        for source, target in places:
+            count, problem = await _copy_policy(source, target, context)
+            written += count
+            problems += [problem] if problem else []
+    except DSDBError as error:
+        raise type(error)(_not_copied(entry, back, places, error.message)) from error
+    if problems:
+        raise PartialWrite(_not_copied(entry, back, places, "; ".join(problems)))
+    await node.metadata.propose(drop)
+    return (
+        f"{quantity(written, 'point')} written since the drop {'was' if written == 1 else 'were'} copied into the "
+        f"restored {'database' if entry.kind is DroppedKind.DATABASE else 'retention policy'}"
+    )
+
+
+async def _copy_policy(source: ast.Measurement, target: ast.Measurement, context: StatementContext) -> tuple[int, str]:
+    """Copy and verify the points of a retention policy. Return their number, and what is missing, if anything."""
+    node, services, cancelled = context.node, context.services, context.cancelled
+    for attempt in range(2):
+        # A delayed write may have reached the source after the copy, or the copy may not have reached every replica.
+        await asyncio.sleep(attempt * _LATE_WRITES_S)
+        written, refused = 0, list[DroppedPoints]()
+        # Points with conflicting types are rejected, and the remaining points are still copied.
+        copy = SelectInto(node, services.reader, services.writer, refused=refused)
+        policy = lookups.policy(node.metadata.state, source.database or "", source.retention_policy or "")
+        with cancelled.reading(ReadOptions(level=None, allows_stale=False)):
+            for name in dict(policy.schema.items()):
+                select = _select(replace(source, name=name), replace(target, name=name))
+                written += await copy.run(select, database="", now_ns=context.now_ns, cancelled=cancelled)
+        missing = await CopyCheck(context, source, target).missing()
+        if refused or not missing:
+            break
+    problems = [refused[0].reason] if refused else []
+    if missing:
+        more = len(missing) - _MAX_NAMED_FIELDS
+        named = ", ".join(missing[:_MAX_NAMED_FIELDS]) + (f" and values of {more} more fields" if more > 0 else "")
+        problems.append(f'retention policy "{target.retention_policy}" lacks {named}')
+    return written, "; ".join(problems)
+
+
+def _not_copied(
+    entry: DroppedObject, back: Undropped, places: Sequence[tuple[ast.Measurement, ast.Measurement]], reason: str
+) -> str:
+    """Return the error message for an UNDROP whose copy is incomplete or could not be verified."""
+    selects = (_select(replace(source, regex=ast.RegexLiteral(".*")), target) for source, target in places)
+    return (
+        f"{lookups.dropped_name(entry)} was restored, but some points written since the drop may not have been copied "
+        f"into it, so all of them remain in {back.beside}: {reason}; to retry the copy, run: "
+        + "; ".join(map(to_text, selects))
+    )
+
+
+def _select(source: ast.Measurement, target: ast.Measurement) -> ast.Select:
+    """Return ``SELECT *::field INTO target FROM source GROUP BY *``."""
+    fields = (ast.Field(ast.Wildcard(ast.WildcardKind.FIELD)),)
+    return ast.Select(fields=fields, sources=(source,), target=target, dimensions=(ast.Wildcard(),))
 
 
 def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:

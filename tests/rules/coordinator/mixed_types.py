@@ -43,7 +43,7 @@ def write_values(node: Node, database: str, values: set[Value] = VALUES) -> None
 def stored_values(node: Node, database: str) -> set[Value]:
     """Return the values of every field and type in a database."""
     found = set()
-    for listed in node.query("SHOW FIELD KEYS", db=database)["results"][0].get("series", ()):
+    for listed in node.query("SHOW FIELD KEYS", db=database, markers="true")["results"][0].get("series", ()):
         for field, kind in listed["values"]:
             statement = f'SELECT "{field}"::exact_{kind}, host::tag FROM "{listed["name"]}"'
             rows = node.rows(statement, db=database, epoch="ns", consistency="quorum")

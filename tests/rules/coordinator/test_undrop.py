@@ -109,8 +109,8 @@ def test_undrop_preserves_points_written_after_drop(cluster: InProcessCluster) -
     must(node, "DROP DATABASE d")
     must(node, "CREATE DATABASE d")
     assert node.write('m v="text" 2\nsame v=2 2\nfresh v=2 2', db="d").status == 204
-    ((told,),) = must(node, "UNDROP DATABASE d")
-    assert "2 points written since the drop were copied" in str(told)
+    told = node.query("UNDROP DATABASE d")["results"][0]["error"]
+    assert 'lacks 1 string value of field "v" in measurement "m"' in told
     assert [must(node, f"SELECT v FROM {name}") for name in ("m", "same", "fresh")] == [
         [[1, 1]],
         [[1, 1], [2, 2]],
