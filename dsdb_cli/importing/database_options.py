@@ -13,7 +13,8 @@ from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.database_options import DatabaseOptions
 
-ALTER_DATABASE = re.compile(r'ALTER DATABASE ("(?:\\.|[^"\\])+"|[^\s";]+) (?:REPLICA LABEL|OTLP TRANSLATION) ')
+ALTER_DATABASE = re.compile(r'ALTER DATABASE ("(?:\\.|[^"\\])+") (?:REPLICA LABEL "|OTLP TRANSLATION PROMETHEUS\Z)')
+"""The statements of ``alter_database``. Other forms come from a user, and are run as they are."""
 
 
 def read_options(client: Client) -> dict[str, DatabaseOptions]:

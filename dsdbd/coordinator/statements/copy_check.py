@@ -54,16 +54,13 @@ class CopyCheck(NamedTuple):
 
     async def missing(self) -> list[str]:
         """Describe the values that the target lacks, by field and type. Raises the errors of quorum reads."""
-        context, found = self.context, []
-        listing = ast_show.ShowFieldKeys()
-        scope = ShowScope(self.source.database or "", self.source.retention_policy, listing)
-        with context.cancelled.reading(_options(ReadLevel.QUORUM)):
-            listed = await context.services.reader.show.run(listing, [scope], context.now_ns, context.cancelled)
-        for one in iterate_series(listed):
-            columns = list(zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True))
-            for number, count in sorted((await self._count_missing(one.name, columns)).items()):
+        found = []
+        with self.context.cancelled.reading(_options(ReadLevel.QUORUM)):
+            listed = await stored_fields(self.context, self.source.database or "", self.source.retention_policy or "")
+        for name, columns in listed.items():
+            for number, count in sorted((await self._count_missing(name, columns)).items()):
                 field, kind = columns[number]
-                found.append(f'{quantity(count, f"{kind} value")} of field "{field}" in measurement "{one.name}"')
+                found.append(f'{quantity(count, f"{kind} value")} of field "{field}" in measurement "{name}"')
         return found
 
     async def _count_missing(self, name: str, columns: Sequence[tuple[str, str]]) -> Counter[int]:
@@ -125,6 +122,17 @@ class CopyCheck(NamedTuple):
                         assert isinstance(block, SeriesBlock)
                         for values in await cancelled.guard(reader.work(_values_of, block)):
                             yield values
+
+
+async def stored_fields(context: StatementContext, database: str, policy: str) -> dict[str, list[tuple[str, str]]]:
+    """Return every field and type that has values in a retention policy, by measurement."""
+    listing = ast_show.ShowFieldKeys()
+    scopes = [ShowScope(database, policy, listing)]
+    listed = await context.services.reader.show.run(listing, scopes, context.now_ns, context.cancelled)
+    return {
+        one.name: list(zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True))
+        for one in iterate_series(listed)
+    }
 
 
 def _options(level: ReadLevel | None) -> ReadOptions:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.statements.context import rows_of, table_rows
-from dsdbd.coordinator.statements.copy_check import CopyCheck
+from dsdbd.coordinator.statements.copy_check import CopyCheck, stored_fields
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.coordinator.writes.field_types import DroppedPoints, split_fields
 from dsdbd.errors import DSDBError, MetaRejected, NotFound, PartialWrite, RequestError
@@ -181,6 +181,13 @@ async def _register_fields(entry: DroppedObject, back: Undropped, context: State
                 for field, kind in schema.fields.items():
                     if field_of_state(field) is None:
                         types.setdefault(key_for(field, kind, types.get(field, kind)), kind)
+    # A schema has only one type for each field.
+    with context.cancelled.reading(ReadOptions(allows_partial=True)):
+        listed = await stored_fields(context, back.database, name)
+    for measurement, types in stored.items():
+        for field, type_name in listed.get(measurement, ()):
+            if field in types:
+                types.setdefault(key_for(field, FieldType(type_name), types[field]), FieldType(type_name))
     for fields in split_fields(lookups.unknown_fields(policy, stored)):
         await metadata.propose(commands.CreateFields(back.database, name, fields))
     shards = ", ".join(map(str, sorted(options.missing)))

@@ -6,9 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from dsdb_cli.errors import ShellError
+from dsdb_cli.exporting.catalog import check_number_types, read_catalog
+from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.server.client import Client
+from dsdb_cli.server.endpoint import Endpoint
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
-from tests.rules.coordinator.mixed_types import POINTS, VALUES, stored_values, write_values
+from tests.rules.coordinator.mixed_types import HOUR_NS, POINTS, VALUES, stored_values, write_values
 
 FORMATS = pytest.mark.parametrize("output_format", ["lines", "parquet", "csv"])
 OPTIONS = 'REPLICA LABEL "off" OTLP TRANSLATION PROMETHEUS'
@@ -60,6 +65,23 @@ def test_file_without_a_declaration_has_conflicts(node: Node, tmp_path: Path, he
     done = run_cli("import", "-host", node.address, "-database", "d", tmp_path / "in.lp")
     assert (done.returncode, "field type conflict" in done.stderr) == (1, True)
     assert ("in.lp:1: invalid declaration" in done.stderr) == bool(heading)
+
+
+def test_second_numeric_type_during_an_export_is_noticed(node: Node) -> None:
+    client, stale = Client(Endpoint(node.host, node.http_port)), StaleResults(are_allowed=False)
+    (policy,) = read_catalog(client, "d", "", stale)["d"]
+    assert node.write(f'plain level="low" {HOUR_NS}\nplain new=1 1', db="d").status == 204
+    check_number_types(client, policy, stale)
+    assert node.write(f"plain level=1.5 {2 * HOUR_NS}", db="d").status == 204
+    with pytest.raises(ShellError, match='"level" of plain received its first float values'):
+        check_number_types(client, policy, stale)
+    client.close()
+
+
+def test_statement_of_a_user_changes_a_database_in_use(node: Node, tmp_path: Path) -> None:
+    (tmp_path / "in.lp").write_text("# DDL\nALTER DATABASE d REPLICA LABEL r\n")
+    assert run_cli("import", "-host", node.address, tmp_path / "in.lp").returncode == 0
+    assert node.rows("SHOW OPTIONS") == [["d", "r", "prometheus"]]
 
 
 def test_every_part_of_a_wide_measurement_has_the_stored_rows(node: Node, tmp_path: Path) -> None:

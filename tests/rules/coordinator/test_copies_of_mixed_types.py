@@ -80,6 +80,24 @@ def test_renames_keep_every_type(node: Node) -> None:
     assert stored_values(node, "d") == {one for one in VALUES if one[3] != "heat"}
 
 
+def test_shard_without_its_policy_is_restored_with_every_type(node: Node) -> None:
+    shard = min(row[0] for row in node.rows("SHOW SHARDS") if row[1] == "d")
+    node.rows(f"DROP SHARD {shard}; DROP RETENTION POLICY autogen ON d; UNDROP SHARD {shard} AS old")
+    node.rows("SELECT * INTO copy..:MEASUREMENT FROM d.old./.*/ GROUP BY *")
+    assert stored_values(node, "copy") == {one for one in VALUES if one[2] < HOUR_NS}
+
+
+def test_select_into_during_an_upgrade(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("startup.member", "cluster.membership.detection.failure_detector"):
+        monkeypatch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 10)
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d WITH SHARD DURATION 1h")
+    write_values(node, "d")
+    assert node.write(f'm v=1 1\nm v="a" {HOUR_NS}', db="d").status == 204
+    assert node.rows("SELECT * INTO n FROM m", db="d", epoch="ns") == [[0, 2]]
+    assert "omits string and boolean values" in error(node, "SELECT * INTO gate FROM door GROUP BY *")
+
+
 def recreate(node: Node, clauses: str = "") -> None:
     node.rows(f"CREATE DATABASE u {clauses}")
     write_values(node, "u", {("old", "a", 1, "v", "float", 1.0)})
