@@ -9,7 +9,7 @@ from aiohttp import web
 
 from dsdbd.errors import DSDBError, Forbidden, RequestError
 from dsdbd.meta.state import lookups
-from dsdbd.meta.state.rewrites import describe, rewrites_since
+from dsdbd.meta.state.rewrites import describe, ended_since, rewrites_since
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from dsdbd.meta.metadata import Metadata
 
 _BARRIER_TIMEOUT_S = 2.0
+_CLI_AGENT = "dsdb/"
+"""The user agent of ``dsdb``, whose exports and imports select rows by time and so do not depend on the shards."""
 
 
 class RewritesHandler:
@@ -46,13 +48,20 @@ class RewritesHandler:
         if policy and (owner := state.databases.get(database)) and (named := lookups.resolve_policy(owner, policy)):
             policy = named.name
         times = _integer(request, "start", MIN_TIME_NS), _integer(request, "end", MAX_TIME_NS + 1) - 1
+        since = _integer(request, "since", state.index)
         found = [
             {"kind": one.kind.value, "message": describe(one)}
-            for one in rewrites_since(state, _integer(request, "since", state.index), database, policy, times)
+            for one in rewrites_since(state, since, database, policy, times)
             if (not one.database or self._auth.may_read(user, one.database))
             # SQL accepts the name of a measurement in any case.
             and (not measurement or not one.measurements or measurement.lower() in map(str.lower, one.measurements))
         ]
+        if not request.headers.get("User-Agent", "").startswith(_CLI_AGENT):
+            found += [
+                {"kind": "shards", "message": f'balancing replaced shards of retention policy "{name}" of "{place}"'}
+                for place, name in ended_since(state, since, database, policy, times)
+                if self._auth.may_read(user, place)
+            ]
         marker = str(state.index) if state.feature_level >= 4 else ""
         return web.json_response({"marker": marker, "rewrites": found}, headers={"Cache-Control": "no-store"})
 

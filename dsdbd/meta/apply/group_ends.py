@@ -70,7 +70,8 @@ def end_shard_group(state: MetaState, command: EndShardGroup, context: Context) 
         or any(one.index > pending.index and one.database in ("", database.name) for one in state.rewrites)
     ):
         raise _changed()
-    parts = [replace(group, end_ns=end_ns, original_end_ns=group.digest_range[1])]
+    index = context.index if state.feature_level >= 11 else 0
+    parts = [replace(group, end_ns=end_ns, original_end_ns=group.digest_range[1], ended_index=index)]
     if pending.successor is not None:
         if end_ns != pending.from_ns or all(one.group != pending.successor for one in lookups.dropped_shards(state)):
             raise _changed()

@@ -215,6 +215,8 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
     partition: Partition | None = None
     original_end_ns: int | None = None
     """The end with which the group was created, if it was ended early."""
+    ended_index: int = 0
+    """The Raft index at which the group was ended early, or 0. Needs feature level 11."""
 
     @property
     def digest_range(self) -> tuple[int, int]:

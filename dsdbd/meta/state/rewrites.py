@@ -29,6 +29,24 @@ def rewrites_since(state: MetaState, index: int, database: str, policy: str, tim
     ]
 
 
+def ended_since(
+    state: MetaState, index: int, database: str, policy: str, times: tuple[int, int]
+) -> list[tuple[str, str]]:
+    """Return the database and retention policy of each shard group that gave up part of a time range after ``index``.
+
+    This changes no point, but an earlier list of shards lacks the group's successor. "" matches any name.
+    """
+    return [
+        (owner.name, one.name)
+        for owner in state.databases.values()
+        if database in ("", owner.name)
+        for one in owner.policies.values()
+        if policy in ("", one.name)
+        for group in one.shard_groups
+        if index < group.ended_index <= state.index and group.end_ns <= times[1] and group.digest_range[1] > times[0]
+    ]
+
+
 def describe(rewrite: Rewrite) -> str:
     """Return a clause for an error message, such as ``a drop changed database "d"``."""
     place = f'database "{rewrite.database}"' if rewrite.database else "the databases"

@@ -7,6 +7,9 @@ from functools import partial
 
 import pytest
 
+from dsdb_cli.server.client import Client
+from dsdb_cli.server.endpoint import Endpoint
+from dsdb_cli.server.rewrites import RewriteWatch
 from dsdbd import limits
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites
@@ -120,6 +123,23 @@ def test_a_query_that_chose_its_shards_before_the_end_finds_the_future_points(cl
         cluster.barrier()
         assert fault.hits and not reading.done()
     assert reading.result()[0][1] == query()[0][1] == 60
+
+
+def test_a_reader_that_listed_the_shards_before_the_end_is_told_so(cluster):
+    world = grown(cluster, 600)
+    wait_for_successor(world)
+    world.first.rows("CREATE DATABASE other")
+    client = Client(Endpoint(world.first.host, world.first.http_port))
+    export = cluster.background(RewriteWatch(client, 0, 1 << 62, "{}").started, "d", "").result()
+    wait_for_end(world)
+
+    def kinds(since=export.marker, **scope):
+        return [one["kind"] for one in world.nodes[1].get("/rewrites", since=since, **scope).json["rewrites"]]
+
+    end = str(world.groups()[0].end_ns)
+    assert kinds() == kinds(db="d", rp="autogen", measurement="m", start=end) == ["shards"]
+    assert kinds(db="other") == kinds(end=end) == kinds(world.first.get("/rewrites").json["marker"]) == []
+    cluster.background(export.check, "d", "").result()
 
 
 def test_a_delete_that_chose_its_shards_before_the_end_removes_the_copies(cluster):
