@@ -20,6 +20,7 @@ from dsdb_cli.importing.node_directories import (
     shard_depth,
     subdirectories,
 )
+from dsdb_tools.offline.losses import is_empty_directory
 from dsdbd.cluster.disks.identity import MARK_FILE, Kind, Mark
 from dsdbd.config.processes import process_directory
 from dsdbd.decoding import decode_json
@@ -90,6 +91,9 @@ def _further_processes(first: NodeFiles, findings: Findings) -> Iterator[NodeFil
     """Yield the files of the service's other processes, which are inside the directories of the first process."""
     roots = [root / PROCESSES_DIR for root in (first.data, first.wal) if root is not None and first.depth]
     names = {one.name for root in roots if is_directory(root) for one in root.iterdir()}
+    for root in roots:
+        for path in (root, *(root / name for name in sorted(names))):
+            findings.dangling(path)
     for number in sorted(int(name) for name in names if name.isdecimal()):
         data = process_directory(first.data, Kind.DATA, number)
         wal = first.wal and process_directory(first.wal, Kind.WAL, number)
@@ -148,6 +152,8 @@ def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings:
             f"{wal} is older than {data}, so the most recent points may be missing; specify the current WAL "
             "directory with -wal-dir"
         )
+    if wal_mark is not None and is_empty_directory(data):
+        findings.problem(f"{data} is empty, so only the points in the WAL are read. Check that its disk is mounted")
     mark = mark or wal_mark
     metadata = _metadata(data if is_directory(data) else wal or data, mark, meta_flag, findings)
     if path == data:
@@ -189,7 +195,8 @@ def _sibling(path: Path, mark: Mark | None, kind: Kind, wanted: Kind) -> Path | 
         if mark is not None and found is not None:
             return (found.uuid, found.directory) == (mark.uuid, wanted) and not is_locked(other)
         is_kind = _is_wal(other) if wanted is Kind.WAL else shard_depth(other) == SHARD_DEPTH
-        return other == by_name and is_kind and (mark is not None or found is None) and not is_locked(other)
+        may_belong = mark is not None or found is None or is_empty_directory(path)
+        return other == by_name and is_kind and may_belong and not is_locked(other)
 
     by_name = path.parent / path.name.replace(kind, wanted) if kind in path.name else None
     if path.parent.parent.name == PROCESSES_DIR and (
@@ -207,7 +214,7 @@ def _metadata(data: Path, mark: Mark | None, flag: str, findings: Findings) -> M
         return None
     name = data.name.replace("data", "meta") if "data" in data.name else "meta"
     directory = Path(flag).expanduser() if flag else data.parent / name
-    if not flag and (not is_directory(directory) or _is_metadata_locked(directory)):
+    if not flag and (findings.dangling(directory) or not is_directory(directory) or _is_metadata_locked(directory)):
         return None
     try:
         state = read_metadata(directory).state

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
 
 class Findings:
@@ -30,6 +32,13 @@ class Findings:
         line = f"error: {message}"
         self.problems += line not in self._shown
         self.note(line)
+
+    def dangling(self, path: Path) -> bool:
+        """Report a path if it is a link whose target cannot be reached, and return whether it is."""
+        is_dangling = os.path.islink(path) and not os.access(path, os.F_OK)  # noqa: PTH114 - never raises
+        if is_dangling:
+            self.problem(f"{path} was not read: it is a link to {path.readlink()}, which does not exist")
+        return is_dangling
 
     def unreadable(self, path: object, error: OSError) -> None:
         """Report a file or directory that the operating system cannot read."""

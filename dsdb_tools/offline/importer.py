@@ -12,7 +12,8 @@ import numpy as np
 
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.causes import Cause, has_cause, merged_reason
-from dsdb_tools.offline.target import find_policy, plan_database, with_keys
+from dsdb_tools.offline.omissions import omissions
+from dsdb_tools.offline.target import find_policy, plan_database, source_databases, with_keys
 from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
 from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
@@ -96,8 +97,13 @@ class Importer:
         data_nodes = sum(bool(node.data_id) and node.process == 1 for node in nodes)
         databases = [plan_database(name, own, self._before, data_nodes) for name, own in by_database.items()]
         self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(Preparation(databases)))
+        prepared = self._client.call("GET", "/cluster/backup", Contents)
         for database in databases:
             self._describe_policies(database, by_database[database.name])
+            # The cluster that wrote the files has newer settings than they have.
+            for source in source_databases([one for one in by_database[database.name] if not self._is_live(one)]):
+                for message in omissions(source, database.name, prepared):
+                    self._findings.note(message)
             policies = {policy.name: policy for policy in database.policies}
             for shard in by_database[database.name]:
                 self._import(shard, database.name, policies[shard.policy], newest[shard.node.data])
@@ -105,6 +111,9 @@ class Importer:
     def _is_own(self, shard: SourceShard) -> bool:
         """Return True if a shard is being imported into the same cluster and database that it came from."""
         return shard.node.cluster_id == self._before.cluster_id and not self._options.node.new_database
+
+    def _is_live(self, shard: SourceShard) -> bool:
+        return self._is_own(shard) and any(one.name == shard.database for one in self._before.databases)
 
     def _live_shard(self, shard: SourceShard) -> ShardEntry | None:
         """Return the cluster's shard of which the shard being imported may be a replica, or None.

@@ -86,8 +86,15 @@ def _select(nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findin
     if any(shard.node.metadata is None for shard in shards):
         findings.note(
             "Without the metadata, the import cannot detect databases, retention policies and shards that were "
-            "dropped shortly before the node stopped."
+            "dropped shortly before the node stopped, and cannot copy their options, such as a replica label."
         )
+    for state in {node.cluster_id: node.metadata for node in nodes if node.metadata}.values():
+        read = sum(node.cluster_id == state.cluster_id for node in nodes)
+        if read < len(state.data_nodes):
+            findings.note(
+                f"The directories are those of {read} of {len(state.data_nodes)} data nodes. Points that only the "
+                "other nodes held are not imported."
+            )
     return shards
 
 
@@ -110,7 +117,8 @@ def _list(shards: Sequence[SourceShard]) -> str:
 
 def _file_sizes(nodes: Sequence[NodeFiles]) -> dict[Path, int]:
     """Return the WAL file sizes, which are used to detect a daemon that started after the lock check."""
-    return {path: path.stat().st_size for node in nodes if node.wal for path in node.wal.glob("*.wal")}
+    paths = (path for node in nodes if node.wal for path in node.wal.glob("*.wal"))
+    return {path: path.stat().st_size for path in paths if path.exists()}
 
 
 def _time(time_ns: int) -> str:

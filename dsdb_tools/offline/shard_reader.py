@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from dsdb_cli.importing.node_directories import is_directory
 from dsdb_cli.scratch import scratch_directory
+from dsdb_tools.offline.losses import has_lost_tombstones, lost_segments
 from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.storage import RecordKind, Replica, Shard, StoreSettings
@@ -65,6 +66,8 @@ class ShardReader:
         try:
             return decode_tombstone_file((self.directory / TOMBSTONES_FILE).read_bytes())
         except (FileNotFoundError, NotADirectoryError):
+            if has_lost_tombstones(self.directory):
+                raise
             return ()
 
     def rows(self, min_ns: int, max_ns: int) -> Iterator[Points]:
@@ -113,6 +116,8 @@ class ShardReader:
         for directory in self._list(self.directory):
             if directory.name == CORRUPT_DIR:
                 self._report_quarantined(directory)
+            elif self.findings.dangling(directory):
+                self._skipped.add(directory)
             elif is_directory(directory) and not directory.name.endswith(TEMPORARY_SUFFIX):
                 (root / directory.name).mkdir()
                 for path in self._list(directory):
@@ -121,6 +126,9 @@ class ShardReader:
                     elif parse_segment_name(path.name) and path not in self._skipped and self._can_open(path):
                         links[root / directory.name / path.name] = path
                         (root / directory.name / path.name).symlink_to(path)
+        for path in lost_segments(self.directory):
+            self.findings.problem(f"{path} was not read: the shard's manifest lists it, but it does not exist")
+            self._skipped.add(path)
         return links
 
     def _list(self, directory: Path) -> list[Path]:

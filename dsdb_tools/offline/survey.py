@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
@@ -11,6 +10,7 @@ from urllib.parse import unquote
 import msgspec
 
 from dsdb_cli.importing.node_directories import is_directory
+from dsdb_tools.offline.losses import is_empty_directory, listed_shards
 from dsdb_tools.offline.shard_reader import CorruptSegments, ShardReader
 from dsdb_tools.offline.wal_index import WalIndex
 from dsdbd.cluster.shard_map import key_of
@@ -24,6 +24,7 @@ from dsdbd.storage import ShardKey
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE, ShardInfo
 from dsdbd.storage.shard.host_links import is_host_link
+from dsdbd.storage.shard.roster import ROSTER_DIR
 from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ class SourceShard:
         database: The name in the metadata, which differs from the name on disk after UNDROP … AS.
         metadata: The metadata of the shard's cluster, if it lists the shard.
         last_visible_ns: The time after which the rows belong to the successor of the shard's group.
+        is_lost: Whether the daemon created the shard's directory, which is not there.
         fields: The type of each field key that has values, by measurement.
 
     """
@@ -55,6 +57,7 @@ class SourceShard:
     policy: str
     metadata: MetaState | None = None
     last_visible_ns: int = MAX_TIME_NS
+    is_lost: bool = False
     rows: int = 0
     min_ns: int = MAX_TIME_NS
     max_ns: int = MIN_TIME_NS
@@ -70,9 +73,11 @@ def find_shards(nodes: Sequence[NodeFiles], findings: Findings) -> list[SourceSh
     """Return the shards in the directories being imported, except those that the metadata shows as dropped."""
     wals = {wal: WalIndex(wal, findings) for wal in dict.fromkeys(node.wal for node in nodes)}
     shards = [
-        SourceShard(node, ShardReader(key, directory, wals[node.wal], findings), key.database, key.policy)
+        SourceShard(
+            node, ShardReader(key, directory, wals[node.wal], findings), key.database, key.policy, is_lost=is_lost
+        )
         for node in nodes
-        for key, directory in _shards_of(node, wals[node.wal], findings)
+        for key, directory, is_lost in _shards_of(node, wals[node.wal], findings)
     ]
     by_key: dict[ShardKey, list[SourceShard]] = {}
     for shard in shards:
@@ -88,18 +93,28 @@ def find_shards(nodes: Sequence[NodeFiles], findings: Findings) -> list[SourceSh
     return live
 
 
-def _shards_of(node: NodeFiles, wal: WalIndex, findings: Findings) -> list[tuple[ShardKey, Path]]:
+def _shards_of(node: NodeFiles, wal: WalIndex, findings: Findings) -> list[tuple[ShardKey, Path, bool]]:
+    """Return the key and the directory of each shard of a node, and whether that directory is lost."""
     found = [
-        (key, directory)
+        (key, directory, False)
         for directory in _directories(node.selected, node.depth, findings)
         if (key := _read_key(directory, findings)) is not None
     ]
-    on_disk = {key for key, _ in found}
-    for key in wal.keys():  # noqa: SIM118 - not a dictionary
+    on_disk = {key for key, *_ in found}
+    expected = {*listed_shards(node.data), *_behind_mount_points(node)}
+    for key in expected.union(wal.keys()):
         directory = node.data / escape_name(key.database) / escape_name(key.policy) / str(key.shard_id)
         if key not in on_disk and directory.is_relative_to(node.selected):
-            found.append((key, directory))
+            found.append((key, directory, key in expected))
     return sorted(found, key=lambda one: one[0].shard_id)
+
+
+def _behind_mount_points(node: NodeFiles) -> Iterator[ShardKey]:
+    """Yield the shards whose database has an empty directory, if the release did not list its shards."""
+    if node.metadata is not None and not is_directory(node.data / ROSTER_DIR):
+        keys = [key_of(place) for place in lookups.all_shards(node.metadata)]
+        empty = {name for name in {key.database for key in keys} if is_empty_directory(node.data / escape_name(name))}
+        yield from (key for key in keys if key.database in empty)
 
 
 def _directories(path: Path, depth: int, findings: Findings) -> Iterator[Path]:
@@ -117,11 +132,9 @@ def _directories(path: Path, depth: int, findings: Findings) -> Iterator[Path]:
             findings.unreadable(path, error)
         return
     for child in children:
-        if is_host_link(child):
+        if is_host_link(child) or findings.dangling(child):
             continue
-        if child.is_symlink() and not os.access(child, os.F_OK):
-            findings.problem(f"{child} was not read: it is a link to {child.readlink()}, which does not exist")
-        elif is_directory(child) and not child.name.startswith(".") and not child.name.endswith(TEMPORARY_SUFFIX):
+        if is_directory(child) and not child.name.startswith(".") and not child.name.endswith(TEMPORARY_SUFFIX):
             yield from _directories(child, depth - 1, findings)
 
 
@@ -172,6 +185,8 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
         if shard.database == INTERNAL_DATABASE and not source.database:
             findings.note(f"Skipping the monitoring database. To import it, use -database {INTERNAL_DATABASE}.")
             continue
+        if shard.is_lost:
+            findings.problem(f"{shard.label} was not read: its directory is missing. Check that its disk is mounted")
         try:
             if _has_intact_tombstones(shard, options, findings):
                 _count_rows(shard, source.since_ns, min(source.to_ns, shard.last_visible_ns))

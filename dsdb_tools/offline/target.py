@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from dsdb_cli.errors import ShellError
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy
 from dsdbd.meta.state import AUTOGEN, AUTOGEN_ALIAS
+from dsdbd.model.database_options import NO_OPTIONS
 from dsdbd.model.field_type import FieldType, field_of, key_for
 
 if TYPE_CHECKING:
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
 
     from dsdb_tools.offline.survey import SourceShard
     from dsdbd.coordinator.backup.manifest import Contents
+    from dsdbd.meta.state import Database
     from dsdbd.model.columns import Points
 
 Schema = dict[str, dict[str, FieldType]]
@@ -69,7 +72,16 @@ def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, 
         schemas = [shard.fields for shard in by_policy.get(policy, ())]
         fields = merge_schemas(f"{name}.{policy}", {} if existing is None else existing.fields, schemas)
         policies.append(replace(existing or settings, name=policy, fields=fields, subscriptions=[]))
-    return DatabaseEntry(name, policies)
+    options = next((one.options for one in source_databases(shards)), NO_OPTIONS)
+    return DatabaseEntry(name, policies, options=options or UNSET)
+
+
+def source_databases(shards: Sequence[SourceShard]) -> list[Database]:
+    """Return the metadata of the databases to which the shards belong, as far as it is known."""
+    found = {
+        id(one): one for shard in shards if shard.metadata and (one := shard.metadata.databases.get(shard.database))
+    }
+    return list(found.values())
 
 
 def _policy_without_metadata(name: str, shards: Sequence[SourceShard], data_nodes: int, *, is_default: bool) -> Policy:

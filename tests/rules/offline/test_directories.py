@@ -153,3 +153,30 @@ def test_restore_and_doctor_suggest_import(root: Path, original: Path, capsys: p
     shutil.rmtree(root / "meta")
     assert diagnosis.run(["doctor", "-format", "json", "-config", str(config)], {}) == 1
     assert command in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("part", ["data", "data/d", "data/d/autogen", SHARD, f"{SHARD}/large", f"{SHARD}/%"])
+@pytest.mark.parametrize("kind", ["link", "mount point", "removed"])
+def test_unreachable_directory_is_reported(root: Path, part: str, kind: str) -> None:
+    shutil.rmtree(root / part)
+    if kind == "link":
+        (root / part).symlink_to("nowhere")
+    elif kind == "mount point":
+        (root / part).mkdir()
+    output = run_import(None, root, code=1)
+    assert any(line.startswith("error: ") and "data" in line.replace(str(root), "") for line in output.splitlines())
+    assert _rows(output) >= IN_WAL
+
+
+def test_empty_database_directory_of_an_earlier_release_is_reported(root: Path) -> None:
+    shutil.rmtree(root / "data/.shards")
+    run_import(None, root)
+    shutil.rmtree(root / "data/d/autogen")
+    assert "error: shard 1 of d.autogen" in run_import(None, root, code=1)
+
+
+@pytest.mark.parametrize("part", ["meta", "wal/99.wal", "data/.processes"])
+def test_other_dangling_links_are_reported(root: Path, part: str) -> None:
+    shutil.rmtree(root / part, ignore_errors=True)
+    (root / part).symlink_to("nowhere")
+    assert f"error: {root / part} was not read" in run_import(None, root, code=1)
