@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import stat
 from collections.abc import Iterator, Sequence
@@ -68,7 +69,7 @@ def reject_unused_flags(source: Path, options: TableOptions) -> None:
 
 def has_parquet(folder: Path) -> bool:
     """Return whether a file in a folder or its subfolders has the suffix of Parquet."""
-    return any(path.is_file() for path in folder.rglob("*.parquet"))
+    return any(map(os.path.isfile, folder.rglob("*.parquet")))  # Path.is_file raises PermissionError
 
 
 def visible_files(folder: Path) -> list[Path]:
