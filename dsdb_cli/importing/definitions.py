@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from dsdb_cli.errors import ShellError
@@ -22,7 +23,10 @@ _WITH_POLICY = re.compile(
     rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+{_OWN_OPTION}){{0,4}})\s+NAME\s+{_NAME}\s*+;?\s*",
     re.IGNORECASE,
 )
-_POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")
+_POLICY = re.compile(
+    rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)((?: SHARD DURATION \w+)?(?: {_OWN_OPTION})*)"
+)
+_OPTION_OFF = re.compile(rf"CREATE DATABASE {_NAME} WITH ((?:REPLICA LABEL|OTLP TRANSLATION) OFF)")
 _ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
 _USER = re.compile(rf"\s*CREATE\s+USER\s+{_NAME}(?=\s+WITH\s+PASSWORD\s)", re.IGNORECASE)
 
@@ -34,6 +38,8 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     retention policy is added to it. If a retention policy's database does not exist, the database is created. A
     retention policy without a REPLICATION clause inherits the replication factor of the default retention policy.
     """
+    if option := _OPTION_OFF.fullmatch(statement):
+        return _check_option_is_off(client, option[1], option[2])
     error = run(client, _with_replication(client, statement))
     if has_cause(error, Cause.NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
         error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_replication(client, statement))
@@ -52,6 +58,23 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
         # fail.
         return Note(f"Skipped because it requires admin privileges: {shown}")
     return InputProblem(shown, error)
+
+
+def _check_option_is_off(client: Client, database: str, clause: str) -> Note | None:
+    """Name an option that only the target has. The statement is not run, because older releases reject it."""
+    own = next((row for row in _rows(client, "SHOW OPTIONS") if quote_identifier(row["name"]) == database), {})
+    if clause not in clauses_turned_off(own):
+        return Note(
+            f"Not copied: the options of {database}, which has one that is off in the source. To turn it off, run: "
+            f"ALTER DATABASE {database} {clause}"
+        )
+    return None
+
+
+def clauses_turned_off(options: Mapping[str, Any]) -> list[str]:
+    """Return a clause for each option that is off in a row of SHOW OPTIONS."""
+    label = [] if options.get("replicaLabel") else ["REPLICA LABEL OFF"]
+    return label + (["OTLP TRANSLATION OFF"] if options.get("otlpTranslation", "off") == "off" else [])
 
 
 def without_password(statement: str) -> str:
@@ -96,16 +119,17 @@ def _with_replication(client: Client, statement: str) -> str:
     parts = _POLICY.fullmatch(statement)
     if parts is None:
         return statement
-    prefix, _, database, shards = parts.groups()
-    return f"{prefix} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{shards or ''}"
+    prefix, _, database, clauses = parts.groups()
+    return f"{prefix} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{clauses}"
 
 
 def _default_policy(client: Client, database: str) -> dict[str, Any]:
     """Return the SHOW RETENTION POLICIES row of a database's default retention policy, or {} if there is none."""
-    for result in retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {database}")).results:
+    rows = _rows(client, f"SHOW RETENTION POLICIES ON {database}")
+    return next((row for row in rows if row.get("default") is True), {})
+
+
+def _rows(client: Client, statement: str) -> Iterator[dict[str, Any]]:
+    for result in retry(lambda: client.query(statement)).results:
         for series in result.series:
-            for row in series.values:
-                values = dict(zip(series.columns, row, strict=True))
-                if values.get("default") is True:
-                    return values
-    return {}
+            yield from (dict(zip(series.columns, row, strict=True)) for row in series.values)

@@ -9,6 +9,7 @@
     overlaps                        reads every type of a field if shard groups overlap
     reader, rows                    run the statements of a request and convert their rows to line protocol
     catalog, counts                 run SHOW statements; count and sum the values of measurements
+    options                         copies the options of the databases and retention policies of DSDB
     selects                         splits a SELECT that exceeds a server limit
     connection, answers, old_text   send queries and decode their chunked responses
 """

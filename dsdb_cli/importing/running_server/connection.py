@@ -14,6 +14,7 @@ from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry, retry_wait_s
+from dsdbd.model.field_type import FieldType, exact_cast
 
 MAX_CONCURRENT_REQUESTS = 3
 """The number of concurrent requests to the source. More would gain little and would starve its other clients."""
@@ -59,6 +60,24 @@ class Server:
                 name, columns = series.get("name", ""), series.get("columns") or ()
                 rows += [(name, dict(zip(columns, row, strict=True))) for row in series.get("values") or ()]
         return rows
+
+    def show_if_supported(self, statement: str) -> list[tuple[str, dict[str, Any]]]:
+        """Return all rows of a statement, or none if the server does not know its syntax. Raises QueryFailed."""
+        try:
+            return self.show(statement)
+        except QueryFailed as error:
+            if has_cause(error.cause, Cause.UNKNOWN_STATEMENT):
+                return []
+            raise
+
+    def has_exact_casts(self, database: str, policy: str) -> bool:
+        """Return True if the server can return each type of a field, which needs DSDB 0.5.0 on every node."""
+        statement = f"SELECT v::{exact_cast(FieldType.FLOAT)} FROM dsdb_import_probe WHERE time = 0"  # noqa: S608 - constant
+        try:
+            self.show(statement, database, policy)
+        except QueryFailed as error:
+            return not has_cause(error.cause, Cause.NO_EXACT_CASTS, Cause.UNKNOWN_STATEMENT)
+        return True
 
     def stream(self, statements: Sequence[str], database: str = "", policy: str = "") -> Iterator[Mapping[str, Any]]:
         """Run statements, and yield the chunks of the response, each with ``statement_id`` and ``series``.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import NamedTuple
 
 from dsdb_cli.importing.running_server.connection import Server
@@ -14,6 +14,7 @@ from dsdb_cli.importing.running_server.selects import Failure, Select, is_quotab
 from dsdb_cli.importing.schema import Policy
 from dsdb_cli.importing.source import InputProblem
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.field_type import TYPES, MixedTypes, exact_cast
 from dsdbd.model.metric_storage import is_marker
 
 ROWS_PER_BATCH = 20_000
@@ -24,12 +25,17 @@ class Batch(NamedTuple):
 
     body: bytes
     points: int
+    mixed_types: MixedTypes | None = None
 
 
 class PolicyReader:
-    """Reads the points of one retention policy from a source server. This class is thread-safe."""
+    """Reads the points of one retention policy from a source server. This class is thread-safe.
 
-    def __init__(self, server: Server, database: str, policy: Policy) -> None:
+    ``mixed_types`` lists the fields whose types are read with exact casts, because they can share a shard group.
+    """
+
+    def __init__(self, server: Server, database: str, policy: Policy, mixed_types: MixedTypes) -> None:
+        self._mixed_types = mixed_types
         self._server = server
         self._target = (database, policy.name)
         self._source = policy.queried_as(database)
@@ -40,6 +46,8 @@ class PolicyReader:
         """Run the queries and yield their points in large batches, because each write has a per-shard overhead."""
         bodies: list[bytes] = []
         size = points = 0
+        names = {read.measurement.name for read in reads}
+        mixed = {name: self._mixed_types[name] for name in names & self._mixed_types.keys()} or None
         for item in self._rows(reads):
             if isinstance(item, InputProblem):
                 yield item
@@ -51,10 +59,10 @@ class PolicyReader:
                 bodies.append(body)
                 size, points = size + count, points + count
             if size >= ROWS_PER_BATCH:
-                yield Batch(b"".join(bodies), max(points, 0))
+                yield Batch(b"".join(bodies), max(points, 0), mixed)
                 bodies, size, points = [], 0, min(points, 0)
         if size:
-            yield Batch(b"".join(bodies), max(points, 0))
+            yield Batch(b"".join(bodies), max(points, 0), mixed)
 
     def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | InputProblem | int]:
         """Run the SELECT statements, and yield their rows and errors.
@@ -62,13 +70,13 @@ class PolicyReader:
         If a statement fails and is retried, an integer is yielded: the number of its rows that will be yielded a second
         time.
         """
-        casts = [self._overlaps.casts(read.measurement, read.span) for read in reads]
+        casts = [self._casts(read) for read in reads]
         selects = [
             Select(
                 number,
                 *self._source,
                 (read.measurement.name,),
-                _columns(read.measurement, casts[number]),
+                _columns(read.measurement, casts[number], self._mixed_types.get(read.measurement.name, ())),
                 read.span,
                 by_series=True,
             )
@@ -89,24 +97,38 @@ class PolicyReader:
                     yield held
                 header = (event.select.number, series["columns"])
                 fields = casts[event.select.number] or _fields(measurement, series["columns"])
-                held = Rows(measurement.name, fields, measurement.unsigned)
+                held = Rows(
+                    measurement.name,
+                    fields,
+                    measurement.unsigned,
+                    keeps_all_types=measurement.name in self._mixed_types,
+                )
             before = held.count
             held.add(series.get("tags") or {}, series["values"])
             received[event.select] += held.count - before
         if held is not None:
             yield held
 
+    def _casts(self, read: Read) -> Casts | None:
+        measurement = read.measurement
+        if measurement.name not in self._mixed_types:
+            return self._overlaps.casts(measurement, read.span)
+        return [(name, kind) for name, types in sorted(measurement.types.items()) for kind in TYPES if kind in types]
+
     def _place(self, measurement: str) -> str:
         return ".".join((*self._target, measurement))
 
 
-def _columns(measurement: Measurement, casts: Casts | None) -> str:
+def _columns(measurement: Measurement, casts: Casts | None, exact: Container[str]) -> str:
     if casts is None:
         # DSDB's wildcard excludes marker fields but InfluxDB's does not, so only a list of names suits both servers.
         if any(map(is_marker, measurement.types)) and all(map(is_quotable, measurement.types)):
             return ", ".join(f"{quote_identifier(name)}::field" for name in sorted(measurement.types))
         return "*::field"
-    return ", ".join(f"{quote_identifier(name)}::{kind.value} AS c{n}" for n, (name, kind) in enumerate(casts))
+    return ", ".join(
+        f"{quote_identifier(name)}::{exact_cast(kind) if name in exact else kind.value} AS c{n}"
+        for n, (name, kind) in enumerate(casts)
+    )
 
 
 def _fields(measurement: Measurement, columns: Sequence[str]) -> Fields:

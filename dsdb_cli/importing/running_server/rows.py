@@ -25,9 +25,15 @@ _NAME_PROBLEM = (
 
 
 class Rows:
-    """Collects result rows from the series of one measurement. ``problems`` describes what cannot be imported."""
+    """Collects result rows from the series of one measurement. ``problems`` describes what cannot be imported.
 
-    def __init__(self, measurement: str, fields: Fields, unsigned: frozenset[str] = frozenset()) -> None:
+    A line has one value for each field. With ``keeps_all_types``, a row has an additional line for each further value.
+    """
+
+    def __init__(
+        self, measurement: str, fields: Fields, unsigned: frozenset[str] = frozenset(), *, keeps_all_types: bool = False
+    ) -> None:
+        self._keeps_all_types = keeps_all_types
         self.measurement = measurement
         self.fields = fields
         self._unsigned = unsigned
@@ -57,6 +63,8 @@ class Rows:
             return b"", 0
         times, *cells = zip(*self._rows, strict=True)
         columns: dict[str, Column] = {}
+        further: list[dict[str, Column]] = []
+        taken: dict[str, Any] = {}
         for (name, kind), values in zip(self.fields, cells, strict=True):
             if name == "_name" and set(values) - {None} == {self.measurement}:
                 self.problems.add(_NAME_PROBLEM)
@@ -69,13 +77,21 @@ class Rows:
                 continue
             column = Column.from_arrow(array)
             key = possible_keys(name, column.type)[1]
+            if self._keeps_all_types:
+                before = taken.get(name, False)
+                taken[name] = pc.or_(before, array.is_valid())
+                if pc.and_(before, array.is_valid()).true_count:
+                    further.append({key: Column.from_arrow(pc.if_else(before, array, None))})
+                    column = Column.from_arrow(pc.if_else(before, None, array))
             if key in columns:  # the field key exists in two encodings
                 column = Column.from_arrow(pc.coalesce(columns[key].to_arrow(), array))
             columns[key] = column
         index = np.repeat(np.arange(len(self._keys), dtype=np.int32), self._lengths)
-        points = Points(self.measurement, self._keys, index, np.array(times, np.int64), columns)
-        lines = format_lines(points, 0, len(times))
-        return joined(lines), len(lines)
+        parts = [
+            format_lines(Points(self.measurement, self._keys, index, np.array(times, np.int64), part), 0, len(times))
+            for part in (columns, *further)
+        ]
+        return b"".join(map(joined, parts)), sum(map(len, parts))
 
     def _signed(self, name: str, values: Sequence[Any]) -> Sequence[Any]:
         """Replace and report the values of an unsigned field that do not fit in a signed integer."""

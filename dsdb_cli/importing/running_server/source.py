@@ -23,14 +23,15 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
 from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, QueryFailed, Server
 from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
+from dsdb_cli.importing.running_server.options import define_with_options
 from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import CopyProgress, Measurement, Request, Span, Stage, plan, stages
 from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
+from dsdb_cli.importing.running_server.selects import is_quotable
 from dsdb_cli.importing.schema import (
     Database,
     Policy,
     ShardDurations,
-    define_databases,
     define_queries_and_users,
     describe_omissions,
     is_copied,
@@ -38,6 +39,8 @@ from dsdb_cli.importing.schema import (
 from dsdb_cli.importing.source import InputProblem, Item, Note, Points, SourceError, Total
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.rewrites import RewriteWatch
+from dsdbd.model.field_type import TYPES, MixedTypes
+from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 _EXPIRY_MARGIN_NS = 60_000_000_000
@@ -106,6 +109,18 @@ class _Content:
     @property
     def has_changed_types(self) -> bool:
         return not all(measurement.has_one_type_each for measurement in self.measurements)
+
+    @property
+    def mixed_types(self) -> MixedTypes:
+        return {
+            one.name: {
+                name: tuple(kind for kind in TYPES if kind in types)
+                for name, types in one.types.items()
+                if len(types) > 1
+            }
+            for one in self.measurements
+            if not one.has_one_type_each and all(map(is_quotable, one.types))
+        }
 
 
 class _Position(NamedTuple):
@@ -197,7 +212,7 @@ class RunningServer:
         listed = self._databases()
         self._watch.check(*self._selection)
         databases = self._selected(listed)
-        yield from define_databases(databases)
+        yield from self._definitions(databases)
         yield Note(f"Counting the values on {self._server.url} …")
         contents = [self._measure(database, policy) for database, policy in self._policies(databases)]
         total = sum(content.values for content in contents)
@@ -217,6 +232,9 @@ class RunningServer:
 
     def _databases(self) -> list[Database]:
         return read_databases(self._server)
+
+    def _definitions(self, databases: Sequence[Database]) -> Iterator[Item]:
+        return define_with_options(self._server, databases)
 
     def _policies(self, databases: Sequence[Database]) -> list[tuple[str, Policy]]:
         """Return the retention policies to query, in the order in which they are copied."""
@@ -272,10 +290,14 @@ class RunningServer:
         policy, wanted = content.policy, self._wanted(content.policy)
         if self._options.since_ns < wanted.start_ns and any(one.start_ns < wanted.start_ns for one in policy.groups):
             yield policy.expiry_note(content.database)
-        yield from _ambiguous_numbers(content)
-        durations = ShardDurations(content.database, policy, content.has_changed_types)
+        is_exact = content.has_changed_types and not policy.alias and self._server.has_exact_casts(*content.target)
+        if not is_exact:
+            yield from _ambiguous_numbers(content, self._server)
+        # A summary cannot be stored across the boundary of a shard group.
+        has_summaries = any(may_have_summaries(one.types) for one in content.measurements)
+        durations = ShardDurations(content.database, policy, content.has_changed_types or has_summaries)
         todo = stages(policy.groups, durations.of_groups, wanted)
-        reader = PolicyReader(self._server, content.database, policy)
+        reader = PolicyReader(self._server, content.database, policy, content.mixed_types if is_exact else {})
         finished: tuple[Span, ...] = ()
         values = 0.0
         for stage in todo:
@@ -339,7 +361,8 @@ class RunningServer:
                     complete += 1
             elif isinstance(item, Batch):
                 given[number] += item.points
-                yield Points(*content.target, *item, position, read=values, ordered=False, read_again=given.total())
+                points = Points(*content.target, item.body, item.points, position, mixed_types=item.mixed_types)
+                yield replace(points, read=values, ordered=False, read_again=given.total())
             elif item not in self._reported:
                 self._reported.add(item)
                 yield item
@@ -353,7 +376,19 @@ def _copied_spans(wanted: Span, position: _Position | None, measurement: str) ->
     return [span.within(wanted) for span in position.copied(measurement)] if position else [wanted]
 
 
-def _ambiguous_numbers(content: _Content) -> Iterator[Note]:
+def _ambiguous_numbers(content: _Content, server: Server) -> Iterator[Note]:
+    fields = [
+        f'"{name}" of {one.name}'
+        for one in content.measurements
+        for name, types in one.types.items()
+        if types >= NUMBERS
+    ]
+    # Of the servers without exact casts, only DSDB knows this statement.
+    if fields and not content.policy.alias and server.show_if_supported("SHOW SERVERS"):
+        yield Note(
+            f"{'.'.join(content.target)}: where these fields have floats and integers in one shard group, the integers "
+            f"are copied as floats: {', '.join(fields)}. To keep them, upgrade the source to DSDB 0.5.0 first."
+        )
     where = "shard groups of an earlier duration" if content.policy.alias else "overlapping shard groups"
     for measurement in content.measurements if content.policy.overlaps or content.policy.alias else ():
         for name in (name for name, types in measurement.types.items() if types >= NUMBERS):
