@@ -37,7 +37,9 @@ def read_address(text: str) -> Address:
         parts = urlsplit(url)
         port = parts.port or DEFAULT_PORT
     except ValueError as error:
-        raise ValueError(f"invalid node address: {_without_password(text)} ({error})") from None
+        # The error quotes the invalid port, which is a part of the password if that has an unencoded slash.
+        reason = "encode / ? # @ : in a password as %2F %3F %23 %40 %3A" if "@" in text else error
+        raise ValueError(f"invalid node address: {_without_password(text)} ({reason})") from None
     is_node = parts.scheme in ("http", "https") and re.fullmatch(r"[^\s\x00-\x1f]+", parts.hostname or "")
     if not is_node or parts.query or parts.fragment:
         raise ValueError(

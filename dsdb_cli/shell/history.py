@@ -10,6 +10,7 @@ from pathlib import Path
 
 from dsdb_cli.shell import promql, sql_lines
 from dsdb_cli.shell.command_parser import first_word
+from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import plain_text
 
 FILE_NAME = ".dsdb_history"
@@ -25,7 +26,7 @@ _SECRET = re.compile(
 
 def holds_secret(line: str) -> bool:
     """Return True if the line may contain a password: a user statement, a URL with credentials, or ``auth``."""
-    return _SECRET.search(plain_text(line)) is not None
+    return _SECRET.search(plain_text(line)) is not None or redact(line) != line
 
 
 def history_entry(line: str) -> str | None:

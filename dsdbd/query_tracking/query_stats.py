@@ -10,7 +10,7 @@ import msgspec
 
 from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.query_tracking.shape_totals import Key, Totals, merged, trimmed
-from dsdbd.query_tracking.shapes import CUT, Language, fingerprint, shapes_of
+from dsdbd.query_tracking.shapes import CUT, Language, fingerprint, shapes_of, without_secrets
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -129,6 +129,14 @@ class Call(msgspec.Struct):
     def __exit__(self, error_type: object, *_: object) -> None:
         if not self.ended:
             self.end_statement(failed=error_type is not None)
+
+
+def redacted(report: Report) -> Report:
+    """Remove the passwords that version 0.4.0 left in the shapes of mistyped statements."""
+    return [
+        ((language, database, user, without_secrets(shape)), totals)
+        for (language, database, user, shape), totals in report
+    ]
 
 
 def _encodable(text: str) -> str:

@@ -62,12 +62,14 @@ def track(
     text: str,
     database: str,
     cancelled: Cancellable,
+    parameters: str = "",
 ) -> QueryWatch:
     """Register a request as a running query, and return a context manager that unregisters it.
 
     The caller must enter the context immediately. KILL QUERY and ``[cluster] query-timeout`` cancel the query, and
     reset the connection if the client does not promptly read the rest of the response. Raises QueryCancelled if
     ``[cluster] max-concurrent-queries`` is reached, or Overloaded if the built-in limit on running queries is reached.
+    ``parameters`` is the text of the bound values, if any.
     """
     is_limited = reads_points = False
     for statement in statements:
@@ -79,7 +81,7 @@ def track(
         client,
         database,
         cancelled,
-        text=lambda: _text_of(statements, text),
+        text=lambda: _text_of(statements, text, parameters),
         databases=lambda: referenced_databases(statements, database),
         is_limited=is_limited,
         reads_points=reads_points,
@@ -130,11 +132,14 @@ def _register(
     return watch
 
 
-def _text_of(statements: tuple[ast.Statement, ...], text: str) -> str:
+def _text_of(statements: tuple[ast.Statement, ...], text: str, parameters: str) -> str:
     """Return the statements in canonical form, one per line, with passwords redacted.
 
-    A long query is not normalized; its original text is truncated instead.
+    A long query is not normalized; its original text is truncated instead. A query with placeholders also keeps its
+    original text, because its statements contain the bound values.
     """
     if len(text) <= MAX_SHOWN_QUERY_CHARS:
+        if parameters and "$" in text:
+            return redact(text)
         return ";\n".join(to_text(statement) for statement in (statements))
     return redact(text[:MAX_SHOWN_QUERY_CHARS]) + "…"

@@ -11,6 +11,7 @@ from typing import Literal
 
 from dsdbd.influxql.parser.lexer import KEYWORDS
 from dsdbd.limits import MAX_SHAPE_CHARS
+from dsdbd.text.redaction import redact
 from dsdbd.text.scanning import TokenizerStalled, nested_comment_end
 from dsdbd.text.typed_text import SMART_QUOTED
 
@@ -65,7 +66,12 @@ _NO_SPACE_BEFORE = frozenset({")", "]", "}", ",", ".", ":", "::"})
 _LISTS = re.compile(r"(\bIN \(|\[)\?(?>, \?)++")
 _ROWS = re.compile(r"(\(\?(?>, \?)*+\))(?>, \1)++")
 _ALTERNATIVES = re.compile(r"""(?<=[ (])((?:"[^"]*+"|\w++)(?:::tag)? (?:=~?|![=~]|<>) \?)(?> (?:OR|AND) \1)++""")
-_CREDENTIALS = re.compile(r"(^(?:create|alter) user\b|(?<![^ ])password\b).+", re.IGNORECASE | re.DOTALL)
+_CREDENTIALS = re.compile(
+    r"(^(?:create|alter) user\b|(?<![^ ])password\b|: ?/ /|^create subscription\b(?=.*@)|^create (?:\w++ ){0,3}secret\b"
+    r"|^set \w*(?:secret|token)\w*+).+",
+    re.IGNORECASE | re.DOTALL,
+)
+"""Matches the part of a mistyped statement after which a password may lack its quotes. ``:/ /`` is an unquoted URL."""
 
 _VALUE = r"'[\w.:+-]*+'|\d{10,}+(?=[mnu]?s?(?:[ );]|\Z))"
 _COMPARED = {
@@ -89,6 +95,16 @@ def shapes_of(language: Language, text: str) -> tuple[str, ...]:
         else:
             statements[-1].append(lexeme)
     return tuple(_shape(language, tokens) for tokens in statements if tokens)
+
+
+def without_secrets(shape: str) -> str:
+    """Remove the passwords that were typed as names, such as a URL in double quotes, or without any quotes.
+
+    Also apply this function to the shapes of earlier releases.
+    """
+    return _CREDENTIALS.sub(
+        rf"\1 {CUT}", redact(shape[: 2 * MAX_SHAPE_CHARS] + CUT * (len(shape) > 2 * MAX_SHAPE_CHARS))
+    )
 
 
 def _tokens(language: Language, text: str) -> Iterator[str]:
@@ -142,6 +158,5 @@ def _shape(language: Language, tokens: list[str]) -> str:
         parts.append(("" if is_attached else " ") + lexeme[:MAX_SHAPE_CHARS])
         previous = lexeme
     shape = _ALTERNATIVES.sub(r"\1", _ROWS.sub(r"\1", _LISTS.sub(r"\1?", "".join(parts))))
-    # In a mistyped statement, a password may lack its quotes.
-    shape = _CREDENTIALS.sub(rf"\1 {CUT}", shape)
+    shape = without_secrets(shape)
     return shape if len(shape) <= MAX_SHAPE_CHARS else shape[:MAX_SHAPE_CHARS] + CUT

@@ -10,10 +10,12 @@ import msgspec
 import structlog
 
 from dsdbd.decoding import decode_json
-from dsdbd.query_tracking.query_stats import QueryStats, Report
+from dsdbd.query_tracking.query_stats import QueryStats, Report, redacted
 from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from dsdbd.cluster.local_node import LocalNode
 
 log = structlog.get_logger("query")
@@ -38,13 +40,23 @@ async def keep_history(node: LocalNode, stats: QueryStats) -> None:
     path = node.config.meta.dir / _FILE
     # Without a usable file, the statistics start from zero.
     with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError):
-        saved = decode_json(await asyncio.to_thread(path.read_bytes), _Saved)
+        saved = await asyncio.to_thread(_load, path)
         if saved.cluster_id == node.cluster_id:
             stats.restore(saved.days, age_s=max(0, node.clock.now_ns() - saved.saved_ns) / 1e9)
     stats.has_history = True
     while True:
         stats.set_day(current_day(node))
         await asyncio.sleep(_CHECK_INTERVAL_S)
+
+
+def _load(path: Path) -> _Saved:
+    """Read the saved statistics. If they have passwords, remove these from the file too."""
+    saved = decode_json(path.read_bytes(), _Saved)
+    clean = msgspec.structs.replace(saved, days={day: redacted(report) for day, report in saved.days.items()})
+    if clean != saved:
+        with contextlib.suppress(OSError):  # The next shutdown also replaces the file.
+            write_atomic(path, msgspec.json.encode(clean))
+    return clean
 
 
 async def save_history(node: LocalNode, stats: QueryStats) -> None:

@@ -1,4 +1,4 @@
-"""Removes passwords from log lines, and from statements and errors that are shown to other users.
+"""Removes passwords and bound values from log lines, and from statements and errors that are shown to other users.
 
 This module performs no I/O.
 
@@ -56,12 +56,15 @@ _PASSWORD_PATTERNS = tuple(
 _CREATE_USER = re.compile(
     rf"(?:create|alter)\s++user\s++{_NAME}(?:\s++(?!(?:with\s++)?(?:password|/|--)|\[REDACTED|HTTP/)(.+)|())", _FLAGS
 )
+_MISSPELLED_SET_PASSWORD = re.compile(rf"\bset\s++(?!password\b)p\w*+\s++for\s++{_NAME}\s*+(.*)", _FLAGS)
 _SQL_SECRET = re.compile(rf"(?:secret(?:_access_key)?|_token)\s*+(?:(?:=|to\b)\s*+)?(?=['$])({_STRING})", _FLAGS)
 _AUTHORIZATION = re.compile(r"authorization['\"]?\s*+[:=,] ?(.*)", _FLAGS)
 # A password may contain @, and an S3 key may contain /. The last alternative matches a truncated URL.
 _USERINFO = re.compile(
     r"""://[^/\s:\[]*+:(?:([^/\s]+)@|(?!\d*+(?:[/\s'",;)]|$))((?:(?!://).)+)@|([^/\s…]++)…)""",
 )
+_WORD_WITH_AT = re.compile(r"(?<!\S)(?=[^\s@]*+@)\S++")
+_LOGIN_SEPARATOR = re.compile(":(?!/)")
 _QUOTED_URL = re.compile(r"""(['"])\w{1,10}://""")
 _PARAMETER_NAME = re.compile(r"(?:^|[?&;#])([^=?&;#\s]++)=")
 _PARAMETER_VALUE = re.compile(r"[^& \t\r\n]++")
@@ -72,13 +75,14 @@ _NON_ASCII = re.compile(r"[^\x00-\x7f]")
 _ESCAPES = re.compile(r"(?>%[0-9a-f]{2})++", re.IGNORECASE)
 
 _CLUES = re.compile(
-    "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"
-    "|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
+    "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|subscription|:/|:%2f|(?<![g-z])p(?:=|%3d)"
+    r"|set(?:[\s+]|%20|%0a)+p|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
 )
 """Matches anything that suggests that a string may contain a secret.
 
 A lowercase ASCII string that does not match contains no secret, even after percent-decoding.
 """
+_WORD_OR_LITERAL = re.compile(r"([A-Za-z_]++)|[^\s.,:;()=-]")
 _LOGIN = re.compile(r"([?&]p=)[^& \t\r\n]++")
 
 
@@ -114,6 +118,21 @@ def redact(text: str) -> str:
     return "".join(parts) + text[done:] if parts else text
 
 
+def redact_error(message: str, parameters: str) -> str:
+    """Redact the error of a statement that has bound values. ``parameters`` is the text of the values, if any.
+
+    An error may quote a value in another form, or a result of it. The message is therefore cut at the first quote,
+    number, unusual symbol, or word that occurs in the values.
+    """
+    if not parameters:
+        return message
+    folded = parameters.casefold()
+    for token in _WORD_OR_LITERAL.finditer(message):
+        if token[1] is None or token[1].casefold() in folded:
+            return message[: token.start()] + REDACTED
+    return message
+
+
 def _secrets_in_any_encoding(text: str, decodings: int) -> list[_Range]:
     ranges = [(start, end) for start, end in _secrets(text) if start < end]
     decoded = unquote_plus(text, errors="surrogateescape") if decodings else text
@@ -146,14 +165,25 @@ def _secrets(text: str) -> Iterator[_Range]:
         yield from _passwords(text)
     for pattern, is_possible in (
         (_CREATE_USER, "user" in folded),
+        (_MISSPELLED_SET_PASSWORD, "set" in folded and "for" in folded),
         (_SQL_SECRET, "secret" in folded or "_token" in folded),
         (_AUTHORIZATION, "authorization" in folded),
         (_USERINFO, "://" in folded),
     ):
         if is_possible:
             yield from (found.span(found.lastindex or 0) for found in pattern.finditer(text))
+    if "subscription" in folded and "@" in text:
+        yield from _logins_without_scheme(text)
     if "=" in text:
         yield from _secret_parameters(text)
+
+
+def _logins_without_scheme(text: str) -> Iterator[_Range]:
+    """Yield the password in each ``user:password@host`` that is not part of a well-formed URL."""
+    for word in _WORD_WITH_AT.finditer(text):
+        end = word[0].rindex("@")
+        if (colon := _LOGIN_SEPARATOR.search(word[0], 0, end)) and "://" not in word[0][: colon.start()]:
+            yield word.start() + colon.end(), word.start() + end
 
 
 def _passwords(text: str) -> Iterator[_Range]:

@@ -71,6 +71,8 @@ def test_advice_is_searched_for_a_long_statement() -> None:
     assert advice("Binder", 'Referenced column "b" not found', text, len(text)) == ""
 
 
-@pytest.mark.parametrize("unit", ['password for \\"', 'create user \\"', "://a:/ ", "%70=a;"])
+@pytest.mark.parametrize(
+    "unit", ['password for \\"', 'create user \\"', "://a:/ ", "%70=a;", ' set p for \\"', "subscription:/@"]
+)
 def test_a_long_string_is_searched_for_passwords(unit: str) -> None:
     assert redact(long_text("?p=a&", unit)).startswith(f"?p={REDACTED}&")

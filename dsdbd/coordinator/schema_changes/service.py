@@ -22,6 +22,7 @@ from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError, 
 from dsdbd.influxql import ast, parse, to_text
 from dsdbd.meta.commands import RecordSchemaChange
 from dsdbd.meta.state import SchemaChange, lookups
+from dsdbd.text.redaction import REDACTED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -141,7 +142,7 @@ class SchemaChanges:
         await rewriter.finish()
         with contextlib.suppress(MetaRejected):
             await metadata.propose(RecordSchemaChange(database, change, None))
-            log.info("schema change completed", database=database, statement=change.statement)
+            log.info("schema change completed", database=database, statement=_logged(change))
 
     async def _rename_during_upgrade(self, database: str, edit: Edit, cancelled: Cancellation) -> None:
         """Rename a measurement without a record or a fence, which older versions do not support."""
@@ -203,10 +204,10 @@ class SchemaChanges:
                 )
             else:
                 await metadata.propose(RecordSchemaChange(database, change, None))
-                log.info("schema change cancelled", database=database, statement=change.statement)
+                log.info("schema change cancelled", database=database, statement=_logged(change))
         except Exception as error:  # the record survives restarts, so a bug here must not stop the daemon
             reason = error.message if isinstance(error, DSDBError) else repr(error)
-            log.warning("schema change postponed", database=database, statement=change.statement, reason=reason)
+            log.warning("schema change postponed", database=database, statement=_logged(change), reason=reason)
             return reason
         return ""
 
@@ -228,3 +229,9 @@ class SchemaChanges:
             yield
         finally:
             self._running.remove(change.id)
+
+
+def _logged(change: SchemaChange) -> str:
+    """Return the statement without its tag values, which may have been bound. The audit log has the typed text."""
+    head, clause, _ = change.statement.partition(" VALUE '")
+    return f"{head} VALUE {REDACTED}" if clause else head

@@ -13,7 +13,7 @@ from dsdbd.influxql.parser import ddl
 from dsdbd.influxql.parser import show as parser_show
 from dsdbd.influxql.parser.advice import syntax_advice
 from dsdbd.influxql.parser.cursor import PREFIX, Cursor
-from dsdbd.influxql.parser.lexer import regex_chars
+from dsdbd.influxql.parser.lexer import Lexer, regex_chars
 from dsdbd.influxql.parser.select import parse_select
 from dsdbd.limits import MAX_LITERAL_LIST_CHARS, MAX_QUERY_CHARS
 
@@ -55,6 +55,17 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
         if advice := syntax_advice(text):
             raise QueryParseError(error.message + advice) from None
         raise
+
+
+def statement_texts(text: str, params: Mapping[str, object]) -> list[str]:
+    """Return the original text of each statement of a valid query, in which the placeholders are not replaced."""
+    cursor, source, texts = Cursor(text, params), Lexer(text).text, []
+    while cursor.kind != "EOF":
+        if not cursor.accept(";"):
+            start = cursor.peek().start
+            _statement(cursor)
+            texts.append(source[start : cursor.peek().start].rstrip())
+    return texts
 
 
 def _statements(cursor: Cursor) -> tuple[Statement, ...]:

@@ -7,7 +7,7 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from dsdbd.cluster.rpc.gathering import gather
-from dsdbd.query_tracking.query_stats import PATH, Report
+from dsdbd.query_tracking.query_stats import PATH, Report, redacted
 from dsdbd.query_tracking.shape_totals import merged, trimmed
 from dsdbd.sql.system_tables.definition import NS_PER_US, NUMBER, REAL, TEXT, TIME, Row, SystemTable, with_unreachable
 
@@ -49,7 +49,7 @@ async def _query_stats(services: Services, session: SqlSession) -> Iterable[Row]
 
 
 def _rows(reports: list[Report], now_us: int) -> list[Row]:
-    entries = trimmed(merged(chain.from_iterable(reports)), 0.0)
+    entries = trimmed(merged(chain.from_iterable(map(redacted, reports))), 0.0)
     return [
         {
             "language": language,

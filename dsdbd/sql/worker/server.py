@@ -57,14 +57,16 @@ class _Server:
     def execute(self, command: protocol.Command) -> protocol.Frame:
         """Execute a statement and return its final message."""
         self._daemon.begin_statement()
+        parameters = None
         try:
             self._switch_to(command.client)
             with contextlib.closing(StatementRun(self._instance, self._daemon, command.client)) as run:
                 if isinstance(command, protocol.Describe):
                     return protocol.encode_description(run.describe(command.text))
-                return run.send_rows(command.text, decode_value(command.parameters))
+                parameters = decode_value(command.parameters)
+                return run.send_rows(command.text, parameters)
         except Exception as error:
-            return self._failed(error), b""
+            return self._failed(error, has_parameters=bool(parameters)), b""
 
     def _switch_to(self, client: protocol.Client) -> None:
         """Recreate the DuckDB instance and reload user-defined functions if the previous client left state behind.
@@ -80,7 +82,7 @@ class _Server:
             self._instance = Instance(self._setup.limits, self._setup.temp_dir, client.dialect, self.functions)
         self._owner = owner
 
-    def _failed(self, error: Exception) -> protocol.Failed:
+    def _failed(self, error: Exception, *, has_parameters: bool) -> protocol.Failed:
         if isinstance(error, RequestFailed):
             return protocol.Failed(is_from_request=True)
         if isinstance(error, MemoryError | duckdb.OutOfMemoryException):
@@ -88,6 +90,9 @@ class _Server:
         elif isinstance(error, RecursionError):
             error = SqlError("the statement is nested too deeply; use fewer levels", "Too Deep")
         if not isinstance(error, SqlError):
-            return protocol.Failed(is_fatal=True, traceback="".join(traceback.format_exception(error)))
+            # The traceback is logged, and the messages of exceptions may quote bound values.
+            frames = [*traceback.format_tb(error.__traceback__), type(error).__name__]
+            lines = frames if has_parameters else traceback.format_exception(error)
+            return protocol.Failed(is_fatal=True, traceback="".join(lines))
         is_fatal = error.kind in ("FATAL", "INTERNAL", "Out of Memory")
         return protocol.Failed(error.message, error.kind, error.position, is_fatal=is_fatal)

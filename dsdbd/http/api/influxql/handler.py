@@ -30,12 +30,13 @@ from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client import AiohttpClient, Client
 from dsdbd.http.server.responses import MSGPACK, no_content
 from dsdbd.influxql import ast, ast_show, parse
+from dsdbd.influxql.parser.statements import statement_texts
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.meta.state import lookups
 from dsdbd.query import QueryCancelled
 from dsdbd.query_tracking.registration import log_statement, track
 from dsdbd.system.memory.memory_budget import Share
-from dsdbd.text.redaction import redact
+from dsdbd.text.redaction import redact, redact_error
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
@@ -68,6 +69,11 @@ class Query(msgspec.Struct, frozen=True):
     user: str | None
     is_relayed: bool = False
     is_v3: bool = False
+
+    @property
+    def parameters(self) -> str:
+        """The JSON text of the bound values, or "" if there are none."""
+        return self.form.get("params", "") if "$" in self.text else ""
 
 
 class QueryHandler:
@@ -107,7 +113,7 @@ class QueryHandler:
                     "was executed"
                 )
             reject_cross_site(request, form, login_required=self._auth.enabled)
-            audit = functools.partial(audited, self._services, request)
+            audit = functools.partial(audited, self._services, request, typed=await _with_placeholders(query))
         if form.get("async") == "true":
             self._start(client, query, await self._context(query), audit)
             return no_content(request)
@@ -206,7 +212,7 @@ class QueryHandler:
         try:
             with (
                 call,
-                self._track(client, statements, query.text, context.database, cancelled),
+                self._track(client, statements, query.text, context.database, cancelled, query.parameters),
                 client.cancel_when_gone(cancelled),
             ):
                 hold = self._msgpack_bytes.held() if client.content_type == MSGPACK else None
@@ -231,7 +237,9 @@ class QueryHandler:
         try:
             with (
                 self._stats.begin("influxql", query.text, context.database, query.user) as call,
-                self._track(client, query.statements, query.text, context.database, context.cancelled),
+                self._track(
+                    client, query.statements, query.text, context.database, context.cancelled, query.parameters
+                ),
                 client.cancel_when_gone(context.cancelled),
             ):
                 async with contextlib.aclosing(
@@ -259,17 +267,22 @@ class QueryHandler:
         if len(self._async_tasks) >= MAX_ASYNC_QUERIES:
             raise Overloaded(f"{MAX_ASYNC_QUERIES} requests with async=true are already running; retry later")
 
+        def log_failure(message: str) -> None:
+            log.warning("async query failed", text=redact(query.text), error=redact_error(message, query.parameters))
+
         async def work() -> None:
             try:
                 with (
                     self._stats.begin("influxql", query.text, context.database, query.user) as call,
-                    self._track(client, query.statements, query.text, context.database, context.cancelled),
+                    self._track(
+                        client, query.statements, query.text, context.database, context.cancelled, query.parameters
+                    ),
                 ):
                     async for event in self._runner.run(query.statements, context, call, client.method, audit):
                         if isinstance(event, ResultEnd) and event.error is not None and not event.is_skipped:
-                            log.warning("async query failed", text=redact(query.text), error=event.error)
+                            log_failure(event.error)
             except DSDBError as error:
-                log.warning("async query failed", text=redact(query.text), error=error.message)
+                log_failure(error.message)
 
         task = asyncio.get_running_loop().create_task(work())
         self._async_tasks.add(task)
@@ -279,6 +292,14 @@ class QueryHandler:
 async def _parse(text: str, form: Mapping[str, str]) -> tuple[ast.Statement, ...]:
     params = _bound_params(form.get("params", ""))
     return parse(text, params) if len(text) <= _INLINE_CHARS else await asyncio.to_thread(parse, text, params)
+
+
+async def _with_placeholders(query: Query) -> dict[int, str]:
+    """Return the original text of each statement that may have bound values, by the statement's ``id``."""
+    if not query.parameters:
+        return {}
+    texts = await asyncio.to_thread(statement_texts, query.text, _bound_params(query.parameters))
+    return {id(statement): text for statement, text in zip(query.statements, texts, strict=True) if "$" in text}
 
 
 async def _cancelled_result(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:

@@ -34,6 +34,7 @@ from dsdbd.query import (
 )
 from dsdbd.query.output.documents import IndentedJsonDocument
 from dsdbd.query.tables.series_rows import iterate_series
+from dsdbd.text.redaction import redact_error
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
@@ -247,13 +248,17 @@ class ResponseStream(Generic[_Response]):
         elif not document.can_tell_errors:
             raise DSDBError(error)
         else:
-            log.warning("query failed while its answer was being sent", error=error)
+            self._log_failure(error)
 
     def _late_error(self, error: DSDBError) -> str:
         """Log an error that occurred after the HTTP status was sent, and return its message."""
         reason = str(self._cancelled.reason) if isinstance(error, QueryCancelled) else error.message
-        log.warning("query failed while its answer was being sent", error=reason)
+        self._log_failure(reason)
         return reason
+
+    def _log_failure(self, message: str) -> None:
+        error = redact_error(message, self._form.get("params", ""))
+        log.warning("query failed while its answer was being sent", error=error)
 
     # --- chunks
 

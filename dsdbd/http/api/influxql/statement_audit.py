@@ -15,7 +15,7 @@ from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from aiohttp import web
 
@@ -26,16 +26,26 @@ if TYPE_CHECKING:
 
 
 def audited(
-    services: Services, request: web.Request, statement: ast.Statement, database: str, policy: str = ""
+    services: Services,
+    request: web.Request,
+    statement: ast.Statement,
+    database: str,
+    policy: str = "",
+    *,
+    typed: Mapping[int, str] | None = None,
 ) -> contextlib.AbstractAsyncContextManager[None]:
     """Write a statement to the audit log, unless it only reads or writes points. Execute it in the returned context.
 
-    ``policy`` is the retention policy to which a delete is limited, if any.
+    ``policy`` is the retention policy to which a delete is limited, if any. ``typed`` has the original text of each
+    statement that has placeholders, by the statement's ``id``. That text is recorded instead of the bound values.
     """
     if not changes([statement]) or isinstance(statement, ast.Select):
         return contextlib.nullcontext()
     name = getattr(statement, "name", "") or getattr(statement, "user", "")
     database, text = getattr(statement, "database", "") or database, to_text(statement)
+    if typed and id(statement) in typed:
+        text = typed[id(statement)]
+        name = name if name in text else ""
     log_operation(request, statement_keywords(statement), text=text, database=database, name=name)
     if not (kind := _event_kind(statement)):
         return contextlib.nullcontext()

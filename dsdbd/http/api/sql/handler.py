@@ -22,6 +22,7 @@ from dsdbd.limits import SMALL_RESPONSE_CELLS
 from dsdbd.query import QueryCancelled
 from dsdbd.query_tracking.registration import log_statement
 from dsdbd.sql.interface import SqlError, SqlSession
+from dsdbd.text.redaction import redact_error
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
@@ -121,7 +122,8 @@ class SqlHandler:
             failure = error
         error_body = _error_body(failure, sql_request.text)
         if body.is_begun:
-            log.warning("query failed while its answer was being sent", error=failure.message)
+            logged = redact_error(failure.message, str(sql_request.parameters or ""))
+            log.warning("query failed while its answer was being sent", error=logged)
             # Append the error for human readers, then abort the connection so that client libraries detect the failure.
             await body.write(document.failure(msgspec.to_builtins(error_body)))
             raise failure

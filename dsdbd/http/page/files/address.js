@@ -1,5 +1,7 @@
 /** The URL fragment encodes the current view and its state, as in `#explore?db=telegraf&q=SELECT…`. */
 
+import {holdsSecret} from "./secrets.js";
+
 export function readAddress(hash = location.hash) {
   const [view, query = ""] = split(hash.replace(/^#/, ""));
   return {view: view === "start" ? "" : decodeURIComponent(view), params: Object.fromEntries(new URLSearchParams(query))};
@@ -10,9 +12,9 @@ function split(text) {
   return at < 0 ? [text] : [text.slice(0, at), text.slice(at + 1)];
 }
 
-/** Returns the URL fragment for a view, omitting empty parameters. */
+/** Returns the URL fragment for a view, omitting empty parameters and a query that may contain a password. */
 export function addressOf(view, params = {}) {
-  const kept = Object.entries(params).filter(([, value]) => value !== "" && value !== null && value !== undefined);
+  const kept = Object.entries(params).filter(([name, value]) => (value ?? "") !== "" && !(name === "q" && holdsSecret(value)));
   return `#${view}${kept.length ? `?${new URLSearchParams(kept)}` : ""}`;
 }
 

@@ -1,5 +1,7 @@
 /** Quotes identifiers and strings for InfluxQL and shell commands. Has no side effects. */
 
+import {holdsSecret} from "./secrets.js";
+
 /** Returns a double-quoted InfluxQL identifier. */
 export function identifier(name) {
   return `"${escaped(name).replaceAll('"', '\\"')}"`;
@@ -15,11 +17,12 @@ export function shellWord(text) {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** Returns the curl command that sends the non-empty `params` to a URL. */
+/** Returns the curl command that sends the non-empty `params` to a URL, in the body if they may have a password. */
 export function curlCommand(url, params, user) {
   const data = Object.entries(params).filter(([, value]) => value !== "")
     .map(([name, value]) => ` --data-urlencode ${shellWord(`${name}=${value}`)}`);
-  return `curl -G ${shellWord(url)}${data.join("")}${user && ` -u ${shellWord(user)}`}`;
+  const method = Object.values(params).some((value) => holdsSecret(String(value))) ? "" : "-G ";
+  return `curl ${method}${shellWord(url)}${data.join("")}${user && ` -u ${shellWord(user)}`}`;
 }
 
 function escaped(text) {

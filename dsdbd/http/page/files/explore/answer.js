@@ -8,6 +8,7 @@ import {userName} from "../login.js";
 import {curlCommand} from "../quoting.js";
 import {renew} from "../renew.js";
 import {partOf} from "../repeat.js";
+import {holdsSecret} from "../secrets.js";
 import {rows} from "../server.js";
 import {confirmChange} from "./confirmation.js";
 import {csvView} from "./csv.js";
@@ -229,7 +230,7 @@ export function makeAnswer(on, leaving) {
     // Keep the command expanded, because every refresh changes the timestamps of a PromQL query.
     const open = details.firstChild?.open ?? false;
     put(details, h("details", {open}, h("summary", {}, "Run with curl"), snippet(command, "curl command")), plan,
-      copyButton(() => location.href, "Copy link to this result"));
+      !holdsSecret(query.text) && copyButton(() => location.href, "Copy link to this result"));
   }
 
   return {element, cancelButton, hide, run: (state, mayChange) => cancellable(() => run(state, mayChange))};

@@ -1,6 +1,7 @@
 /** The query editor, with completion, history and keyboard shortcuts. */
 
 import {h, put} from "../dom.js";
+import {holdsSecret} from "../secrets.js";
 import {counted} from "../format.js";
 import {LANGUAGES} from "./languages/languages.js";
 
@@ -128,14 +129,18 @@ function historyKey(lang) {
 /** Returns the query history of a language, newest first. */
 export function readHistory(lang) {
   try {
-    return JSON.parse(localStorage.getItem(historyKey(lang))) ?? [];
+    const stored = JSON.parse(localStorage.getItem(historyKey(lang))) ?? [];
+    // Earlier releases stored URLs with passwords.
+    const texts = stored.filter((text) => !holdsSecret(text));
+    if (texts.length < stored.length) localStorage.setItem(historyKey(lang), JSON.stringify(texts));
+    return texts;
   } catch {
     return [];
   }
 }
 
 function remember(lang, text) {
-  if (!text || /password/i.test(text)) return;
+  if (!text || /password/i.test(text) || holdsSecret(text)) return;
   const texts = [text, ...readHistory(lang).filter((one) => one !== text)];
   try {
     localStorage.setItem(historyKey(lang), JSON.stringify(texts.slice(0, MOST_KEPT)));

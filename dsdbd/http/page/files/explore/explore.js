@@ -3,6 +3,7 @@
 import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
 import {partOf, repeat} from "../repeat.js";
+import {holdsSecret} from "../secrets.js";
 import {makeAnswer} from "./answer.js";
 import {toggled} from "./conditions.js";
 import {makeEditor, readHistory} from "./editor.js";
@@ -114,7 +115,7 @@ export async function show(root, params, signal) {
   function note(isStep) {
     const {lang, db, rp, q, as, range} = state;
     noteAddress("explore", {
-      lang: lang === "influxql" && q ? "" : lang, db, rp: lang === "promql" ? rp : "", q, ...range,
+      lang: lang === "influxql" && q && !holdsSecret(q) ? "" : lang, db, rp: lang === "promql" ? rp : "", q, ...range,
       as: as === "curves" ? "" : as, live: state.live,
     }, isStep);
   }
@@ -160,6 +161,7 @@ export async function show(root, params, signal) {
   document.addEventListener("timezone", () => bar.show(state.range, state.live), {signal});
 
   showLanguage();
+  if (holdsSecret(state.q)) note(false);
   if (state.q) editor.write(state.q);
   // A query without a database waits for the tree to select one.
   if (state.db || !state.q) run();
