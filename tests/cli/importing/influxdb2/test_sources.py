@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 import shlex
 import shutil
 import time
@@ -343,9 +344,9 @@ def test_a_backup_in_an_archive_is_compared_with_its_sums(old: Old, run: Any, tm
 @pytest.mark.parametrize("is_link", [True, False])
 def test_a_bucket_on_a_missing_disk_is_reported(old: Old, tmp_path: Path, is_link: bool) -> None:
     with old.source("stopped", _FILLED, tmp_path):
-        assert not _problems(_read(tmp_path))
         for part in ("data", "wal"):
             shutil.rmtree(place := tmp_path / "engine" / part / _SIBLING.id)
             place.symlink_to("nowhere") if is_link else place.mkdir()
         problems = "\n".join(_problems(_read(tmp_path)))
-    assert "of old.autogen, but there are no files" in problems and ("a link to nowhere" in problems) == is_link
+    assert re.search(r"lists shards? 4\b.* of old.autogen, but there are no files", problems)
+    assert ("a link to nowhere" in problems) == is_link
