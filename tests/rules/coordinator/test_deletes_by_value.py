@@ -166,13 +166,21 @@ def test_rename_accepts_name_used_in_other_retention_policy(db: Database) -> Non
     assert (db.values("SELECT v FROM room"), db.values("SELECT v FROM years.room")) == ([1], [2])
 
 
-def test_v2_delete_does_not_read_a_field_as_an_absent_tag(db: Database) -> None:
-    db.write('m v=1,status="a" 1', "m v=2 2", "m,host=a v=3 3")
-    for name, left in (("status", [1, 2, 3]), ("host", [3])):
-        body = {"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z", "predicate": f'{name}=""'}
+def test_v2_delete_keeps_the_points_that_influxdb_2_keeps(db: Database) -> None:
+    db.write('m v=1,status="a" 0', "m v=2 2", "m,host=a v=3 3", "m,host=a--b v=4 4")
+    times = {"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z"}
+
+    def delete(**body: str) -> int:
         url = db.nodes[0].url("/api/v2/delete", bucket=db.name)
-        assert request("POST", url, json.dumps(body).encode()).status == 204
-        assert db.values("SELECT v FROM m") == left
+        return request("POST", url, json.dumps(times | body).encode()).status
+
+    for predicate in ('status=""', 'status="a"', 'host=""', "host=''", '_measurement=""', 'host="a" AND room=""'):
+        assert delete(predicate=predicate) == 204, predicate
+    for predicate in (" ", '_name="m"', 'Time="1970-01-01T00:00:00Z"', "host=a--b", 'host!="a"', '_field="v"'):
+        assert delete(predicate=predicate) == 400, predicate
+    assert db.values("SELECT v FROM m") == [1, 2, 3, 4]
+    assert delete(Predicate='host="a--b"') == 204
+    assert db.values("SELECT v FROM m") == [1, 2, 3]
 
 
 def test_a_field_without_values_is_not_read_as_a_tag_after_a_rename(db: Database) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -13,11 +14,12 @@ from dsdbd.influxql.parser.expressions import parse_expr
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
 _MEASUREMENT = "_measurement"
-_RESERVED_NAMES = ("_field", "_time", "_value", "time")
-"""Names that are reserved in InfluxDB 2.x. If they were treated as tags, the delete would silently match nothing."""
+_RESERVED_NAMES = ("_field", "_time", "_value", "_name")
+"""Names that are reserved in InfluxDB 2.x or in InfluxQL, like ``time``. They would not be compared with a tag."""
+_QUOTED = re.compile(r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'""", re.DOTALL)
 
 
 class DeleteRequest(msgspec.Struct, frozen=True):
@@ -26,6 +28,14 @@ class DeleteRequest(msgspec.Struct, frozen=True):
     start: str = ""
     stop: str = ""
     predicate: str = ""
+
+
+def delete_request(body: Mapping[str, object]) -> DeleteRequest:
+    """Read a request body. As in InfluxDB, keys ignore case: an overlooked predicate would delete every series."""
+    try:
+        return msgspec.convert({key.lower(): value for key, value in body.items()}, DeleteRequest)
+    except msgspec.ValidationError as error:
+        raise RequestError(f"delete - cannot parse request body: {error}") from error
 
 
 def deletion(request: DeleteRequest) -> ast.Delete:
@@ -43,12 +53,14 @@ def deletion(request: DeleteRequest) -> ast.Delete:
         ast.BinaryExpr("<", time, ast.IntegerLiteral(stop_ns)),
     )
     measurements: set[str] = set()
-    for name, value in _comparisons(_parsed(request.predicate), request.predicate) if request.predicate.strip() else ():
-        if name == _MEASUREMENT:
+    for name, value in _comparisons(_parsed(request.predicate), request.predicate) if request.predicate else ():
+        if not value:
+            # In InfluxDB 2.x, a missing tag equals nothing. In InfluxQL, it equals the empty string.
+            condition = ast.BinaryExpr("AND", condition, ast.BooleanLiteral(False))
+        elif name == _MEASUREMENT:
             measurements.add(value)
         else:
-            # An empty value matches every series without the tag, which must not happen if the name is a field.
-            equals = ast.BinaryExpr("=", ast.VarRef(name, "tag" if value else None), ast.StringLiteral(value))
+            equals = ast.BinaryExpr("=", ast.VarRef(name, "tag"), ast.StringLiteral(value))
             condition = ast.BinaryExpr("AND", condition, equals)
     if len(measurements) > 1:
         raise RequestError(
@@ -70,6 +82,9 @@ def _time(text: str, name: str) -> int:
 
 
 def _parsed(predicate: str) -> ast.Expr:
+    # InfluxQL would read host=web--1 as host=web, and ignore the conditions after it.
+    if re.search(r"--|/\*", _QUOTED.sub('""', predicate)):
+        raise RequestError(f"delete - cannot parse predicate {predicate}: put values with -- or /* in double quotes")
     try:
         cursor = Cursor(predicate, {})
         expr = parse_expr(cursor)
@@ -91,7 +106,7 @@ def _comparisons(expr: ast.Expr, predicate: str) -> Iterator[tuple[str, str]]:
             yield from _comparisons(rhs, predicate)
         # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
         case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
-            if name in _RESERVED_NAMES:
+            if name in _RESERVED_NAMES or name.lower() == "time":
                 raise RequestError(
                     f"delete - the predicate may reference only _measurement and tags, not {name}: {predicate}"
                 )

@@ -20,7 +20,7 @@ from dsdbd.http.api.bucket_name import split_bucket
 from dsdbd.http.api.influxql.statement_audit import audited
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketRequest, bucket_of, change, creation
-from dsdbd.http.api.v2.delete_predicate import DeleteRequest, deletion
+from dsdbd.http.api.v2.delete_predicate import delete_request, deletion
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text, json_response, no_content, request_id
 from dsdbd.influxql import ast, ast_show, to_text
@@ -150,9 +150,8 @@ class V2Routes:
         """Delete points from a bucket."""
         user = await self._user(request)
         database, policy = split_bucket(request.query.get("bucket", ""))
-        statement = deletion(
-            await _decode_body(request, DeleteRequest, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}')
-        )
+        body = await _decode_body(request, dict[str, object], '{"start": "2026-01-01T00:00:00Z", "stop": "…"}')
+        statement = deletion(delete_request(body))
         self._authorize(request, user, statement, database)
         now_ns = self._node.clock.now_ns()
         level = delete_level(request.query.get("consistency", ""))

@@ -16,7 +16,7 @@ WITHIN = "time >= 1767225600000000000 AND time < 1767312000000000000"
     ("predicate", "text"),
     [
         ("", f"DELETE WHERE {WITHIN}"),
-        (" ", f"DELETE WHERE {WITHIN}"),
+        ('room=""', f"DELETE WHERE {WITHIN} AND false"),
         ('_measurement="air"', f"DELETE FROM air WHERE {WITHIN}"),
         ("_measurement='air' and room = \"a b\"", f"DELETE FROM air WHERE {WITHIN} AND room::tag = 'a b'"),
         (
