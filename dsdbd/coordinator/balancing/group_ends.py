@@ -4,7 +4,8 @@ Queries select shard groups by time, so the successor must have every point beyo
 
 1. creates the successor as a hidden group, after which coordinators send writes and deletes to both groups;
 2. waits until every node has finished its earlier writes and delivered its hints;
-3. has one owner of each shard copy the rows beyond the new end (``later_rows``);
+3. has one owner of each shard copy the rows beyond the new end (``later_rows``), and copies the tombstones
+   that all shards have;
 4. shortens the group and makes the successor live in one command.
 
 No request waits for these steps, and an attempt can be abandoned at any time.
@@ -12,23 +13,29 @@ No request waits for these steps, and an attempt can be abandoned at any time.
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
+from msgspec.structs import replace
 
+from dsdbd.coordinator.balancing.later_rows import common_tombstones
 from dsdbd.coordinator.balancing.survey import SurveyRequest, survey
 from dsdbd.errors import DSDBError, MetaRejected, Unavailable
 from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites, PrepareSuccessor
 from dsdbd.meta.placement.balancing import uneven_groups
 from dsdbd.meta.show_tables import time_text
+from dsdbd.meta.state import lookups
 from dsdbd.meta.state.group_ends import pending_ends
+from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.system.clock import elapsed_s
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
+    from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.meta.placement.balancing import CurrentGroup
 
 log = structlog.get_logger("balancing")
@@ -43,9 +50,12 @@ _RECHECK_S, _RETRY_S = 5.0, 60.0
 class GroupEnds:
     """The leader's side of the procedure."""
 
-    def __init__(self, node: LocalNode, partitions: PartitionAdvisor, counters: dict[str, int]) -> None:
+    def __init__(
+        self, node: LocalNode, partitions: PartitionAdvisor, deleter: Deleter, counters: dict[str, int]
+    ) -> None:
         self._node = node
         self._partitions = partitions
+        self._deleter = deleter
         self._counters = counters
         self._postponed: dict[int, tuple[float, str]] = {}
         """The time of the next attempt for each shard group, and a message with the reason."""
@@ -145,4 +155,14 @@ class GroupEnds:
                 self._postpone(one, _RETRY_S if copies else _RECHECK_S, reasons[0])
             else:
                 ready[one.group.id] = one
+        for one in ready.values() if copies else ():
+            await self._copy_tombstones(one, {key: own for node in found for key, own in node.tombstones.items()})
         return ready
+
+    async def _copy_tombstones(self, one: CurrentGroup, encoded: Mapping[int, bytes]) -> None:
+        """Give the successor the group's tombstones, without which a restore would bring deleted points back."""
+        policy = lookups.policy(self._node.metadata.state, one.database, one.policy)
+        if policy.pending_end is not None and (successor := policy.pending_end.successor) is not None:
+            by_shard = [decode_tombstones(encoded[own.id]) if own.id in encoded else () for own in one.group.shards]
+            common = await asyncio.to_thread(common_tombstones, by_shard)
+            await self._deleter.restore(replace(policy, shard_groups=(successor,)), common)

@@ -16,12 +16,13 @@ from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import batch_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.model.columns import Points
+    from dsdbd.storage.blocks.tombstone import Tombstone
 
 _BATCH_ROWS, _BATCH_TABLES = 1000, 32
 """Small measurements are sent together, until a batch has this many rows or tables."""
@@ -37,24 +38,22 @@ def copy_obstacle(services: Services, shard_id: int) -> str:
     return ""
 
 
-async def copy_later_rows(services: Services, shard_id: int) -> None:
+async def copy_later_rows(services: Services, shard_id: int) -> list[Tombstone]:
     """Store the later rows of all replicas of a shard on all owners of the successor, with their versions.
 
-    Raises DSDBError or OSError.
+    Returns the shard's tombstones for the time range of the successor. Raises DSDBError or OSError.
     """
     node, (place, successor) = services.node, _attempt(services, shard_id)
     assert node.data_id is not None
     await services.reader.health.wait_until_caught_up([place])
     await services.repair.read_repair.repair_from_all(node.data_id, [place], min_ns=successor.start_ns)
     if (replica := services.repair.digest_server.replica(place)) is None:
-        return
-    # Without the tombstones, a restore would bring the deleted points back.
+        return []
     tombstones = [
         replace(one, min_ns=max(one.min_ns, successor.start_ns), files=frozenset())
         for one in await asyncio.to_thread(replica.tombstones)
         if one.max_ns >= successor.start_ns
     ]
-    await services.deleter.restore(replace(place.policy, shard_groups=(successor,)), tombstones)
     damages, names = replica.shard.damages, await asyncio.to_thread(replica.measurements)
     tables = (table for name in names for table in replica.export(name, min_ns=successor.start_ns))
     while parts := await asyncio.to_thread(_next_batch, tables, place, successor):
@@ -63,6 +62,23 @@ async def copy_later_rows(services: Services, shard_id: int) -> None:
         await services.writer.replicas.store(parts, Consistency.ALL, is_new=False)
     if (reason := copy_obstacle(services, shard_id)) or replica.shard.damages != damages:
         raise ShardUnavailable(reason or f"shard {shard_id} has a corrupt file")
+    return tombstones
+
+
+def common_tombstones(by_shard: Sequence[Sequence[Tombstone]]) -> list[Tombstone]:
+    """Return the tombstones that are in effect in every shard of a group.
+
+    The successor distributes the series differently, so each of its tombstones applies to the rows of all these shards.
+    A shard that lacks a tombstone can hold older rows that were restored after the delete, and these must stay.
+    """
+    known = [set(own) for own in by_shard]
+    everywhere = set.intersection(*known)
+    others = [own - everywhere for own in known]
+    return [
+        one
+        for one in dict.fromkeys(one for own in by_shard for one in own)
+        if one in everywhere or all(one in own or any(other.covers(one) for other in own) for own in others)
+    ]
 
 
 def _attempt(services: Services, shard_id: int) -> tuple[ShardPlace, ShardGroup]:

@@ -14,6 +14,7 @@ from dsdbd.coordinator.balancing.later_rows import copy_later_rows, copy_obstacl
 from dsdbd.errors import DSDBError, ShardUnavailable, Unavailable
 from dsdbd.meta.placement.balancing import DiskRoom
 from dsdbd.replication.transfer.file_server import tree_bytes
+from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.system.disk.free_space import reserve_of, space_of, warn_below
 from dsdbd.version import VERSION
 
@@ -52,13 +53,17 @@ class SurveyRequest(msgspec.Struct, frozen=True):
 
 
 class Survey(msgspec.Struct):
-    """A node's response. ``obstacles`` has the reason for each checked or copied shard whose group cannot end."""
+    """A node's response. ``obstacles`` has the reason for each checked or copied shard whose group cannot end.
+
+    ``tombstones`` has the encoded tombstones of each copied shard for the time range of its successor.
+    """
 
     version: str
     has_hints: bool
     disk: DiskRoom = DiskRoom(0, 0, 0)
     sizes: dict[int, int] = {}
     obstacles: dict[int, str] = {}
+    tombstones: dict[int, bytes] = {}
 
 
 async def survey(node: LocalNode, members: Iterable[Node], request: SurveyRequest) -> dict[int, Survey]:
@@ -88,7 +93,7 @@ async def serve_survey(services: Services, body: bytes) -> bytes:
         elif node.data_id is not None:
             for shard_id in request.copied.get(node.data_id, ()):
                 try:
-                    await copy_later_rows(services, shard_id)
+                    found.tombstones[shard_id] = encode_tombstones(await copy_later_rows(services, shard_id))
                 except DSDBError as error:
                     found.obstacles[shard_id] = error.message
             await asyncio.to_thread(_inspect, services, request, found)

@@ -57,7 +57,7 @@ class Balancer(LeaderJob):
         node = services.node
         super().__init__(node, services.detector, _INTERVAL_S)
         self._services = services
-        self._ends = GroupEnds(node, services.writer.partitions, self.counters)
+        self._ends = GroupEnds(node, services.writer.partitions, services.deleter, self.counters)
         self._queue = MoveQueue()
         self._members: object = None
         self._changed_s: float | None = None

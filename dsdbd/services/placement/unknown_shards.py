@@ -13,6 +13,7 @@ import shlex
 from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
+from msgspec.structs import replace
 
 from dsdbd.cluster.disks.lost import shards_lost_in_recovery
 from dsdbd.coordinator.writes.consistency import Consistency
@@ -111,7 +112,7 @@ class UnknownShards:
         replica = store.make_replica(shard.key, 0, 1)
         # Another previous owner may have missed a delete, and could rewrite the deleted rows.
         tombstones = await asyncio.to_thread(replica.tombstones)
-        await self._deleter.restore(policy, tombstones)
+        await self._deleter.restore(self._newer_shards(policy, shard), tombstones)
         reason, is_expired = "", False
         for measurement in await asyncio.to_thread(replica.measurements):
             if may_have_summaries((await asyncio.to_thread(shard.schema.summary, measurement)).fields):
@@ -128,7 +129,7 @@ class UnknownShards:
                 rows += len(points)
         # The rows may have created shard groups, which also need the tombstones.
         _, policy = _target_of(self._node.metadata.state, shard.key) or target
-        await self._deleter.restore(policy, tombstones)
+        await self._deleter.restore(self._newer_shards(policy, shard), tombstones)
         self._failures.pop(shard.shard_id, None)
         if reason:
             self._rejections[shard.shard_id] = _Rejection(reason, is_expired, policy)
@@ -140,6 +141,18 @@ class UnknownShards:
         else:
             await asyncio.to_thread(store.retain, lambda key: key != shard.key)
         log.warning("points of a former shard written again", shard=shard.shard_id, rows=rows)
+
+    @staticmethod
+    def _newer_shards(policy: RetentionPolicy, lost: Shard) -> RetentionPolicy:
+        """Return the policy without the shards that existed before a lost shard was created.
+
+        Those shards received its deletes directly, and the deleted points may have been restored to them since.
+        """
+        groups = (
+            replace(group, shards=tuple(one for one in group.shards if one.id > lost.shard_id))
+            for group in policy.shard_groups
+        )
+        return replace(policy, shard_groups=tuple(groups))
 
     def _problems(self) -> Iterator[str]:
         by_advice: dict[tuple[str, str, str], list[int]] = {}

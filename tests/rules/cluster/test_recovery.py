@@ -121,12 +121,32 @@ def test_unknown_shards_are_reported_with_restore_command(cluster: InProcessClus
     no_traceback(cluster.daemons)
 
 
-def delete_offline(daemon: Node, database: str, tombstone: Tombstone) -> None:
+def test_tombstones_of_an_unknown_shard_spare_the_older_shards(cluster: InProcessCluster) -> None:
+    first, second, left = cluster.grow(3)
+    first.rows("CREATE DATABASE d")
+    assert first.write("m v=1 1", db="d", consistency="all").status == 204
+    known = max(row[0] for row in first.rows("SHOW SHARDS"))
+    assert left.stop() == 0
+    cluster.leader()
+    assert first.write(f"n v=2 {10**18}", db="d", consistency="quorum").status == 204
+    first.kill()
+    second.kill()
+    # As if the point had been deleted, and restored after the tombstone of its own shard had expired.
+    delete_offline(first, "d", Tombstone("m", None, 0, 2 * 10**18, time.time_ns()), above_id=known)
+    assert recover(left, "-yes")[0] == 0
+    left.start()
+    first.start()
+    wait_until(lambda: "points of a former shard written again" in first.log, "it writes its points")
+    assert [row[1] for row in left.rows("SELECT v FROM m, n", db="d", consistency="quorum")] == [1, 2]
+
+
+def delete_offline(daemon: Node, database: str, tombstone: Tombstone, above_id: int = 0) -> None:
     """Store a tombstone in the shards of a stopped node."""
     store = Store(data_dir=daemon.root / "data", wal_dir=daemon.root / "wal")
     store.open(lambda _: None)
     try:
-        store.delete_all([(shard.key, [tombstone]) for shard in store.shards() if shard.key.database == database])
+        keys = [shard.key for shard in store.shards() if shard.key.database == database and shard.shard_id > above_id]
+        store.delete_all([(key, [tombstone]) for key in keys])
     finally:
         store.close()
 
