@@ -87,7 +87,7 @@ Any other input is sent to the server, for example:
   ALTER MEASUREMENT <measurement> DROP FIELD <field>
   ALTER MEASUREMENT <measurement> RENAME [FIELD <field> | TAG <key>] TO <name>
   ALTER MEASUREMENT <measurement> RENAME TAG <key> VALUE '<old>' TO '<new>'
-  BACKFILL CONTINUOUS QUERY <name> ON <db> FROM <time> [TO <time>]
+  BACKFILL CONTINUOUS QUERY <name> ON <db> FROM <time> [TO <time>] [REMOVE ORPHANS]
 """
 
 CLEAR_HELP = """\

@@ -39,8 +39,9 @@ def backfill_notices(state: MetaState, *, names: bool = True) -> list[str]:
     """Return a notice for each query that needs a backfill, or one notice for all if ``names`` must not be shown."""
     found = [
         f'continuous query "{query.name}" on "{database.name}" has outdated results, because its source changed after '
-        "the correction horizon or a correction failed; run: "
-        + _statement((database.name, query.name), query.missed[0].start_ns, query.missed[-1].end_ns)
+        "the correction horizon or a correction failed; unless you have deleted source points of these windows, run: "
+        # The windows between the ranges need no backfill, and their results may be all that is left of their points.
+        + "; ".join(_statement((database.name, query.name), one.start_ns, one.end_ns) for one in query.missed)
         for database in state.databases.values()
         for query in database.continuous_queries.values()
         if query.missed

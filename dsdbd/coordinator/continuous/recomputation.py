@@ -101,6 +101,11 @@ def _ranges(groups: Iterable[ShardGroup]) -> list[Range]:
     return union((group.start_ns, group.end_ns) for group in groups)
 
 
+def next_step_windows(windows: int, points: int, max_windows: int) -> int:
+    """Return the number of windows for the next step, given the windows and the points of the last step."""
+    return max(min(windows * _POINTS_PER_STEP // max(points, 1), 2 * windows, max_windows), 1)
+
+
 class Recomputation:
     """The windows that remain to be computed. ``skipped`` lists the windows that have data but are unsafe to compute.
 
@@ -110,6 +115,8 @@ class Recomputation:
     def __init__(self, definition: Definition, windows: Iterable[Range]) -> None:
         self.definition = definition
         self.skipped: list[Range] = []
+        self.without_source: list[Range] = []
+        """The windows that need no step, because the source has no shard groups for them."""
         self._remaining = union(windows)
         self._step_windows = 1
         self._max_step_windows = MAX_CONTINUOUS_QUERY_WINDOWS if definition.is_batchable else 1
@@ -126,6 +133,7 @@ class Recomputation:
         with_data = intersect(self._remaining, affected_windows(definition, stored))
         unsafe = unsafe_windows(definition, state, now_ns, needs_raw=False)
         self._downsampled = [group for policy in policies for group in policy.shard_groups if group.downsampled_ns]
+        self.without_source = union([*self.without_source, *subtract(self._remaining, with_data)])
         self._remaining = with_data
         self._skip(_sharing_a_run(definition, unsafe))
         if not self._remaining:
@@ -178,8 +186,7 @@ class Recomputation:
             self._last_run_ns = step.run_ns
             return
         self._remaining = subtract(self._remaining, step.windows)
-        fitting = self._step_windows * _POINTS_PER_STEP // max(written, 1)
-        self._step_windows = max(min(fitting, 2 * self._step_windows, self._max_step_windows), 1)
+        self._step_windows = next_step_windows(self._step_windows, written, self._max_step_windows)
 
     def recover(self, step: Step, error: DSDBError) -> bool:
         """Skip a step that needs raw points, or shrink a step that may have exceeded a query limit.

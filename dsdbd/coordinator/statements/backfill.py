@@ -10,7 +10,8 @@ from zoneinfo import ZoneInfo
 from msgspec.structs import replace
 
 from dsdbd.coordinator.continuous.definition import Definition, definitions, policy_key
-from dsdbd.coordinator.continuous.recomputation import Recomputation, Step
+from dsdbd.coordinator.continuous.recomputation import Recomputation, Step, next_step_windows, unsafe_windows
+from dsdbd.coordinator.continuous.time_ranges import intersect, subtract, union
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.rewrite_guard import scope_of
 from dsdbd.coordinator.statements.calendar_support import check_calendar_support
@@ -18,9 +19,11 @@ from dsdbd.coordinator.statements.recomputing.steps import StepRunner
 from dsdbd.errors import DSDBError, Forbidden, NotFound, RequestError
 from dsdbd.influxql.privileges import required_privileges
 from dsdbd.influxql.where import time_value
+from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
 from dsdbd.meta.commands import RecordBackfill
 from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import Privilege, lookups
+from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.continuous.time_ranges import Range
@@ -37,7 +40,7 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
     definition = _definition(statement, context)
     start_ns, end_ns = _windows(statement, definition, context.now_ns)
     work = Recomputation(definition, [(start_ns, end_ns)])
-    runner = StepRunner(context.services, definition)
+    runner = StepRunner(context.services, definition, removes_orphans=statement.removes_orphans)
     await context.services.late_writes.publish_everywhere(context.services.detector.down())
     options.first_index = node.metadata.state.index
     done = RecordBackfill(statement.database, statement.name, start_ns, end_ns, options.first_index)
@@ -60,22 +63,40 @@ async def backfill(statement: ast.BackfillContinuousQuery, context: StatementCon
             if cancelled():
                 cancelled.reason = message  # The client receives this text for a cancelled statement.
             raise
-        work.complete(step, written)
+        work.complete(step, written + runner.unreturned)
         total += written
     # The steps omit time ranges without shards, so no read may have noticed a drop.
     for source in definition.sources:
         scope = scope_of(*policy_key(source), [source], (start_ns, end_ns - 1))
         await context.services.reader.cluster.rewrites.wait(scope, cancelled)
     await _record(done, context)
-    warnings = [options.warning, *runner.warnings()]
-    if work.skipped:
-        warnings.append(
-            f"windows between {time_text(work.skipped[0][0])} and {time_text(work.skipped[-1][1])} were skipped, "
-            "because the source or the target has expired, or the query is not exact on the downsampled source; "
-            "existing results are unchanged"
-        )
-    options.warning = "; ".join(filter(None, warnings))
+    skipped = await _finish_other_windows(work, runner, context)
+    options.warning = "; ".join(filter(None, [options.warning, *runner.warnings(), skipped]))
     return total
+
+
+async def _finish_other_windows(work: Recomputation, runner: StepRunner, context: StatementContext) -> str:
+    """Handle the results in the windows that no step has computed, and return a warning if some were skipped."""
+    definition, state, start = work.definition, context.node.metadata.state, work.definition.schedule.window_start
+    groups = lookups.policy(state, *policy_key(definition.target)).shard_groups
+    stored = [(start(group.start_ns), start(group.end_ns - 1, 1)) for group in groups]
+    unsafe = unsafe_windows(definition, state, context.node.clock.now_ns(), needs_raw=False)
+    without_source = intersect(work.without_source, stored)
+    for start_ns, end_ns in subtract(without_source, unsafe):
+        next_ns, count = start_ns, 1
+        while next_ns < end_ns:
+            windows = [(next_ns, min(start(next_ns, count), end_ns))]
+            await _run_step(runner, Step(*windows[0], windows, windows), context.cancelled)
+            next_ns, count = windows[0][1], next_step_windows(count, runner.unreturned, MAX_CONTINUOUS_QUERY_WINDOWS)
+    skipped = union([*work.skipped, *intersect(without_source, unsafe)])
+    kept = await runner.count_results(skipped, context.cancelled)
+    if not kept and not work.skipped:
+        return ""
+    return (
+        f"windows between {time_text(skipped[0][0])} and {time_text(skipped[-1][1])} were skipped, because the source "
+        "or the target has expired, or the query is not exact on the downsampled source; existing results are "
+        f"unchanged ({quantity(kept, 'value')})"
+    )
 
 
 async def _record(done: RecordBackfill, context: StatementContext) -> None:

@@ -261,7 +261,8 @@ def _(node: ast.CreateContinuousQuery) -> str:
 @to_text.register
 def _(node: ast.BackfillContinuousQuery) -> str:
     times = f"FROM {to_text(node.start)}" + ("" if node.end is None else f" TO {to_text(node.end)}")
-    return f"BACKFILL CONTINUOUS QUERY {quote_identifier(node.name)} ON {quote_identifier(node.database)} {times}"
+    query = f"{quote_identifier(node.name)} ON {quote_identifier(node.database)}"
+    return f"BACKFILL CONTINUOUS QUERY {query} {times}" + (" REMOVE ORPHANS" if node.removes_orphans else "")
 
 
 @to_text.register

@@ -531,7 +531,11 @@ def parse_backfill(cursor: Cursor) -> BackfillContinuousQuery:
     database = cursor.identifier()
     cursor.expect("FROM")
     start = parse_expr(cursor)
-    return BackfillContinuousQuery(name, database, start, parse_expr(cursor) if cursor.accept("TO") else None)
+    end = parse_expr(cursor) if cursor.accept("TO") else None
+    removes_orphans = cursor.accept_word("REMOVE")
+    if removes_orphans and not cursor.accept_word("ORPHANS"):
+        raise cursor.expected(cursor.peek(), "ORPHANS")
+    return BackfillContinuousQuery(name, database, start, end, removes_orphans)
 
 
 def parse_drop_continuous_query(cursor: Cursor) -> DropContinuousQuery:

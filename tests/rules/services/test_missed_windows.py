@@ -63,6 +63,20 @@ def test_notice_survives_a_crash_and_an_earlier_backfill(cluster: InProcessClust
     assert values(node, "SELECT sum FROM o") == {START: 1}
 
 
+def test_notice_omits_the_windows_between_late_points(cluster: InProcessCluster) -> None:
+    node = start(cluster)
+    create(node, "q", HOURLY)
+    write(node, f"m,h=a v=1 {START + DAY}", f"m,h=b v=2 {START + DAY}")
+    node.rows(*wait_until(lambda: advised(node), "the notice appears"))
+    node.rows("DROP SERIES FROM m WHERE h = 'b'", db="d")
+    for late in (START, START + 2 * DAY):
+        write(node, f"m,h=a v=1 {late}")
+        cluster.advance(6)
+    node.query(*advised(node))
+    assert not advised(node)
+    assert values(node, "SELECT sum FROM o") == {START: 1, START + DAY: 3, START + 2 * DAY: 1}
+
+
 def test_resampled_windows_need_no_backfill(cluster: InProcessCluster) -> None:
     node, late = start(cluster), hours_ago(40)
     create(node, "q", HOURLY, "RESAMPLE FOR 3d")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 
 import pytest
 
@@ -24,9 +25,9 @@ from tests.rules.services.test_missed_windows import advised
 ALARMS = "SELECT {} INTO o FROM m WHERE v > 100 GROUP BY time(1h), h"
 
 
-def backfill(node: Daemon, name: str = "q") -> str:
+def backfill(node: Daemon, name: str = "q", clause: str = "") -> str:
     """Backfill a query, and return the warnings."""
-    response = result(node, f"BACKFILL CONTINUOUS QUERY {name} ON d FROM 0")
+    response = result(node, f"BACKFILL CONTINUOUS QUERY {name} ON d FROM 0 {clause}")
     assert "error" not in response, response
     return "".join(one["text"] for one in response.get("messages", ()))
 
@@ -69,7 +70,8 @@ def test_repeated_backfill_equals_a_first_backfill(cluster: InProcessCluster, se
                 for at in times
             ),
         )
-        assert not backfill(node, "old")
+        # A filled window after the last point cannot be told from one whose points were deleted.
+        assert not backfill(node, "old", "REMOVE ORPHANS" if "fill" in select else "")
     backfill(node, "new")
     expected = stored(node, "new./.*/")
     assert {one[:-1] for one in before} - {one[:-1] for one in expected}
@@ -94,19 +96,90 @@ def test_values_of_other_writers_survive(cluster: InProcessCluster) -> None:
     # An unknown series, a time before the source, and a series that two queries can write.
     write(node, f"o,h=manual count=7i {at}", f"o,h=a count=8i {START}", f"m,h=c v=1 {at}")
     expected = stored(node)
-    assert "still has 3 values" in backfill(node)
+    assert re.findall(r"kept (\d+)", backfill(node)) == ["2", "1"]
     node.kill()
     assert stored(node.start()) == expected
 
 
-def test_results_of_deleted_points_are_removed(cluster: InProcessCluster) -> None:
+def test_results_of_deleted_points_are_removed_only_on_request(cluster: InProcessCluster) -> None:
     node = start(cluster)
     create(node, "q", "SELECT sum(v) INTO o FROM m GROUP BY time(1h), *")
-    write(node, f"m,h=a v=1 {START}", f"m,h=a v=999 {START + 9 * HOUR}")
+    write(node, f"m,h=a v=1 {START}", f"m,h=a v=999 {START + 9 * HOUR}", f"m,h=b v=2 {START + 9 * HOUR}")
     backfill(node)
     node.rows("DELETE FROM m WHERE v = 999", db="d")
+    assert 'kept 1 stored value, such as "sum" of o,h=a' in backfill(node)
+    assert len(stored(node)) == 3
+    assert not backfill(node, clause="REMOVE ORPHANS")
+    assert stored(node) == {("a", 0, "sum", 1), ("b", 9 * HOUR, "sum", 2)}
+
+
+@pytest.mark.parametrize(
+    ("select", "resample"),
+    [
+        ("sum(v) INTO o FROM m GROUP BY time(1h), *", ""),
+        ("sum(*) INTO o FROM m GROUP BY time(1h)", ""),
+        ("top(v, 2) INTO o FROM m GROUP BY time(1h), h", ""),
+        ("sum(v) INTO o FROM m GROUP BY time(1h), * fill(0)", "RESAMPLE FOR 3h"),
+        ("moving_average(sum(v), 3) INTO o FROM m GROUP BY time(1h), *", ""),
+        ("sum(x) INTO o FROM (SELECT max(v) AS x FROM m GROUP BY time(10m)) GROUP BY time(1h), *", ""),
+    ],
+)
+def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, select: str, resample: str) -> None:
+    (node,) = cluster.grow(1)
+    history.create(node)
+    create(node, "q", f"SELECT {select}", resample)
+    write(node, *(f"m,h=a v={1000 - step} {START + step * 600}" for step in range(6 * 24)))
     assert not backfill(node)
-    assert stored(node) == {("a", 0, "sum", 1)}
+    before = stored(node)
+    # The delete ends inside a window, and stray points arrive before and inside its time range.
+    node.rows(f"DELETE FROM m WHERE time < {START + 12 * HOUR + 1800}s", db="d")
+    write(node, f"m,h=a v=1 {START - 9 * HOUR}", f"m,h=a v=1 {START + 7 * HOUR + 1}")
+    write(node, f"m,h=a v=5000 {START + 20 * HOUR + 1}")
+    assert "no source points" in backfill(node)
+    after = stored(node)
+    assert all(one[-3] >= 20 * HOUR for one in before - after)
+    assert not any(2 * HOUR <= one[-3] < 20 * HOUR for one in after - before)
+    assert before - after, "the window with all its points is recomputed"
+
+
+def test_results_of_a_dropped_field_survive(cluster: InProcessCluster) -> None:
+    node = start(cluster)
+    create(node, "q", "SELECT sum(v) AS v, sum(w) AS w INTO o FROM m GROUP BY time(1h)")
+    create(node, "filtered", "SELECT count(v) INTO alarms FROM m WHERE w > 1 GROUP BY time(1h)")
+    write(node, f"m v=1,w=2 {START}")
+    assert not backfill(node) + backfill(node, "filtered")
+    node.rows("DROP CONTINUOUS QUERY q ON d; DROP CONTINUOUS QUERY filtered ON d")
+    node.rows("ALTER MEASUREMENT m DROP FIELD w", db="d")
+    create(node, "q", "SELECT sum(v) AS v, sum(w) AS w INTO o FROM m GROUP BY time(1h)")
+    create(node, "filtered", "SELECT count(v) INTO alarms FROM m WHERE w > 1 GROUP BY time(1h)")
+    assert all("kept 1 stored value" in backfill(node, name) for name in ("q", "filtered"))
+    assert stored(node, "o, alarms") == {(0, "v", 1), (0, "w", 2), (0, "count", 1)}
+
+
+def test_results_without_source_shards_are_counted_and_expired_ones_stay(cluster: InProcessCluster) -> None:
+    node, imported = start(cluster), hours_ago(10 * 24)
+    node.rows("CREATE RETENTION POLICY raw ON d DURATION 30d REPLICATION 1")
+    create(node, "q", "SELECT sum(v) INTO o FROM raw.m GROUP BY time(1h)")
+    write(node, f"o sum=1 {START}", f"o sum=2 {imported}", f"o sum=3 {imported + HOUR}")
+    warning = backfill(node)
+    assert "kept 2 stored values" in warning and "unchanged (1 value)" in warning
+    assert len(stored(node)) == 3
+    assert "kept" not in backfill(node, clause="REMOVE ORPHANS")
+    assert stored(node) == {(0, "sum", 1)}
+
+
+def test_a_correction_keeps_the_history_of_other_series_and_of_chained_queries(cluster: InProcessCluster) -> None:
+    node, late = start(cluster), hours_ago(5)
+    create(node, "q", "SELECT sum(v) INTO o FROM m GROUP BY time(1h), *")
+    create(node, "chained", "SELECT sum(sum) INTO total FROM o GROUP BY time(1h), *")
+    write(node, f"m,h=a v=1 {late - 2 * HOUR}", f"m,h=a v=2 {late}")
+    wait_for(node, "SELECT sum FROM total", {late - 2 * HOUR: 1, late: 2})
+    node.rows(f"DELETE FROM m WHERE time >= {late}s; DELETE FROM o WHERE time < {late}s", db="d")
+    write(node, f"m,h=b v=3 {late}")
+    wait_until(lambda: "continuous query partly corrected" in node.log, "the correction reports the kept value")
+    assert stored(node) == {("a", late - START, "sum", 2), ("b", late - START, "sum", 3)}
+    assert "kept 1 stored value" in backfill(node, "chained")
+    assert ("a", late - 2 * HOUR - START, "sum", 1) in stored(node, "total")
 
 
 def test_corrections_remove_shared_and_chained_results(cluster: InProcessCluster) -> None:

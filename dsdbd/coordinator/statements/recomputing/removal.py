@@ -29,8 +29,8 @@ from dsdbd.query import Deletion
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from dsdbd.coordinator.statements.recomputing.ownership import Value
     from dsdbd.coordinator.statements.recomputing.reading import PointReader
+    from dsdbd.coordinator.statements.recomputing.shape import Value
     from dsdbd.influxql import ast
     from dsdbd.meta.state import RetentionPolicy, ShardGroup
     from dsdbd.model.columns import Bools, Points

@@ -1,0 +1,150 @@
+"""Finds the stored results that may be the only record of source points that have been deleted.
+
+An orphan is a result whose window has no source points of its series. Orphans in consecutive windows show that history
+was deleted. Such a delete need not end between two windows, and stray points can arrive in its time range afterwards.
+The results next to these orphans may therefore summarize more points than their windows still have.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+import numpy as np
+from msgspec.structs import replace
+
+from dsdbd.coordinator.continuous.recomputation import unsafe_windows
+from dsdbd.coordinator.continuous.time_ranges import subtract
+from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
+from dsdbd.coordinator.statements.recomputing.removal import has_value
+from dsdbd.coordinator.statements.recomputing.shape import Value
+from dsdbd.coordinator.statements.recomputing.sources import SourcePoints
+from dsdbd.model.columns import Column
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.coordinator.continuous.time_ranges import Range
+    from dsdbd.coordinator.statements.recomputing.reading import PointReader
+    from dsdbd.coordinator.statements.recomputing.shape import Shape
+    from dsdbd.model.columns import Bools, Points
+
+
+class History(NamedTuple):
+    """The stored results that must not be removed, with their values."""
+
+    shape: Shape
+    orphans: dict[Value, object]
+    beside_orphans: dict[Value, object]
+
+    def unprotected(self, values: set[Value]) -> set[Value]:
+        """Return the values that may be removed."""
+        return {one for one in values if one not in self.orphans and one not in self.beside_orphans}
+
+    def admit(self, batch: list[Points]) -> tuple[list[Points], set[Value]]:
+        """Remove the results that would change history from a batch, in place.
+
+        Returns the results outside of the history, and the addresses of those that repeat it unchanged.
+        """
+        # Unless a query fills windows, a new result proves that its window has source points.
+        guarded = self.beside_orphans | (self.orphans if self.shape.fills else {})
+        if not guarded:
+            return batch, set()
+        start = self.shape.window_start
+        closed = {(one.series, start(one.time_ns), one.field) for one in guarded}
+        admitted, outside, confirmed = [], [], set()
+        for points in batch:
+            is_admitted = {field: has_value(column).copy() for field, column in points.fields.items()}
+            is_outside = {field: mask.copy() for field, mask in is_admitted.items()}
+            for field, column in points.fields.items():
+                for row, at, value in values_of(points, field, has_value(column)):
+                    if (at.series, start(at.time_ns), field) in closed:
+                        is_outside[field][row], is_admitted[field][row] = False, guarded.get(at) == value
+                        if is_admitted[field][row]:
+                            confirmed.add(at)
+            admitted.append(_only(points, is_admitted))
+            outside.append(_only(points, is_outside))
+        batch[:] = filter(len, admitted)
+        return list(filter(len, outside)), confirmed
+
+
+def values_of(points: Points, field: str, mask: Bools) -> Iterator[tuple[int, Value, object]]:
+    """Yield the row number, the address and the value of a field in the rows of a mask."""
+    rows = np.flatnonzero(mask)
+    columns = points.series_index[rows].tolist(), points.time_ns[rows].tolist()
+    values = points.fields[field].to_arrow().take(rows).to_pylist()
+    for row, series, time_ns, value in zip(rows.tolist(), *columns, values, strict=True):
+        yield row, Value(points.measurement, points.series[series], time_ns, field), value
+
+
+def _only(points: Points, masks: dict[str, Bools]) -> Points:
+    fields = {
+        key: Column(column.type, column.values, masks[key]) for key, column in points.fields.items() if masks[key].any()
+    }
+    return replace(points, fields=fields).select(np.flatnonzero(np.any(list(masks.values()), axis=0)))
+
+
+async def find_history(reader: PointReader, shape: Shape, times: Range, returned: HashSet) -> History:
+    """Examine the results in a range of whole windows, except the values that this recomputation has stored."""
+    stored, orphans = await _read(reader, shape, times, returned)
+    if not stored or not shape.shows_deletes:
+        return History(shape, orphans, {})
+    node, definition, start = reader.services.node, shape.definition, shape.window_start
+    # The metadata records what has expired or has been downsampled, and such windows are never combined with others.
+    unsafe = unsafe_windows(definition, node.metadata.state, node.clock.now_ns())
+    nearby, reach = dict(orphans), _reach(shape)
+    for near, far in ((0, reach), (reach, reach + 1)):
+        margins = [(start(times[0], -far), start(times[0], -near)), (start(times[1], near), start(times[1], far))]
+        for margin in subtract(margins, unsafe):
+            nearby |= (await _read(reader, shape, margin, returned))[1]
+        if not nearby:
+            return History(shape, {}, {})
+    beside = await reader.services.reader.work(_beside, shape, stored, nearby, returned)
+    return History(shape, orphans, {at: value for at, value in beside.items() if at not in orphans})
+
+
+async def _read(
+    reader: PointReader, shape: Shape, times: Range, returned: HashSet
+) -> tuple[list[Points], dict[Value, object]]:
+    """Return the target's points in a time range, and the orphans among them."""
+    stored: list[Points] = []
+    await reader.read(shape.select_results(times), stored.append)
+    if not stored:
+        return [], {}
+    sources = SourcePoints(shape)
+    await sources.read(reader, times)
+
+    def orphans() -> dict[Value, object]:
+        return {
+            at: value
+            for points in stored
+            for field, is_old in shape.old_values(points, returned)
+            for _, at, value in values_of(points, field, is_old & ~sources.support(points, field))
+        }
+
+    return stored, await reader.services.reader.work(orphans)
+
+
+def _reach(shape: Shape) -> int:
+    """Return the number of windows after an orphan whose results may depend on the points that were deleted."""
+    definition = shape.definition
+    return 1 + definition.earlier_windows + (0 if definition.is_batchable else definition.schedule.max_run_windows - 1)
+
+
+def _beside(shape: Shape, stored: list[Points], orphans: dict[Value, object], returned: HashSet) -> dict[Value, object]:
+    start, reach, lead = shape.window_start, _reach(shape), shape.definition.earlier_windows
+    empty = {
+        (at.series, at.field, start(at.time_ns)) for at, value in orphans.items() if value != shape.select.fill_value
+    }
+    hashes = []
+    for series, field, time_ns in empty:
+        has_before, has_after = ((series, field, start(time_ns, side)) in empty for side in (-1, 1))
+        offsets = [*range(1, (reach if has_before else lead) + 1), *([-1] if has_after else [])]
+        windows = np.array([start(time_ns, offset) for offset in offsets], np.int64)
+        hashes.append(row_hashes([series], np.zeros(len(windows), np.int32), windows) ^ hash(field))
+    near, found = HashSet(hashes), {}
+    for points in stored:
+        own = row_hashes(points.series, points.series_index, shape.windows_of(points.time_ns))
+        for field, is_old in shape.old_values(points, returned):
+            rows = values_of(points, field, is_old & near.contains(own ^ hash(field)))
+            found |= {at: value for _, at, value in rows}
+    return found
