@@ -120,6 +120,9 @@ def test_results_of_deleted_points_are_removed_only_on_request(cluster: InProces
         ("sum(*) INTO o FROM m GROUP BY time(1h)", ""),
         ("top(v, 2) INTO o FROM m GROUP BY time(1h), h", ""),
         ("sum(v) INTO o FROM m GROUP BY time(1h), * fill(0)", "RESAMPLE FOR 3h"),
+        ("sum(v) INTO o FROM m GROUP BY time(1h), * fill(previous)", "RESAMPLE FOR 3h"),
+        ("sum(v) INTO o FROM m GROUP BY time(1h), * fill(linear)", "RESAMPLE FOR 3h"),
+        ("count(v) INTO o FROM m GROUP BY time(1h), * fill(previous)", "RESAMPLE FOR 3h"),
         ("moving_average(sum(v), 3) INTO o FROM m GROUP BY time(1h), *", ""),
         ("sum(x) INTO o FROM (SELECT max(v) AS x FROM m GROUP BY time(10m)) GROUP BY time(1h), *", ""),
     ],
@@ -140,6 +143,17 @@ def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, se
     assert all(one[-3] >= 20 * HOUR for one in before - after)
     assert not any(2 * HOUR <= one[-3] < 20 * HOUR for one in after - before)
     assert before - after, "the window with all its points is recomputed"
+
+
+@pytest.mark.parametrize(("fill", "expected"), [("previous", [4, 4, 4, 7]), ("linear", [4, 5, 6, 7])])
+def test_filled_windows_follow_their_neighbors(cluster: InProcessCluster, fill: str, expected: list[int]) -> None:
+    (node,) = cluster.grow(1)
+    history.create(node)
+    create(node, "q", f"SELECT sum(v) INTO o FROM m GROUP BY time(1h) fill({fill})", "RESAMPLE FOR 4h")
+    for first in (1, 4):
+        write(node, f"m v={first} {START}", f"m v=7 {START + 3 * HOUR}")
+        assert not backfill(node)
+    assert list(values(node, "SELECT sum FROM o").values())[:4] == expected
 
 
 def test_results_of_a_dropped_field_survive(cluster: InProcessCluster) -> None:

@@ -7,6 +7,7 @@ The results next to these orphans may therefore summarize more points than their
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -18,10 +19,11 @@ from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
 from dsdbd.coordinator.statements.recomputing.removal import has_value
 from dsdbd.coordinator.statements.recomputing.shape import Value
 from dsdbd.coordinator.statements.recomputing.sources import SourcePoints
+from dsdbd.influxql import ast
 from dsdbd.model.columns import Column
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Set
 
     from dsdbd.coordinator.continuous.time_ranges import Range
     from dsdbd.coordinator.statements.recomputing.reading import PointReader
@@ -30,11 +32,15 @@ if TYPE_CHECKING:
 
 
 class History(NamedTuple):
-    """The stored results that must not be removed, with their values."""
+    """The stored results that must not be removed, with their values.
+
+    ``filled`` has the orphans that ``fill()`` has derived from their neighbors, which it may therefore update.
+    """
 
     shape: Shape
     orphans: dict[Value, object]
     beside_orphans: dict[Value, object]
+    filled: Set[Value] = frozenset()
 
     def unprotected(self, values: set[Value]) -> set[Value]:
         """Return the values that may be removed."""
@@ -46,7 +52,8 @@ class History(NamedTuple):
         Returns the results outside of the history, and the addresses of those that repeat it unchanged.
         """
         # Unless a query fills windows, a new result proves that its window has source points.
-        guarded = self.beside_orphans | (self.orphans if self.shape.fills else {})
+        orphans = self.orphans.items() if self.shape.fills else ()
+        guarded = self.beside_orphans | {at: value for at, value in orphans if at not in self.filled}
         if not guarded:
             return batch, set()
         start = self.shape.window_start
@@ -83,23 +90,39 @@ def _only(points: Points, masks: dict[str, Bools]) -> Points:
     return replace(points, fields=fields).select(np.flatnonzero(np.any(list(masks.values()), axis=0)))
 
 
-async def find_history(reader: PointReader, shape: Shape, times: Range, returned: HashSet) -> History:
-    """Examine the results in a range of whole windows, except the values that this recomputation has stored."""
+async def find_history(
+    reader: PointReader, shape: Shape, times: Range, returned: HashSet, filled: Set[Value]
+) -> History:
+    """Examine the results in a range of whole windows, except the values that this recomputation has stored.
+
+    ``filled`` comes from the previous step, which may since have replaced the neighbors of those orphans.
+    """
     stored, orphans = await _read(reader, shape, times, returned)
     if not stored or not shape.shows_deletes:
-        return History(shape, orphans, {})
-    node, definition, start = reader.services.node, shape.definition, shape.window_start
+        return History(shape, orphans, {}, filled)
+    node, start, work = reader.services.node, shape.window_start, reader.services.reader.work
     # The metadata records what has expired or has been downsampled, and such windows are never combined with others.
-    unsafe = unsafe_windows(definition, node.metadata.state, node.clock.now_ns())
-    nearby, reach = dict(orphans), _reach(shape)
-    for near, far in ((0, reach), (reach, reach + 1)):
+    unsafe = unsafe_windows(shape.definition, node.metadata.state, node.clock.now_ns())
+    context = list(stored)
+
+    async def read_margins(near: int, far: int) -> dict[Value, object]:
         margins = [(start(times[0], -far), start(times[0], -near)), (start(times[1], near), start(times[1], far))]
+        found: dict[Value, object] = {}
         for margin in subtract(margins, unsafe):
-            nearby |= (await _read(reader, shape, margin, returned))[1]
-        if not nearby:
-            return History(shape, {}, {})
-    beside = await reader.services.reader.work(_beside, shape, stored, nearby, returned)
-    return History(shape, orphans, {at: value for at, value in beside.items() if at not in orphans})
+            points, own = await _read(reader, shape, margin, returned)
+            context.extend(points)
+            found |= own
+        return found
+
+    reach = _reach(shape)
+    if not (nearby := orphans | await read_margins(0, reach)):
+        return History(shape, {}, {})
+    nearby |= await read_margins(reach, reach + 1)
+    if shape.select.fill in (ast.FillKind.PREVIOUS, ast.FillKind.LINEAR):
+        around = nearby | await read_margins(reach + 1, 2 * reach + 1)
+        filled = nearby.keys() & {*filled, *await work(_filled, shape, context, around)}
+    deleted = {at for at, value in nearby.items() if at not in filled and value != shape.select.fill_value}
+    return History(shape, orphans, await work(_beside, shape, stored, deleted, returned), filled)
 
 
 async def _read(
@@ -130,11 +153,39 @@ def _reach(shape: Shape) -> int:
     return 1 + definition.earlier_windows + (0 if definition.is_batchable else definition.schedule.max_run_windows - 1)
 
 
-def _beside(shape: Shape, stored: list[Points], orphans: dict[Value, object], returned: HashSet) -> dict[Value, object]:
-    start, reach, lead = shape.window_start, _reach(shape), shape.definition.earlier_windows
-    empty = {
-        (at.series, at.field, start(at.time_ns)) for at, value in orphans.items() if value != shape.select.fill_value
+def _filled(shape: Shape, stored: list[Points], orphans: dict[Value, object]) -> set[Value]:
+    """Return the orphans that follow a result with source points within one run, and have the value of ``fill()``."""
+    values = {
+        at: value
+        for points in stored
+        for field, column in points.fields.items()
+        for _, at, value in values_of(points, field, has_value(column))
     }
+
+    def shifted(at: Value, windows: int) -> Value:
+        return at._replace(time_ns=shape.window_start(at.time_ns, windows))
+
+    def has_fill_value(at: Value) -> bool:
+        before, own, after = (values.get(shifted(at, windows)) for windows in (-1, 0, 1))
+        if shape.select.fill is ast.FillKind.PREVIOUS:
+            return own == before
+        if not (isinstance(before, int | float) and isinstance(own, int | float) and isinstance(after, int | float)):
+            return False
+        # Integers are truncated, and windows in a time zone differ in length.
+        return math.isclose(own, (before + after) / 2, abs_tol=isinstance(own, int) + abs(after - before) / 20)
+
+    distances: dict[Value, int] = {}
+    for at in sorted(filter(has_fill_value, orphans)):
+        before = shifted(at, -1)
+        distance = distances.get(before, _reach(shape)) + 1 if before in orphans else 1
+        if distance < _reach(shape):
+            distances[at] = distance
+    return set(distances)
+
+
+def _beside(shape: Shape, stored: list[Points], deleted: set[Value], returned: HashSet) -> dict[Value, object]:
+    start, reach, lead = shape.window_start, _reach(shape), shape.definition.earlier_windows
+    empty = {(at.series, at.field, start(at.time_ns)) for at in deleted}
     hashes = []
     for series, field, time_ns in empty:
         has_before, has_after = ((series, field, start(time_ns, side)) in empty for side in (-1, 1))

@@ -66,7 +66,7 @@ class Shape:
         filling = [one for one in walk(select) if isinstance(one, ast.Select) and _fills(one, is_outer=one is select)]
         self.fills = bool(filling or definition.overwritten_windows)
         self.shows_deletes = not self.fills or (
-            select.fill is ast.FillKind.NUMBER
+            "integral" not in _calls(select.fields)
             and all(isinstance(source, ast.Measurement) for source in select.sources)
             and all(isinstance(one.expr, ast.Call) and not _calls(one.expr.args) for one in select.fields)
         )

@@ -24,7 +24,7 @@ from dsdbd.meta.show_tables import time_text
 from dsdbd.text.counts import quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Set
 
     from dsdbd.coordinator.continuous.definition import Definition
     from dsdbd.coordinator.continuous.recomputation import Step
@@ -68,6 +68,7 @@ class StepRunner:
         """For each batch of results in unfinished windows, its last timestamp and the hashes of its addresses."""
         self._confirmed: set[Value] = set()
         """The protected values in unfinished windows that the query has returned unchanged."""
+        self._filled: Set[Value] = frozenset()
         self._series_of_others: dict[str, set[bytes]] = {}
         self._orphans, self._beside_orphans, self._shared = _Tally(), _Tally(), _Tally()
         self._rejected, self._first_rejection = 0, ""
@@ -136,7 +137,9 @@ class StepRunner:
             return History(self._shape(), {}, {})
         start = self._definition.schedule.window_start
         times = start(step.windows[0][0]), start(step.windows[-1][1] - 1, 1)
-        return await find_history(reader, self._shape(), times, await self._returned_set())
+        history = await find_history(reader, self._shape(), times, await self._returned_set(), self._filled)
+        self._filled = history.filled
+        return history
 
     async def _store(self, step: Step, history: History, cancelled: Cancellation) -> tuple[int, list[DroppedPoints]]:
         services, node, statement = self._services, self._services.node, self._definition.statement
@@ -180,7 +183,7 @@ class StepRunner:
             found, shared = await self._find(step.finished, reader)
         # An orphan in the series of another query is that query's result.
         self._orphans.add((found - shared) & history.orphans.keys())
-        self._beside_orphans.add(found & history.beside_orphans.keys())
+        self._beside_orphans.add((found & history.beside_orphans.keys()) - history.orphans.keys())
         self._shared.add(history.unprotected(found))
 
     async def _find(self, windows: list[Range], reader: PointReader) -> tuple[set[Value], set[Value]]:
