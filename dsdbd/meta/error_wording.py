@@ -33,6 +33,7 @@ WORDING = {
     "the node is taking a copy already": "the node is already receiving the shard",
     ", which it should replace, is no owner of it": " cannot be replaced, because it does not own the shard",
     "is being replaced by another one already": "is already being replaced by another node",
+    "empty its metadata and data directories": "move its meta, data, wal and hh directories elsewhere",
     "directories to another place": "directories elsewhere",
     "failed inside dsdbd": "failed with an internal error",
 }

@@ -328,8 +328,8 @@ class DirectorySource:
             yield Note(
                 f"An older backup contains points of {shard_list(shards)} that are missing from a newer, "
                 "compacted file. These points were copied, because the newer backup may have been made with "
-                "-start or -end. If you had deleted them in InfluxDB, repeat that DELETE or DROP statement in "
-                "the cluster."
+                "-start or -end. If you had deleted some of them in InfluxDB, they are back. To see what "
+                "the same condition matches now, including points written since, use EXPLAIN DELETE."
             )
         if shards := [number for number, history in histories if history.omits_older]:
             yield Note(

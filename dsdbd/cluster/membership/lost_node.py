@@ -29,8 +29,9 @@ async def require_other_replicas(node: LocalNode, lost: DataNode) -> None:
     gone = {lost.id} if lost.first_uuid else hosts.process_ids(state, lost.id)
     shards = [place.shard for place in lookups.stored_shards(state) if not gone.isdisjoint(place.shard.owners)]
     advice = (
-        f"Mount the previous volume if it still exists. If it is permanently lost, run DROP DATA SERVER {lost.id} "
-        "FORCE on a member, which gives up the points that only this node had, and restore them from a backup."
+        "Mount the previous volume if it still exists, and never erase it: it may have the only copy of some points. "
+        f"If it is permanently lost, run DROP DATA SERVER {lost.id} FORCE on a member, which gives up the points that "
+        "only this node had, and restore them from a backup."
     )
     if sole := [shard.id for shard in shards if len(shard.owners) == 1]:
         raise MembershipRejected(

@@ -199,7 +199,8 @@ class Restore:
                 clause = ast.Downsample(*policy.downsample, policy.downsample_except)
                 enable = ast.AlterRetentionPolicy(policy.name, name, downsample=clause)
                 done.kept.append(
-                    f"downsampling is off, so that restored raw points are kept; to resume it, run: {to_text(enable)}"
+                    "downsampling is off, so that restored raw points are kept; it would replace them with summaries, "
+                    f"so keep the backup if you need them; to resume it, run: {to_text(enable)}"
                 )
             await self._register_fields(name, policy)
 

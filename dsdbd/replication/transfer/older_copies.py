@@ -160,7 +160,8 @@ class OlderCopies:
             if owners and all(map(self._detector.is_down, owners)):
                 drops = "; ".join(f"DROP DATA SERVER {owner} FORCE" for owner in owners)
                 message += (
-                    f". Start data node {' or '.join(map(str, owners))}. If every owner is permanently lost, serve "
+                    f". Start data node {' or '.join(map(str, owners))}. If every owner is permanently lost, keep "
+                    "their disks, which may have the only copy of newer points and of other shards, and serve "
                     f"the older copy with: dsdb -execute '{drops}'"
                 )
             elif self._failure:
