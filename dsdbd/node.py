@@ -20,6 +20,7 @@ from dsdbd.cluster.disks.file_formats import use_new_formats
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.local_store import LocalStore
 from dsdbd.cluster.membership.admission import Admission
+from dsdbd.cluster.membership.applicant import Applicant
 from dsdbd.cluster.membership.bootstrap import Bootstrap
 from dsdbd.cluster.membership.cluster_files import ClusterFiles
 from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
@@ -349,6 +350,7 @@ def _bootstrap(node: LocalNode) -> Bootstrap:
         join=node.join,
         peers=node.peers,
         progress=node.progress,
+        applicant=Applicant(node),
         may_found=node.may_found,
         process=node.config.host_process,
         replaces_lost_node=node.config.cluster.replace_lost_node,

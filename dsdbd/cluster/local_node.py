@@ -67,6 +67,10 @@ class LocalNode(msgspec.Struct, dict=True):
     warnings: tuple[str, ...] = ()
     creates_admin: bool = False
     """Whether this node may still have to create the first administrator from its variables."""
+    applies_for_secret: bool = False
+    """Whether this node has started as a new node that may obtain the cluster secret with only ``-join``."""
+    has_generated_secret: bool = False
+    """Whether this node has generated its secret, or the secret from which the cluster has renewed it."""
     awaited_peers: tuple[str, ...] = ()
     """The peers that are asked to confirm this node's changed address before the node acts as a member."""
     announced: dict[str, str] = msgspec.field(default_factory=dict)

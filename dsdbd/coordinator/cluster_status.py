@@ -12,6 +12,7 @@ import msgspec
 from dsdbd.cluster.health import FAIL, PASS, WARN
 from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
 from dsdbd.cluster.membership.messages import BalancingStatus, StatusResponse
+from dsdbd.cluster.membership.open_join import secret_holders
 from dsdbd.coordinator.continuous.missed_windows import backfill_notices
 from dsdbd.coordinator.health_checks import PEER_CHECK_NAMES, count_shards
 from dsdbd.coordinator.open_access import notices
@@ -111,7 +112,8 @@ class ClusterStatus:
         shards = count_shards(state, down, {row["data_id"] for row in rows.values() if row["paused_s"]})
         # Unreachable nodes are listed first, because they cause most of the other problems.
         zones = shortages(state, full_nodes(node, self._detector))
-        problems += [*authentication.problems(state), *backups.problems(state, now_ns)]
+        holder_problems, holder_notes = secret_holders(state)
+        problems += [*authentication.problems(state), *holder_problems, *backups.problems(state, now_ns)]
         problems = [*silent, *shards.problems(), *zones, *problems, *self._detector.protection_gaps()]
         problems += filter(None, [self._checks.cluster_files.problem()])
         leader = next((meta for meta in state.meta_nodes if meta.tcp_addr == leader_addr), None)
@@ -128,7 +130,8 @@ class ClusterStatus:
             "version": VERSION,
             "status": FAIL if failed else WARN if problems else PASS,
             "problems": _distinct(problems),
-            "notices": notes,
+            "notices": [*notes, *holder_notes],
+            "open_join": state.open_join.is_open,
             "leader": None if leader is None else {"meta_id": leader.id, "tcp_addr": leader.tcp_addr},
             **_progress([response for response in responses if isinstance(response, StatusResponse)]),
             "nodes": _by_host(rows.values()),

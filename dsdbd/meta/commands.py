@@ -13,6 +13,7 @@ import msgspec
 
 from dsdbd.limits import MAX_ZONE_CHARACTERS
 from dsdbd.meta.state import BackupRun, Partition, Privilege, SchemaChange, Shard, SubscriptionMode
+from dsdbd.meta.state.open_join import JoinPolicy
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.measurement_list import MeasurementList
@@ -74,6 +75,28 @@ class InitCluster(_Command, frozen=True):
     """Set the cluster ID (32 hex digits) and return ClusterInitialized. Rejected if a different ID is set."""
 
     cluster_id: ClusterId
+    join_policy: JoinPolicy = JoinPolicy.UPGRADED
+    """Whether the new cluster admits nodes without a secret. No node of an earlier version can join such a cluster."""
+
+
+class CloseOpenJoin(_Command, frozen=True):
+    """Stop admitting nodes without a secret, permanently. Needs feature level 11."""
+
+    reason: JoinPolicy
+
+
+class RecordSecretRecipient(_Command, frozen=True):
+    """Record a node that receives the secret without an invitation. Rejected in a closed cluster; feature level 11."""
+
+    uuid: Text
+    remote: Text
+
+
+class RecordSecretRenewal(_Command, frozen=True):
+    """Record that the renewal with the given ID has completed on the given nodes (UUIDs). Needs feature level 11."""
+
+    renewal: Int64
+    members: tuple[str, ...]
 
 
 class RaiseFeatureLevel(_Command, frozen=True):
@@ -685,4 +708,7 @@ Command = (
     | RaiseFeatureLevel
     | DeclareAuthentication
     | RecordBackup
+    | CloseOpenJoin
+    | RecordSecretRecipient
+    | RecordSecretRenewal
 )

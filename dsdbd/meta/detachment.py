@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from dsdbd.meta.apply.dropped import with_shards
 from dsdbd.meta.recovery import Survey, recovered, utc
 from dsdbd.meta.state import Shard, lookups
+from dsdbd.meta.state.open_join import OpenJoin
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,6 +60,7 @@ def detached(
         ),
         authentication=replace(state.authentication, nodes=()),
         backup=None,
+        open_join=OpenJoin(state.open_join.policy),
     )
     # As after a lost quorum, the data directory may have shards that are newer than this metadata.
     return recovered(Survey(data.tcp_addr, state, frozenset(), last_index, {}), now_ns)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 FILE_NAME = "node.json"
-FORMAT = 4
+FORMAT = 5
 """The newest format of the identity file. All formats have the same fields; see ``format_for``."""
 NEW_SEGMENTS_FORMAT = 2
 """The identity file format from which a node may write format 3 segments."""
@@ -80,10 +80,12 @@ class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_def
 def format_for(feature_level: int) -> int:
     """Return the identity file format that prevents releases from starting if they would misread the directories.
 
-    From feature level 1, version 0.1.0 would quarantine segments as corrupt. From feature levels 3 and 4, versions
-    0.2.0 and 0.3.0 respectively would skip commands in the Raft log.
+    From feature level 1, version 0.1.0 would quarantine segments as corrupt. From feature levels 3, 4 and 11, versions
+    0.2.0, 0.3.0 and 0.4.0 respectively would skip commands in the Raft log.
     """
-    return min(feature_level, FORMAT) if feature_level >= 3 else NEW_SEGMENTS_FORMAT if feature_level >= 1 else 1
+    if feature_level >= 11:
+        return FORMAT
+    return min(feature_level, 4) if feature_level >= 3 else NEW_SEGMENTS_FORMAT if feature_level >= 1 else 1
 
 
 def load_identity(meta_dir: Path) -> Identity | None:

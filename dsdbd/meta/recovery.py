@@ -25,6 +25,7 @@ import msgspec
 
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import MetaState, Recovery, lookups
+from dsdbd.meta.state.open_join import JoinPolicy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -149,6 +150,8 @@ def recovered(survey: Survey, now_ns: int) -> MetaState:
         max_shard_group_id=state.max_shard_group_id + _SKIPPED_SHARDS,
         max_node_id=state.max_node_id + _SKIPPED_NODES,
         recoveries=(*state.recoveries, recovery),
+        # The lost changes may have closed the cluster.
+        open_join=state.open_join.closed(JoinPolicy.RECOVERED),
     )
 
 

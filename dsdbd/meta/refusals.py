@@ -45,6 +45,8 @@ MESSAGES = {
     "shard_group_not_found": "shard group not found",
     "node_not_found": "node not found",
     "backup_begun": "another node has begun a backup",
+    "join_closed": "the cluster is closed",
+    "too_many_recipients": 'too many nodes that are not members have the secret (run "dsdb node renew-secret")',
     "final_node": "unable to drop the final node in a cluster",
     "last_taking_node": "no data node would be left that takes new shards: add one first",
     "no_data_nodes": "at least one node required",

@@ -1,4 +1,4 @@
-"""Publishes this node's ``auth-enabled`` setting to the cluster, and warns about users with empty passwords."""
+"""Publishes this node's access settings to the cluster, and warns about users with empty passwords."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from dsdbd.cluster.membership.open_join import close_if_required
 from dsdbd.coordinator.statements.passwords import may_be_empty, verify_password
 from dsdbd.coordinator.statements.users import login_required
 from dsdbd.errors import DSDBError
@@ -22,12 +23,13 @@ _PERIOD_S = 2.0
 
 
 async def watch_authentication(node: LocalNode) -> None:
-    """Keep the published ``auth-enabled`` setting current and warn about empty passwords, until cancelled."""
+    """Keep the published access settings current and warn about empty passwords, until cancelled."""
     has_warned = False
     checked: set[str] = set()
     while True:
         enabled = node.config.http.auth_enabled
         await _declare(node, enabled=enabled)
+        await close_if_required(node)
         if login_required(node) and not enabled and not has_warned:
             has_warned = True
             log.warning("clients must log in here, too: the cluster has auth-enabled on, this node's configuration off")

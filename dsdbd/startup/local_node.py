@@ -12,10 +12,11 @@ import structlog
 from dsdbd.cluster.join_progress import JoinProgress
 from dsdbd.cluster.local_node import LocalNode
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
+from dsdbd.cluster.membership.applicant import forget_recipient_uuid, may_apply, own_refusal, recipient_uuid
 from dsdbd.cluster.membership.renaming.copies import reject_outdated_copy
 from dsdbd.cluster.membership.renaming.start import read_alone, take_address
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.secret import link_security, resolve_secret
+from dsdbd.cluster.rpc.secret import is_generated, link_security, resolve_secret
 from dsdbd.cluster.secrets.health import register_checks
 from dsdbd.config import directories_of, readable_secret_warnings
 from dsdbd.errors import ConfigError, IdentityError
@@ -23,7 +24,7 @@ from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.origin import load_origin
-from dsdbd.startup.single_node_cluster import adopt_cluster_file
+from dsdbd.startup.single_node_cluster import adopt_cluster_file, follow_join_list
 from dsdbd.startup.supervised import follow_supervisor
 from dsdbd.system.clock import SystemClock
 from dsdbd.system.disk import directories
@@ -65,9 +66,10 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
             "list members with -join"
         )
     identity = identity if is_detached and join != tuple(config.join) else await accept_invitation(config, identity)
-    secret = resolve_secret(config, lambda: not config.join if identity is None else read_alone(identity, meta_dir))
-    security = link_security(config, secret)
-    node_uuid = identity.uuid if identity is not None else uuid.uuid4().hex
+    identity = identity if is_detached else follow_join_list(identity, config, addresses)
+    applies = identity is None and may_apply(config)
+    security = link_security(config, _secret(config, identity, applies=applies))
+    node_uuid = identity.uuid if identity is not None else recipient_uuid(meta_dir) or uuid.uuid4().hex
     clock = SystemClock()
     holder: list[LocalNode] = []
     peers = PeerClient(
@@ -88,6 +90,8 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
         identity=identity,
         disks=Disks(directories_of(config), config.data.reserve_bytes),
         warnings=warnings,
+        applies_for_secret=applies,
+        has_generated_secret=is_generated(meta_dir, security.secret),
     )
     holder.append(node)
     register_checks(node)
@@ -95,6 +99,14 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
         follow_supervisor(node, link)
     await _take_address(node, marks)
     return node
+
+
+def _secret(config: Config, identity: Identity | None, *, applies: bool) -> bytes:
+    """Return the secret with which this node starts. Raises SecretError."""
+    if identity is None:
+        return resolve_secret(config, lambda: not config.join, applies=applies, refusal=own_refusal(config))
+    forget_recipient_uuid(config.meta.dir)
+    return resolve_secret(config, lambda: read_alone(identity, config.meta.dir))
 
 
 async def _take_address(node: LocalNode, marks: DiskMarks) -> None:

@@ -9,6 +9,7 @@ import msgspec
 import structlog
 
 from dsdbd.cluster.membership.bootstrap import check_lone_member
+from dsdbd.cluster.membership.open_join import own_policy
 from dsdbd.coordinator.events.commits import record_join
 from dsdbd.coordinator.open_access import notices
 from dsdbd.errors import DSDBError, NoLeader, OutcomeUnknown
@@ -74,7 +75,7 @@ async def _register_first_node(node: LocalNode, provisioning: Provisioning) -> I
     meta_id = data_id = None
     while True:
         try:
-            await node.metadata.propose(InitCluster(node.identity.cluster_id))
+            await node.metadata.propose(InitCluster(node.identity.cluster_id, own_policy(node)))
             created = await node.metadata.propose(
                 CreateMetaNode(node.uuid, node.addresses.meta_http, node.addresses.tcp)
             )

@@ -1,4 +1,4 @@
-"""Handles a node that ran as a single-node cluster before it was started with a cluster file.
+"""Handles a node that ran as a single-node cluster before it was started with a cluster file or with ``-join``.
 
 Installing the package starts the service, so each host first forms its own cluster. If that cluster has no user data,
 the node restarts as a new node, so that all hosts can form one cluster. A node with user data keeps its cluster, and
@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from dsdbd.cluster.membership.applicant import may_apply
 from dsdbd.cluster.membership.renaming.start import read_alone
+from dsdbd.cluster.rpc.secret import is_on_loopback
 from dsdbd.cluster.secrets.cluster_file import adopt_secret, is_new_to_node
 from dsdbd.config import directories_of
 from dsdbd.errors import IdentityError
@@ -23,6 +25,7 @@ from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.system.disk.durable_files import fsync_dir, make_dirs
 
 if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import Addresses
     from dsdbd.config import ClusterFile, Config
     from dsdbd.meta.identity import Identity
     from dsdbd.meta.state import MetaState
@@ -42,6 +45,21 @@ def adopt_cluster_file(identity: Identity | None, file: ClusterFile, config: Con
         identity = None
     adopt_secret(file, meta_dir, is_new_node=identity is None or identity.phase is Phase.JOINING or was_alone)
     return identity
+
+
+def follow_join_list(identity: Identity | None, config: Config, addresses: Addresses) -> Identity | None:
+    """Reset an empty single node that has only ``-join``, and return the node identity to use from now on.
+
+    A node that has given away its secret is left unchanged, because the recipient may be joining it. Raises
+    IdentityError or StorageCorrupt.
+    """
+    if identity is None or identity.phase is not Phase.MEMBER or config.invitation or not may_apply(config):
+        return identity
+    names_others = not set(config.join) <= {addresses.tcp, addresses.meta_http}
+    if not names_others or is_on_loopback(config) or not read_alone(identity, config.meta.dir):
+        return identity
+    open_join = read_metadata(config.meta.dir).state.open_join
+    return None if open_join.is_open and not open_join.recipients and reset_if_empty(config) else identity
 
 
 def reset_if_empty(config: Config) -> bool:

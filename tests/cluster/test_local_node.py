@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.disks.file_formats import use_new_formats
 from dsdbd.meta.identity import FORMAT, load_identity
+from dsdbd.meta.state import FEATURE_LEVEL
 from tests.helpers.lone_node import lone_node, state_of
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 def test_concurrent_identity_changes_are_all_stored(tmp_path: Path) -> None:
     async def run() -> None:
-        node = lone_node(tmp_path, replace(state_of(), feature_level=4))
+        node = lone_node(tmp_path, replace(state_of(), feature_level=FEATURE_LEVEL))
         node.config.meta.dir.mkdir(parents=True, exist_ok=True)
         change = node.update_identity
         for number in range(20):

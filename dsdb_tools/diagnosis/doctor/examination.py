@@ -31,6 +31,7 @@ from dsdb_tools.diagnosis.processes import (
     with_service_sockets,
 )
 from dsdbd.cluster.disks.marks import DiskMarks
+from dsdbd.cluster.membership.applicant import may_apply
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
 from dsdbd.config import HostProcess, directories_of, readable_secret_warnings, split_address
 from dsdbd.config.processes import process_config, process_count, stored_processes
@@ -158,7 +159,7 @@ def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
         yield Finding(Urgency.FAIL, subject, "not usable", needed, error.message)
     except FileNotFoundError:
         from_file = config.cluster_file is not None and config.cluster_file.secret
-        if peers and not from_file and not is_on_loopback(config):
+        if peers and not from_file and not is_on_loopback(config) and not (config.invitation or may_apply(config)):
             advice = f"copy {FILE_NAME} from the metadata directory of a member to {path} (mode 0600)"
             yield Finding(Urgency.FAIL, subject, "missing", needed, advice)
     except PermissionError:

@@ -4,6 +4,7 @@ A node's identity is stored in ``node.json`` (``dsdbd.meta.identity``). A node b
 
 1. If its identity has the phase ``member``, the node is already a member and ``-join`` is ignored.
 2. Otherwise it queries every address in its join list, and the addresses that those nodes report (``bootstrap``).
+   If it has no cluster secret, it requests the secret from a member (``applicant``, ``open_join``).
 3. If a peer belongs to a cluster, the node asks it to prepare a join. The leader calls back on the node's advertised
    address and returns the cluster ID and the voters (``admission``). The node stores the phase ``joining``.
 4. If no peer does, the node waits or bootstraps a cluster (``join_decision``), storing ``founding`` and a new cluster

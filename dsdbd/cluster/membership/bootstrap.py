@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from dsdbd.cluster.membership.applicant import forget_recipient_uuid
 from dsdbd.cluster.membership.join_decision import (
     Answer,
     Conflict,
@@ -32,9 +33,11 @@ from dsdbd.cluster.membership.messages import (
     HelloResponse,
     JoinRequest,
     JoinResponse,
+    Offer,
     PrepareResponse,
     encode,
 )
+from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.outcomes import AddressTaken
 from dsdbd.cluster.rpc.secret import copy_secret
 from dsdbd.config import HostProcess
@@ -57,6 +60,7 @@ from dsdbd.version import VERSION
 if TYPE_CHECKING:
     from dsdbd.cluster.join_progress import JoinProgress
     from dsdbd.cluster.local_node import Addresses
+    from dsdbd.cluster.membership.applicant import Applicant
     from dsdbd.cluster.rpc.client import PeerClient
 
 log = structlog.get_logger("formation")
@@ -102,6 +106,7 @@ class Bootstrap:
         join: tuple[str, ...],
         peers: PeerClient,
         progress: JoinProgress,
+        applicant: Applicant,
         may_found: bool,
         replaces_lost_node: bool = False,
         is_patient: bool = False,
@@ -118,12 +123,17 @@ class Bootstrap:
         self._addresses = addresses
         self._peers = peers
         self._progress = progress
+        self._applicant = applicant
         self._replaces_lost_node = replaces_lost_node
         self._retry_on_bad_secret = is_patient
         self._secret_note = secret_note
         self._process = process or HostProcess()
         self._first_uuid = ""
         self._answers: dict[str, Answer] = {}
+        self._offers: dict[str, Offer] = {}
+        """The responses of the addresses that admit nodes without a secret, in the latest round of requests."""
+        self._refusals: dict[str, str] = {}
+        """The reasons of the addresses that do not, in the latest round of requests."""
 
     async def choose(self) -> Identity:
         """Decide whether to bootstrap a new cluster or join an existing one, and store the decision.
@@ -144,12 +154,16 @@ class Bootstrap:
                     return await self._create_cluster()
                 case Join(addresses, _):
                     await self._await_first_process()
-                    for address in addresses:
+                    if all(address in self._offers for address in addresses) and await self._apply(addresses):
+                        continue
+                    for address in [one for one in addresses if one not in self._offers]:
                         identity = await self._prepare(address)
                         if identity is not None:
                             return identity
                 case Conflict(reason):
                     raise IdentityError(reason)
+                case Wait() if self._refusals:
+                    raise self._applicant.refused(self._refusals)
                 case Wait(reason):
                     self._progress.say(reason)
                     ask = addresses_to_query(self._me, self._answers)
@@ -238,8 +252,10 @@ class Bootstrap:
     async def _save(self, identity: Identity) -> None:
         """Store the node identity in a worker thread; the write completes even if the caller is cancelled."""
         await asyncio.to_thread(save_identity, self._meta_dir, identity)
+        await asyncio.to_thread(forget_recipient_uuid, self._meta_dir)
 
     async def _ask(self, addresses: tuple[str, ...]) -> None:
+        self._offers, self._refusals = {}, {}
         answers = await asyncio.gather(*(self._ask_one(address) for address in addresses))
         self._answers = dict(zip(addresses, answers, strict=True))
 
@@ -250,10 +266,9 @@ class Bootstrap:
         except SecretRejected as error:
             if not asked_with and not self._peers.security.secret and error.file:
                 self._peers.security.use(self._copy_secret(error))
-            if self._peers.security.secret == asked_with and self._retry_on_bad_secret:
-                return NoResponse(self._secret_error(error).message)
+                self._applicant.is_applying &= not self._peers.security.secret
             if self._peers.security.secret == asked_with:
-                raise self._secret_error(error) from error
+                return await self._ask_without_secret(address, error)
             return NoResponse("the request was sent before this node had the cluster secret")
         except DSDBError as error:
             return NoResponse(error.message)
@@ -261,7 +276,52 @@ class Bootstrap:
             answer.uuid, answer.meta_addr, answer.cluster_id, answer.join, frozenset(answer.heard), answer.can_found
         )
 
+    async def _ask_without_secret(self, address: str, rejection: SecretRejected) -> Answer:
+        """Query a node that has rejected this node's secret. Raises SecretError if retrying cannot help."""
+        if self._retry_on_bad_secret:
+            return NoResponse(self._secret_error(rejection).message)
+        is_applying = self._applicant.is_applying
+        try:
+            offer = await self._applicant.offer_of(address)
+        except DSDBError as error:
+            if not is_applying and not isinstance(error, PeerUnreachable):
+                raise self._secret_error(rejection) from error
+            if isinstance(error, SecretRejected):
+                self._refusals[address] = error.message
+            return NoResponse(error.message if is_applying else rejection.message)
+        if is_applying:
+            self._offers[address] = offer
+            return offer.hello
+        if offer.hello.cluster_id:
+            raise self._secret_error(rejection) from rejection
+        return NoResponse("it has no cluster secret yet")
+
+    async def _apply(self, addresses: tuple[str, ...]) -> bool:
+        """Request the secret from each of these members in turn. Returns False if it has to be requested again."""
+        request = msgspec.structs.replace(self._request(), replaces_lost_node=self._replaces_lost_node)
+        for address in addresses:
+            offer = self._offers[address]
+            try:
+                await self._applicant.obtain_secret(offer, request)
+            except SecretError:
+                raise
+            except SecretRejected as error:
+                self._refusals[address] = error.message
+            except DSDBError as error:
+                self._fail_if_final(error, address)
+                self._progress.say(
+                    f"waiting for the cluster secret from the client API at {offer.api}: {error.message}. If this host "
+                    'cannot connect to that address directly, run "dsdb node invite" on a member, and start this node '
+                    "with the flags that the command prints"
+                )
+            else:
+                return True
+        if self._refusals.keys() >= set(addresses):
+            raise self._applicant.refused(self._refusals)
+        return False
+
     async def _create_cluster(self) -> Identity:
+        await self._applicant.keep_own_secret()
         identity = Identity(
             uuid=self._me.uuid,
             cluster_id=secrets.token_hex(16),

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from dsdbd.cluster.membership.join_decision import Hello
+
 PROTOCOL = 1
 """The version of the node-to-node API. A node cannot join through a member that uses a different version."""
 
@@ -43,6 +45,13 @@ class HelloResponse(msgspec.Struct, frozen=True):
     """The Raft addresses of the voters; empty if the responding node is not a voter."""
     processes: int = 0
     """The registered number of processes of the node's host, or 0 while the cluster admits no further processes."""
+
+
+class Offer(msgspec.Struct, frozen=True):
+    """The response to ``GET /cluster/offer``: a node's identity, and the address of its client API."""
+
+    hello: Hello
+    api: str
 
 
 class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -1,12 +1,13 @@
 """Locates the cluster secret, and decides when a node may run without one.
 
 Nodes on different hosts all need the same secret. A cluster on loopback needs none if authentication is disabled. The
-bootstrapping node generates a secret, so that the operator only has to copy a file. On loopback, where a proxy can make
-remote clients look local, the other nodes copy the file automatically.
+bootstrapping node generates a secret, which the other nodes request from a member or receive from the operator. On
+loopback, where a proxy can make remote clients look local, they copy the file automatically.
 """
 
 from __future__ import annotations
 
+import hashlib
 import ipaddress
 import os
 import re
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 FILE_NAME = "cluster.secret"
 _ACCEPTED_NAME = "cluster.secret.accepted"
 """The file with the additional secrets that are accepted during a secret rotation."""
+_GENERATED_NAME = "cluster.secret.generated"
+"""The file with the hashes of the secrets for which ``is_generated`` is true."""
 _HEX_SECRET = re.compile(rb"hex:((?:[0-9a-f]{2})+)")
 _MIN_BYTES = 16
 
@@ -127,12 +130,13 @@ def secret_encoding_warning(configured: Path | None, meta_dir: Path) -> str:
     )
 
 
-def resolve_secret(config: Config, founds: Callable[[], bool]) -> bytes:
+def resolve_secret(config: Config, founds: Callable[[], bool], *, applies: bool = False, refusal: str = "") -> bytes:
     """Return the cluster secret, generating one in the metadata directory if this node bootstraps the cluster.
 
     A node on loopback without a secret file gets an empty secret, unless it bootstraps a cluster (``founds``) with
     authentication enabled. On other addresses, a node that bootstraps or is the only member generates
-    a secret, and any other node must be given one. Raises SecretError.
+    a secret. A node that ``applies`` to a member for the secret gets a provisional one, which is not stored. Any other
+    node must be given one, and ``refusal`` is the reason why it does not apply. Raises SecretError.
     """
     if config.cluster_secret:
         secret = os.fsencode(config.cluster_secret).strip()
@@ -146,24 +150,58 @@ def resolve_secret(config: Config, founds: Callable[[], bool]) -> bytes:
         return read_secret(own)
     if on_loopback and not (config.http.enabled and config.http.auth_enabled and founds()):
         return b""
+    if applies:
+        return secrets.token_hex(32).encode()
     if not on_loopback and not founds():
-        cluster_file = None if config.cluster_file is None else config.cluster_file.path
-        line = '"secret": "…"' if cluster_file and cluster_file.suffix == ".json" else 'secret = "…"'
-        member = f"a member, such as {split_address(config.join[0])[0]}" if config.join else "a member"
-        first = (
-            f"Add {line} to {cluster_file}, with the same value on every host, or copy"
-            if cluster_file
-            else f'Run "dsdb node invite" on {member}, and start this node with the flags that the command prints. '
-            "Alternatively, copy"
-        )
-        raise SecretError(
-            f"this node communicates with other nodes over the network but has no cluster secret. {first} "
-            f"{FILE_NAME} from the metadata directory of a member to {own} (mode 0600), or set its path in [meta] "
-            f"cluster-secret-file. In a container, set {SECRET_VARIABLE} or {SECRET_VARIABLE}_FILE on every node."
-        )
+        raise missing_secret(config, refusal and f"it does not request one, because {refusal}")
     secret = secrets.token_hex(32).encode()
-    store_secret(meta_dir, secret)
+    store_generated(meta_dir, secret)
     return secret
+
+
+def missing_secret(config: Config, reason: str) -> SecretError:
+    """Return the error for a node that cannot obtain the cluster secret, with the ways to provide it."""
+    cluster_file = None if config.cluster_file is None else config.cluster_file.path
+    line = '"secret": "…"' if cluster_file and cluster_file.suffix == ".json" else 'secret = "…"'
+    member = f"a member, such as {split_address(config.join[0])[0]}" if config.join else "a member"
+    first = (
+        f"Add {line} to {cluster_file}, with the same value on every host, or copy"
+        if cluster_file
+        else f'Run "dsdb node invite" on {member}, and start this node with the flags that the command prints. '
+        "Alternatively, copy"
+    )
+    return SecretError(
+        f"this node communicates with other nodes but has no cluster secret{reason and ', and '}{reason}. {first} "
+        f"{FILE_NAME} from the metadata directory of a member to {config.meta.dir / FILE_NAME} (mode 0600), or set its "
+        f"path in [meta] cluster-secret-file. In a container, set {SECRET_VARIABLE} or {SECRET_VARIABLE}_FILE on every "
+        "node."
+    )
+
+
+def store_generated(meta_dir: Path, secret: bytes) -> None:
+    """Store a secret that this node has generated. After a crash in between, the node generates another one."""
+    mark_generated(meta_dir, [secret])
+    store_secret(meta_dir, secret)
+
+
+def mark_generated(meta_dir: Path, secrets: Sequence[bytes]) -> None:
+    """Record that this node's cluster has generated exactly these secrets."""
+    write_atomic(meta_dir / _GENERATED_NAME, b"".join(map(_fingerprint, secrets)), mode=0o600)
+
+
+def is_generated(meta_dir: Path, secret: bytes) -> bool:
+    """Return True if this node has generated the secret, or one that was renewed to it.
+
+    Any other secret was supplied by the operator or by another node, and may also protect another cluster.
+    """
+    try:
+        return _fingerprint(secret) in (meta_dir / _GENERATED_NAME).read_bytes()
+    except OSError:
+        return False
+
+
+def _fingerprint(secret: bytes) -> bytes:
+    return hashlib.sha256(secret).hexdigest().encode() + b"\n"
 
 
 def store_secret(meta_dir: Path, secret: bytes) -> None:

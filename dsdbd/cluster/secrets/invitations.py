@@ -95,6 +95,11 @@ class Invitations:
         return Grant(self._node.peers.security.secrets, self._node.cluster_id)
 
 
+def decode_grant(body: bytes, address: str) -> Grant:
+    """Decode the result of ``Grant.encode``, received from ``address``. Raises ShardUnavailable."""
+    return decode_response(body.removeprefix(_GRANT_PREFIX), Grant, address)
+
+
 async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
     """Obtain the cluster secret in exchange for an invitation. Raises SecretError.
 
@@ -107,9 +112,7 @@ async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
         for address in addresses:
             try:
                 body = await peers.call(address, "POST", PATH + "?grant=1", code.encode(), timeout_s=_TIMEOUT_S)
-                if not body.startswith(_GRANT_PREFIX):
-                    return Grant((body.strip(),))
-                return decode_response(body.removeprefix(_GRANT_PREFIX), Grant, address)
+                return decode_grant(body, address) if body.startswith(_GRANT_PREFIX) else Grant((body.strip(),))
             except DSDBError as error:
                 reasons.append(f"{address}: {error.message}")
     finally:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
-from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, store_secrets
+from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, mark_generated, store_secrets
 from dsdbd.cluster.secrets.cluster_file import current_file_secret
 from dsdbd.errors import DSDBError, MembershipRejected, RequestError, Unavailable
 
@@ -208,8 +208,15 @@ class Keyring:
     async def _store(self, secrets: tuple[bytes, ...]) -> None:
         """Write the cluster secrets to disk, then start to authenticate with them."""
         meta_dir, security = self._node.config.meta.dir, self._node.peers.security
+
+        def store() -> None:
+            if self._node.is_member and self._node.has_generated_secret:
+                # After a crash between the files, the mark covers both the previous and the new secrets.
+                mark_generated(meta_dir, (*security.secrets, *secrets))
+            store_secrets(meta_dir, secrets)
+
         try:
-            await asyncio.to_thread(store_secrets, meta_dir, secrets)
+            await asyncio.to_thread(store)
         except OSError as error:
             raise Unavailable(f"cannot store the cluster secret in {meta_dir}: {error.strerror}") from error
         if secrets != security.secrets:

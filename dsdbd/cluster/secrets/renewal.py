@@ -26,7 +26,7 @@ import structlog
 
 from dsdbd.cluster.secrets.keyring import TIMEOUT_S, Step, StepRequest, StepResponse
 from dsdbd.errors import DSDBError, MembershipRejected, RequestError, SecretRejected, Unavailable
-from dsdbd.meta.commands import RaiseFeatureLevel
+from dsdbd.meta.commands import RaiseFeatureLevel, RecordSecretRenewal
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -66,7 +66,7 @@ async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
     """
     await node.metadata.barrier(TIMEOUT_S)
     _check_cluster(node, keyring)
-    members = _members(node)
+    members, uuids = _members(node), tuple(sorted(node.members))
     survey = await _run(keyring, dict.fromkeys(members, StepRequest(Step.SURVEY)), _UNCHANGED)
     with keyring.coordinating():
         # This command changes nothing, and nodes of every version can apply it. Only its index is needed.
@@ -86,9 +86,22 @@ async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
         await run(Step.SET, _UNCHANGED, old, new)
         await run(Step.SET, _UNFINISHED, new, old)
         await run(Step.SET, _UNFINISHED, new)
+        await _record(node, RecordSecretRenewal(renewal, uuids))
     log.info("cluster secret changed", nodes=len(members), renewal=renewal)
     stale = [StaleClusterFile(name, one.cluster_file, one.secret_file) for name, one in survey.items()]
     return Renewed(len(members), [one for one in stale if one.path])
+
+
+async def _record(node: LocalNode, command: RecordSecretRenewal) -> None:
+    """Record a completed renewal, if any node has joined without an invitation. Raises Unavailable."""
+    if node.metadata.state.open_join.recipients:
+        try:
+            await node.metadata.propose(command)
+        except DSDBError as error:
+            raise Unavailable(
+                f"the secret was renewed, but the renewal was not recorded: {error.message}. If dsdb status still asks "
+                f"for a renewal, {_REPEAT}"
+            ) from error
 
 
 def _members(node: LocalNode) -> set[str]:

@@ -141,6 +141,15 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
             least="0s",
         ),
     ]
+    open_join: Annotated[
+        bool,
+        boolean(
+            "open-join",
+            True,
+            "Let nodes join a new cluster with only -join, until it has authentication or users. false on any member "
+            "closes the cluster permanently: new nodes then need an invitation or the cluster secret.",
+        ),
+    ]
     replace_lost_node: Annotated[
         bool,
         boolean(

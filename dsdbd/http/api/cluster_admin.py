@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import time
 from typing import TYPE_CHECKING
 
 import msgspec
 from aiohttp import web
 
+from dsdbd.cluster.membership.applicant import GRANT_PATH
+from dsdbd.cluster.membership.messages import JoinRequest
+from dsdbd.cluster.membership.open_join import OpenJoin
+from dsdbd.cluster.rpc.signing import CLUSTER_HEADER
 from dsdbd.cluster.secrets.renewal import renew_secret
 from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.auth.node_signature import is_from_this_host
 from dsdbd.http.server.audit_log import log_operation
-from dsdbd.http.server.order_events import recorded_order
+from dsdbd.http.server.order_events import record_order, recorded_order
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import USER_NAME, json_response
 from dsdbd.replication.transfer.operations import OPERATIONS, OperationRequest, ShardOperations
@@ -24,6 +29,7 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
 
 _MAX_BODY_BYTES = 4096
+_UUID = re.compile("[0-9a-f]{32}")
 _REPETITION_S = 3600.0
 """Clients repeat an operation until it is done. Within this time, a repetition is not another event."""
 
@@ -35,6 +41,7 @@ class ClusterAdmin:
         self._services = services
         self._operations = ShardOperations(services.node, services.detector, services.membership)
         self._auth = auth
+        self._open_join = OpenJoin(services.node)
         self._unfinished_s: dict[tuple[OperationRequest, str | None, int], float] = {}
         """When each unfinished operation was last requested, by operation, user and highest node ID."""
 
@@ -47,6 +54,7 @@ class ClusterAdmin:
             web.post("/cluster/apply", self._apply),
             web.post("/cluster/invite", self._invite),
             web.post("/cluster/renew-secret", self._renew_secret),
+            web.post(GRANT_PATH, self._grant_secret),
         ]
 
     async def _nodes(self, request: web.Request) -> web.StreamResponse:
@@ -93,6 +101,26 @@ class ClusterAdmin:
         await self._require_owner(request)
         log_operation(request, "node renew-secret")
         return json_response(msgspec.to_builtins(await renew_secret(self._services.node, self._services.keyring)))
+
+    async def _grant_secret(self, request: web.Request) -> web.StreamResponse:
+        """Give the secret to a node that has only ``-join``. The cluster is closed as soon as it has users."""
+        node = self._services.node
+        contexts, transport = await node.peers.security.contexts(), request.transport
+        # A browser or an HTTP proxy can send HTTPS, but cannot open the kind of TLS connection that nodes use.
+        if contexts is None or transport is None or transport.get_extra_info("sslcontext") is not contexts.server:
+            raise Forbidden("the cluster secret is sent only over an encrypted connection from a node")
+        try:
+            joining = decode_json(await read_body(request, _MAX_BODY_BYTES), JoinRequest)
+        except msgspec.MsgspecError as error:
+            raise RequestError(f"invalid join request: {error}") from error
+        if not _UUID.fullmatch(joining.uuid):
+            raise RequestError("invalid join request: the UUID must be 32 hexadecimal digits")
+        cluster_id = request.headers.get(CLUSTER_HEADER, "")
+        grant = await self._open_join.grant(joining, cluster_id, request.remote or "an unknown address")
+        log_operation(request, "node open-join", node=joining.tcp_addr)
+        message = f"Node {joining.tcp_addr} received the cluster secret without an invitation."
+        record_order(node, request, "open_join", message, node=joining.tcp_addr)
+        return web.Response(body=grant.encode())
 
     async def _require_owner(self, request: web.Request) -> None:
         """Require an administrator or, if authentication is disabled, a client on this host.

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.membership.detection.heartbeat import ProbeResponse
 from dsdbd.cluster.membership.messages import VoteOffer, encode
+from dsdbd.cluster.membership.open_join import OpenJoin
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.coordinator.statements.visibility import for_older_node
@@ -34,6 +35,7 @@ class MembershipHandlers:
         self._services = services
         self._node = services.node
         self._admission = services.membership
+        self._open_join = OpenJoin(services.node)
 
     async def hello(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Return this node's cluster identity to a node that is about to join."""
@@ -135,6 +137,10 @@ class MembershipHandlers:
         is_encrypted = transport is not None and transport.get_extra_info("sslcontext") is not None
         grant = self._services.invitations.redeem(code.decode("ascii", "replace"), is_encrypted=is_encrypted)
         return web.Response(body=grant.encode() if "grant" in request.query else grant.secrets[0])
+
+    async def offer(self, _: web.Request) -> web.StreamResponse:
+        """Tell a node without the secret where to request it, or why it cannot. The request is unsigned."""
+        return web.Response(body=encode(self._open_join.offer()), content_type=JSON)
 
     async def take_secret(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Execute one step of a cluster secret rotation."""

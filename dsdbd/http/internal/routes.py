@@ -11,6 +11,7 @@ from aiohttp import web
 
 from dsdbd.cluster import siblings
 from dsdbd.cluster.membership.admission import removed_reason
+from dsdbd.cluster.membership.applicant import OFFER_PATH
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
@@ -98,6 +99,7 @@ class NodeApi:
             web.post("/join", signed(membership.join)),
             web.post("/leave", signed(membership.leave)),
             web.post(invitations.PATH, membership.redeem),
+            web.get(OFFER_PATH, membership.offer),
             web.post(keyring.PATH, signed(membership.take_secret)),
             web.post(siblings.PATH, signed(self._answer_sibling)),
             web.post("/execute", signed(metadata.execute)),

@@ -22,6 +22,7 @@ from dsdbd.meta.apply import (
     missed_windows,
     moves,
     nodes,
+    open_join,
     rewrites,
     schema,
     schema_changes,
@@ -111,6 +112,9 @@ HANDLERS: dict[type, Handler] = {
     commands.SetAdminPrivilege: users.set_admin_privilege,
     commands.DeclareAuthentication: users.declare_authentication,
     commands.RecordBackup: backups.record_backup,
+    commands.CloseOpenJoin: open_join.close,
+    commands.RecordSecretRecipient: open_join.record_recipient,
+    commands.RecordSecretRenewal: open_join.record_renewal,
 }
 """The handler of each command; it returns the next state or raises Refusal."""
 

@@ -19,6 +19,7 @@ from dsdbd.meta.results import ClusterInitialized, NodeRegistered, ShardsOrphane
 from dsdbd.meta.state import ROLE_SWITCHED_OFF, DataNode, MetaNode, Node, QueryNode, Role, Tombstone, hosts
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_node
 from dsdbd.meta.state.lookups import replica_hosts
+from dsdbd.meta.state.open_join import OpenJoin
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -53,6 +54,8 @@ def init_cluster(state: MetaState, command: InitCluster, _context: Context) -> A
             "foreign_cluster",
             f"this cluster has id {state.cluster_id}, the request is for cluster {command.cluster_id}",
         )
+    if not state.cluster_id:
+        state = replace(state, open_join=OpenJoin(command.join_policy))
     return replace(state, cluster_id=command.cluster_id), ClusterInitialized(command.cluster_id)
 
 

@@ -8,9 +8,11 @@ from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import without_privileges
 from dsdbd.meta.apply.handler import require_database
+from dsdbd.meta.apply.open_join import closed
 from dsdbd.meta.refusals import refusal
 from dsdbd.meta.state import Privilege, User, authentication
 from dsdbd.meta.state.lookups import has_admin
+from dsdbd.meta.state.open_join import JoinPolicy
 
 if TYPE_CHECKING:
     from dsdbd.meta.apply.handler import Applied, Context
@@ -37,7 +39,7 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
         if (existing.hash, existing.admin) != (command.hash, command.admin):
             raise refusal("user_exists")
         return state, None
-    return _with_user(state, User(command.name, command.hash, command.admin)), None
+    return _with_user(closed(state, JoinPolicy.USERS), User(command.name, command.hash, command.admin)), None
 
 
 def update_user(state: MetaState, command: UpdateUser, _context: Context) -> Applied:
@@ -79,6 +81,8 @@ def set_admin_privilege(state: MetaState, command: SetAdminPrivilege, _context: 
 
 def declare_authentication(state: MetaState, command: DeclareAuthentication, _context: Context) -> Applied:
     """Store whether a node has authentication enabled, and whether the cluster requires it."""
+    if command.enabled:
+        state = closed(state, JoinPolicy.AUTHENTICATION)
     return replace(state, authentication=authentication.declared(state, command.uuid, enabled=command.enabled)), None
 
 

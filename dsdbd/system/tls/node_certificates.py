@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.x509 import Certificate
 
+ANY_DIGEST = "*"
+"""In place of a digest, accepts any certificate: the connection is encrypted, but the peer is not authenticated."""
 _NOT_VALID_BEFORE = datetime(1970, 1, 1, tzinfo=UTC)
 _NEVER = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """The expiry date that marks a certificate as never expiring (RFC 5280, section 4.1.2.5)."""
@@ -98,7 +100,9 @@ def from_digest(digest: str) -> NodeContexts:
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
     client.minimum_version = ssl.TLSVersion.TLSv1_3
-    return NodeContexts(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), client, wanted_digest=digest)
+    return NodeContexts(
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), client, wanted_digest="" if digest == ANY_DIGEST else digest
+    )
 
 
 def digest_of(certificate: bytes) -> str:

@@ -263,7 +263,7 @@ def test_rolling_upgrade_keeps_all_points_and_raises_feature_level(cluster: Clus
     files = sorted((back.root / "data").rglob("*.parquet"))
     back.environ = {**back.environ, **environ}
     back.start(wait=False)
-    wait_until(lambda: "node.json has format 4" in back.log, "the first release rejects the directories")
+    wait_until(lambda: "node.json has format 5" in back.log, "the first release rejects the directories")
     assert files and sorted((back.root / "data").rglob("*.parquet")) == files
     names = {row[0] for row in cluster.daemons[0].rows("SHOW DATABASES")}
     assert names == {"d", "live", "after_0", "after_1", "after_2"}
@@ -277,11 +277,11 @@ def test_release_can_return_only_until_the_last_node_is_upgraded(cluster: Cluste
         node.stop()
         node.environ = environ
         node.start()
-    wait_until(lambda: '"format": 4' in (first.root / "meta" / "node.json").read_text(), "the upgrade is complete")
+    wait_until(lambda: '"format": 5' in (first.root / "meta" / "node.json").read_text(), "the upgrade is complete")
     first.stop()
     first.environ = released
     assert first.start(wait=False).wait_exit(60) != 0
-    assert re.search(r"node\.json (has|uses) format 4", first.log)
+    assert re.search(r"node\.json (has|uses) format 5", first.log)
 
 
 def test_only_shard_groups_created_after_the_upgrade_are_partitioned(cluster: Cluster) -> None:

@@ -280,8 +280,8 @@ def test_corrupt_snapshot_is_rejected(data):
 
 
 def test_unsupported_snapshot_format_reports_both_versions():
-    with pytest.raises(CorruptData, match="format 12, this version of dsdbd reads formats up to 11"):
-        decode_state(msgspec.msgpack.encode([12, []]))
+    with pytest.raises(CorruptData, match="format 13, this version of dsdbd reads formats up to 12"):
+        decode_state(msgspec.msgpack.encode([13, []]))
 
 
 def test_raised_feature_level_uses_newer_snapshot_format():

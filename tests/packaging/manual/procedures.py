@@ -113,6 +113,15 @@ def form_cluster(hosts: list[Host]) -> None:
     assert len(shown) == 1 and rows[0] == rows[1], shown
 
 
+def join(first: Host, new: Host) -> None:
+    """Form a cluster of two installed hosts with -join alone."""
+    for host in (first, new):
+        configure(host, fill(block(FORM, "http-bind-address"), {"influx1": host.name}))
+    first.run(command(FORM, "sudo service dsdb restart"))
+    new.run(fill(block(FORM, '"-join influx1:8091"'), {"influx1": first.name}))
+    wait_for_members(new, [first, new])
+
+
 def invite(member: Host, new: Host) -> None:
     """Add a host to a running cluster with an invitation."""
     configure(new, fill(block(FORM, "http-bind-address"), {"influx1": new.name}))

@@ -29,3 +29,11 @@ def test_form_invite_back_up_restore_and_recover(
         procedures.back_up_and_restore(invited)
         procedures.recover(founders[0], lost=founders[1:])
         assert "after_recovery" in invited.wait_for("dsdb -execute 'SHOW DATABASES'", "after_recovery")
+
+
+@pytest.mark.usefixtures("hosts_available")
+def test_installed_hosts_join_without_a_secret(linked_deb: Path, extracted: Path, tmp_path: Path) -> None:
+    with procedures.site(tmp_path, linked_deb, with_systemd=False) as site:
+        first, second = site.install("influx1", "influx2", shared=extracted)
+        procedures.join(first, second)
+        assert "-join influx1:8091" in second.run("cat /etc/default/dsdb")

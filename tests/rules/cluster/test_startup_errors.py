@@ -186,7 +186,7 @@ def test_join_with_missing_or_wrong_secret_is_rejected(cluster: InProcessCluster
     right = write_secret(tmp_path / "right", "r" * 32)
     wrong = write_secret(tmp_path / "wrong", "w" * 32)
     first = cluster.add(settings=with_secret(right)).start()
-    refused(cluster.add(join=[first.meta_address]), 15, "cluster.secret", "Copy", first.address)
+    refused(cluster.add(join=[first.meta_address]), 15, "cluster.secret", "dsdb node invite", first.meta_address)
     refused(cluster.add(join=[first.meta_address], settings=with_secret(wrong)), 15, "cluster.secret", "Copy")
     cluster.add(join=[first.meta_address], settings=with_secret(right)).start()
     assert len(first.servers()["meta_nodes"]) == 2
@@ -200,7 +200,7 @@ def test_short_or_world_readable_secret_is_rejected(
     refused(daemon, 15, word, str(tmp_path / "secret"))
 
 
-def test_wildcard_bind_generates_secret_that_joiners_must_copy(cluster: InProcessCluster) -> None:
+def test_wildcard_bind_generates_secret_that_joiners_can_copy(cluster: InProcessCluster) -> None:
     port, meta = free_port(), free_port()
     settings = {"": ['hostname = "127.0.0.1"'], "meta": []}
     founder = cluster.add(http_port=port, meta_port=meta, settings=settings)
@@ -213,11 +213,10 @@ def test_wildcard_bind_generates_secret_that_joiners_must_copy(cluster: InProces
     secret = founder.root / "meta" / "cluster.secret"
     assert stat.S_IMODE(secret.stat().st_mode) == 0o600
     joiner = cluster.add(join=[founder.meta_address])
-    refused(joiner, 15, "cluster.secret")
-    (joiner.root / "meta").mkdir(exist_ok=True)
+    (joiner.root / "meta").mkdir(parents=True)
     shutil.copy(secret, joiner.root / "meta" / "cluster.secret")
-    joiner.process = None
     joiner.start()
+    assert "cluster secret received" not in joiner.log
     assert len(joiner.servers()["meta_nodes"]) == 2
 
 

@@ -96,6 +96,7 @@ TABLE = {
     "POST /cluster/plan": Rule(ADMINS, 400),
     "POST /cluster/apply": Rule(ADMINS, 400),
     "POST /cluster/invite": Rule(ADMINS),
+    "POST /cluster/open-join": Rule(ANYONE, 403),  # see cluster/test_open_join.py
     "POST /cluster/renew-secret": Rule(ADMINS),
     "POST /cluster/acknowledge-loss": Rule(ADMINS, 400),
     "POST /cluster/set-aside": Rule(ADMINS, 400),

@@ -18,18 +18,19 @@ export function joining({status}) {
       snippet(`dsdbd -config other.conf -join ${join}`, "command that starts another node"),
     ];
   }
+  const flags = status.open_join ? `-join ${join}` : `-join ${members[0].meta_http_addr} -invitation …`;
   return [
     h("ol", {},
       h("li", {}, h("p", {}, "Install the package on the new host. Its name, shown here as ", h("b", {}, "NEW"),
         ", must resolve on all hosts. In /etc/dsdb/dsdb.conf:"),
       snippet('[meta]\nbind-address = "NEW:8088"\nhttp-bind-address = "NEW:8091"\n\n[http]\nbind-address = "NEW:8088"',
         "configuration of the new node")),
-      h("li", {}, h("p", {}, "As root on the new host, copy the cluster secret and start the node:"),
-        snippet(["install -d -m 0750 -o dsdb -g dsdb /var/lib/dsdb/meta",
-          `scp ${host}:/var/lib/dsdb/meta/cluster.secret /var/lib/dsdb/meta/`,
-          "chown dsdb:dsdb /var/lib/dsdb/meta/cluster.secret && chmod 0600 /var/lib/dsdb/meta/cluster.secret",
-          `echo 'DSDB_OPTS="-join ${join}"' >> /etc/default/dsdb`,
-          "service dsdb start"].join("\n"), "commands that start the new node")),
+      !status.open_join && h("li", {}, `Run "dsdb node invite" on ${host}. It prints the flags for the next step.`),
+      h("li", {}, h("p", {}, "As root on the new host, restart the node:"),
+        snippet(`echo 'DSDB_OPTS="${flags}"' >> /etc/default/dsdb\nservice dsdb restart`,
+          "commands that start the new node"),
+        status.open_join && h("p", {}, "If the members' APIs accept only local clients, use the flags that "
+          + '"dsdb node invite" prints instead.')),
       h("li", {}, "The node appears above. Unless balancing is off, it receives its share of the shards by itself.")),
   ];
 }
