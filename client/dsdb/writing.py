@@ -61,7 +61,8 @@ class TableWriter:
         reasons += [
             f"{count} of the rows {first} to {last}: {reason}" for reason, (count, first, last) in self._parts.items()
         ]
-        return "; ".join(reasons[:_MAX_REASONS] + ["…"] * (len(reasons) > _MAX_REASONS))
+        total = len(self._rows) + sum(count for count, _, _ in self._parts.values())
+        return "; ".join(reasons[:_MAX_REASONS] + [f"… ({total} rows in total)"] * (len(reasons) > _MAX_REASONS))
 
     def _send(self, target: str, texts: Any, first: int) -> None:
         """Send a batch of rows as line protocol. ``first`` is the index of the batch's first row in the table."""

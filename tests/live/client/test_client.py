@@ -143,8 +143,9 @@ def test_rejected_rows_are_reported_and_remaining_rows_stored(db: dsdb.Client) -
         db.write(bad, "notes", tags=["city"])
     assert refused.value.rows.keys() == {17, 12_345}
     assert db.influxql("SELECT count(note) FROM notes").rows()[0]["count"] == 19_998
-    with pytest.raises(dsdb.WriteError, match='20000 of the rows 0 to 19999: field type conflict: input field "count"'):
+    with pytest.raises(dsdb.WriteError, match=r'field type conflict: input field "count".*20000 rows') as refused:
         db.write(frame.cast({"count": pl.String}), "notes", tags=["city"])
+    assert refused.value.rows.keys() == set(range(20_000))
 
 
 def test_errors_include_server_message(node: Daemon, db: dsdb.Client) -> None:
