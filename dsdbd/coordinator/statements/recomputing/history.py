@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from dsdbd.coordinator.continuous.recomputation import unsafe_windows
 from dsdbd.coordinator.continuous.time_ranges import subtract
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
-from dsdbd.coordinator.statements.recomputing.removal import has_value
+from dsdbd.coordinator.statements.recomputing.reading import has_value
 from dsdbd.coordinator.statements.recomputing.shape import Value
 from dsdbd.coordinator.statements.recomputing.sources import SourcePoints
 from dsdbd.influxql import ast
@@ -192,7 +192,7 @@ def _beside(shape: Shape, stored: list[Points], deleted: set[Value], returned: H
         offsets = [*range(1, (reach if has_before else lead) + 1), *([-1] if has_after else [])]
         windows = np.array([start(time_ns, offset) for offset in offsets], np.int64)
         hashes.append(row_hashes([series], np.zeros(len(windows), np.int32), windows) ^ hash(field))
-    near, found = HashSet(hashes), {}
+    near, found = HashSet(hashes), dict[Value, object]()
     for points in stored:
         own = row_hashes(points.series, points.series_index, shape.windows_of(points.time_ns))
         for field, is_old in shape.old_values(points, returned):

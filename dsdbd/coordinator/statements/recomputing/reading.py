@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
+import numpy as np
+
 from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.statements.select_into import points_of, within
 from dsdbd.influxql import ast
@@ -16,7 +18,12 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.continuous.time_ranges import Range
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.services import Services
-    from dsdbd.model.columns import Points
+    from dsdbd.model.columns import Bools, Column, Points
+
+
+def has_value(column: Column) -> Bools:
+    """Return the mask of the rows in which a column has a value."""
+    return np.ones(len(column), np.bool_) if column.valid is None else column.valid
 
 
 def select_points(sources: Iterable[ast.Measurement], fields: Iterable[str] | None, times: Range) -> ast.Select:

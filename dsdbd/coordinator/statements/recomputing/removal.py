@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.continuous.definition import policy_key
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
+from dsdbd.coordinator.statements.recomputing.reading import has_value
 from dsdbd.coordinator.writes.downsampled_deletes import delete_despite_downsampling
 from dsdbd.errors import Unavailable
 from dsdbd.meta.state import lookups
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.statements.recomputing.shape import Value
     from dsdbd.influxql import ast
     from dsdbd.meta.state import RetentionPolicy, ShardGroup
-    from dsdbd.model.columns import Bools, Points
+    from dsdbd.model.columns import Points
 
 _Rows: TypeAlias = dict[tuple[bytes, int], set[str]]
 """The fields to delete, by series key and timestamp."""
@@ -137,11 +138,6 @@ def _deletion(key: bytes, time_ns: int, tag_keys: list[str]) -> Deletion:
 
 def _addresses(points: Points) -> list[tuple[bytes, int]]:
     return list(zip((points.series[one] for one in points.series_index.tolist()), points.time_ns.tolist(), strict=True))
-
-
-def has_value(column: Column) -> Bools:
-    """Return the mask of the rows in which a column has a value."""
-    return np.ones(len(column), np.bool_) if column.valid is None else column.valid
 
 
 def _raw_rows(stored: list[Points], rows: _Rows) -> _Rows:

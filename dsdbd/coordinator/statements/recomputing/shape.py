@@ -13,8 +13,7 @@ import numpy as np
 
 from dsdbd.coordinator.continuous.definition import Definition, policy_key, walk
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
-from dsdbd.coordinator.statements.recomputing.reading import select_points
-from dsdbd.coordinator.statements.recomputing.removal import has_value
+from dsdbd.coordinator.statements.recomputing.reading import has_value, select_points
 from dsdbd.coordinator.statements.select_into import selector_tags
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name

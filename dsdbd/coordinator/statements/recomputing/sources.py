@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.continuous.definition import definitions, policy_key, walk
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
-from dsdbd.coordinator.statements.recomputing.reading import select_points
-from dsdbd.coordinator.statements.recomputing.removal import has_value
+from dsdbd.coordinator.statements.recomputing.reading import has_value, select_points
 from dsdbd.coordinator.statements.recomputing.shape import Shape
 from dsdbd.coordinator.statements.select_into import selector_tags, within
 from dsdbd.influxql import ast

@@ -13,8 +13,8 @@ from dsdbd.coordinator.continuous.schedule import select_for_range
 from dsdbd.coordinator.continuous.time_ranges import Range
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
 from dsdbd.coordinator.statements.recomputing.history import History, find_history, values_of
-from dsdbd.coordinator.statements.recomputing.reading import PointReader
-from dsdbd.coordinator.statements.recomputing.removal import Removal, has_value
+from dsdbd.coordinator.statements.recomputing.reading import PointReader, has_value
+from dsdbd.coordinator.statements.recomputing.removal import Removal
 from dsdbd.coordinator.statements.recomputing.shape import Shape, Value
 from dsdbd.coordinator.statements.recomputing.sources import result_series
 from dsdbd.coordinator.statements.select_into import SelectInto

@@ -32,10 +32,11 @@ class DeleteRequest(msgspec.Struct, frozen=True):
 
 def delete_request(body: Mapping[str, object]) -> DeleteRequest:
     """Read a request body. As in InfluxDB, keys ignore case: an overlooked predicate would delete every series."""
-    try:
-        return msgspec.convert({key.lower(): value for key, value in body.items()}, DeleteRequest)
-    except msgspec.ValidationError as error:
-        raise RequestError(f"delete - cannot parse request body: {error}") from error
+    lowered = {key.lower(): value for key, value in body.items()}
+    texts = [lowered.get(key, "") for key in DeleteRequest.__struct_fields__]
+    if not all(isinstance(text, str) for text in texts):
+        raise RequestError("cannot parse request body: start, stop and predicate must be strings")
+    return DeleteRequest(*map(str, texts))
 
 
 def deletion(request: DeleteRequest) -> ast.Delete:
