@@ -61,7 +61,7 @@ class SelectInto(msgspec.Struct, frozen=True):
     refused: list[DroppedPoints] | None = None
     recomputed: Sequence[tuple[int, int]] | None = None
     on_points: Callable[[list[Points]], None] | None = None
-    """Receives each batch of points in a query thread, before it is stored."""
+    """Receives each batch of points in a query thread, before it is stored. It may filter aggregates in place."""
 
     async def run(
         self,

@@ -265,8 +265,8 @@ class SeriesAdmission:
         reason = (
             f"cannot create a measurement or field: measurement and field names have used their {max_bytes >> 20} "
             f'MiB share of the memory budget, and database "{database}" has used its fair part: {cause}; write fewer '
-            "distinct names, give the node more memory ([data] max-memory), or remove measurements that you no longer "
-            "need with DROP MEASUREMENT"
+            "distinct names, or give the node more memory ([data] max-memory); a name counts until its measurement is "
+            "dropped, even if its points have expired"
         )
 
         def explain(point: SentPoint) -> str:
