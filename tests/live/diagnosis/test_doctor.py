@@ -113,3 +113,11 @@ def test_configuration_of_manually_started_node_is_detected(cluster: Cluster, tm
     config = machine_config(None, Flags(), {}, root=tmp_path, port=node.http_port)
     assert (config.source, config.hostname) == (node.root / "dsdb.conf", "db2")
     assert not config.data.query_log_enabled
+
+
+def test_secret_is_missing_only_if_the_node_cannot_request_it(cluster: Cluster, examine: Examine) -> None:
+    node = cluster.add(settings={"": ['hostname = "127.0.0.1"']})
+    node.host, join = "0.0.0.0", ("-join", f"127.0.0.1:{free_port()}")
+    assert "cluster secret" not in examine(node.write_config(), *join)
+    node.settings |= {"cluster": ["open-join = false"]}
+    assert examine(node.write_config(), *join)["cluster secret"]["measured"] == "missing"
