@@ -12,9 +12,10 @@ import structlog
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.disks.lost import drop_replicas, hold_older_copy
 from dsdbd.cluster.membership.renaming.copies import report_steps
+from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import ConfigError, DSDBError, StorageFailed
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT
-from dsdbd.storage import Store, StoreSettings
+from dsdbd.storage import ShardKey, Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
 from dsdbd.system.clock import until_next_period_s
 from dsdbd.system.process import service_manager
@@ -85,6 +86,7 @@ async def open_store(services: Services) -> None:
         file_format=file_format,
         settled=repair.settled_tombstone_version,
         accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
+        owned_key=lambda shard_id: _owned_key(services, shard_id),
     )
 
     def tell(message: str) -> None:
@@ -96,6 +98,11 @@ async def open_store(services: Services) -> None:
     if services.marks.refill:
         await _finish_accepting_loss(services, store)
     storage.opened = store
+
+
+def _owned_key(services: Services, shard_id: int) -> ShardKey | None:
+    place = services.node.shards.get(shard_id)
+    return key_of(place) if place is not None and services.node.data_id in place.shard.owners else None
 
 
 def _may_have_lost_types(state: MetaState) -> bool:

@@ -19,6 +19,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones
 from dsdbd.storage.index.known_keys import EncodedKeys, KnownKeys
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.unreachable import Unreachable, UnreachableShards
 from dsdbd.storage.wal.checkpoint import renew_log_id
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.log import Position, last_drops, log_files, replay
@@ -65,6 +66,7 @@ def replay_log(
     wal_dir: Path,
     shard_for: Callable[[ShardKey], Shard],
     *,
+    unreachable: UnreachableShards,
     wait_for_memory: Callable[[], None],
     memory_bytes: int,
     report: Callable[[str], None],
@@ -77,11 +79,12 @@ def replay_log(
     A second thread reads, verifies and decodes records ahead. Raises OSError if a file cannot be read at all.
 
     Args:
+        unreachable: Receives the shards whose records must be left for the next startup.
         wait_for_memory: Called periodically; blocks until there is memory for more rows.
         memory_bytes: Determines the size of the read-ahead queue and of the series key cache.
         report: Called with a message for each problem found.
     """
-    starts = _ReplayStarts(last_drops(wal_dir), shard_for)
+    starts = _ReplayStarts(last_drops(wal_dir), shard_for, unreachable)
     start_offsets: dict[int, int] = {}
     total_bytes = 0
     for sequence, path in log_files(wal_dir):
@@ -93,7 +96,11 @@ def replay_log(
     prefetched = min(max(memory_bytes // _LARGE_RECORD_BYTES, 1), _PREFETCHED_RECORDS)
     with _Prefetch(_decoded_records(wal_dir, starts, known_keys, report), prefetched) as records:
         for record in records:
-            rows += _apply(record, shard_for, report)
+            try:
+                rows += _apply(record, shard_for, report)
+            except Unreachable as error:
+                unreachable.causes[record.key.shard_id] = error
+                unreachable.wal_files.add(record.position[0])
             now_s = time.monotonic()
             if now_s - checked_s > _MEMORY_CHECK_S:
                 checked_s = now_s
@@ -110,7 +117,10 @@ def replay_log(
 class _ReplayStarts:
     """Tracks the WAL position at which replay starts for each shard. ``skipped`` counts already flushed records."""
 
-    def __init__(self, last_drops: dict[int, Position], shard_for: Callable[[ShardKey], Shard]) -> None:
+    def __init__(
+        self, last_drops: dict[int, Position], shard_for: Callable[[ShardKey], Shard], unreachable: UnreachableShards
+    ) -> None:
+        self._unreachable = unreachable
         self.skipped = 0
         self._last_drops = last_drops
         self._shard_for = shard_for
@@ -134,7 +144,11 @@ class _ReplayStarts:
             shard = self._shard_for(key)
         except DSDBError:
             return _BEFORE_ALL_RECORDS
-        return shard.checkpoint() or _BEFORE_ALL_RECORDS
+        try:
+            return shard.checkpoint() or _BEFORE_ALL_RECORDS
+        except Unreachable as error:
+            self._unreachable.causes[key.shard_id] = error
+            return _BEFORE_ALL_RECORDS
 
 
 def _decoded_records(
@@ -173,6 +187,7 @@ def _apply(
         if isinstance(content, CorruptData):
             raise content
         shard = shard_for(record.key)
+        shard.state.directory.check_available()
         if isinstance(content, tuple):
             shard.state.load_tombstones()
             # Most tombstones are already in the shard's file. Avoid rewriting it at startup, because the disk may be

@@ -43,6 +43,7 @@ from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.store_index import StoreIndex
+from dsdbd.storage.unreachable import UnreachableShards
 from dsdbd.storage.usage.store_usage import StoreUsage
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
@@ -87,6 +88,7 @@ class Store:
         memory: The memory budget to which the store reports its usage.
         accepts_any_type: If it returns True, a field with a conflicting type is stored under a different key
             instead of being rejected.
+        owned_key: Maps a shard ID to its key if this node owns the shard. It identifies unreachable shards.
     """
 
     def __init__(
@@ -105,6 +107,7 @@ class Store:
         file_format: Callable[[], int] = lambda: FORMAT,
         memory: MemoryBudget | None = None,
         accepts_any_type: Callable[[], bool] = lambda: False,
+        owned_key: Callable[[int], ShardKey | None] = lambda _: None,
     ) -> None:
         """Create the store. No file is accessed until ``open`` is called.
 
@@ -116,7 +119,8 @@ class Store:
         self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
         self._on_stored, self._on_damaged = on_stored, on_damaged
-        self._accepts_any_type = accepts_any_type
+        self._accepts_any_type, self._owned_key = accepts_any_type, owned_key
+        self._roster, self._unreachable = Roster(data_dir), UnreachableShards()
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
         self.shard_lookups: dict[Any, Any] = {}
@@ -131,7 +135,9 @@ class Store:
         self._problems = Problems(_MAX_PROBLEMS)
         self.quarantine = Quarantine()
         self.changes = ChangeFeed()
-        self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache, self.changes)
+        self.index = StoreIndex(
+            settings, self.shards, self._reachable, self._move, self.measurement_cache, self.changes
+        )
         self._resources = self._shard_resources(file_format)
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
@@ -157,7 +163,8 @@ class Store:
             self.manifest_cache,
             self.changes,
             self.index.residency.catalog_if_small,
-            Roster(self._data_dir),
+            self._roster,
+            self._unreachable,
         )
 
     def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
@@ -202,7 +209,8 @@ class Store:
             self._start_thread("dsdb-merge", self._compactor.run)
             replayed = replay_log(
                 self._wal_dir,
-                self._shard_for,
+                self._find_or_add,
+                unreachable=self._unreachable,
                 wait_for_memory=self._wait_for_memory,
                 memory_bytes=self._settings.head_hard_bytes // 4,
                 report=self._report_replay,
@@ -253,7 +261,10 @@ class Store:
         memory.on_pressure(self.index.memory.key_caches.clear)
 
     def _find_shards(self) -> None:
-        found = list(find_shards(self._data_dir, self._directory, self._report))
+        found = [(key, self._directory(key)) for key in find_shards(self._data_dir, self._directory, self._unreachable)]
+        self._roster.stored.update(key.shard_id for key, _ in found)
+        for error in (*self._unreachable.directories.values(), *self._unreachable.causes.values()):
+            self._report(error.report)
         repair_links(self._data_dir, (directory for _, directory in found))
         newest = max((number for number, _ in log_files(self._wal_dir)), default=0)
         self._log_id = open_checkpoints(self._wal_dir, newest, [directory for _, directory in found])
@@ -476,6 +487,13 @@ class Store:
         return self._data_dir / escape_name(key.database) / escape_name(key.policy) / str(key.shard_id)
 
     def _shard_for(self, key: ShardKey) -> Shard:
+        """Return a shard, creating it if necessary. Raises ShardUnavailable."""
+        unreachable = self._unreachable
+        if unreachable.exist and (cause := unreachable.cause(key.shard_id, self._directory(key))):
+            raise ShardUnavailable(f"shard {key.shard_id} is unavailable: {cause}")
+        return self._find_or_add(key)
+
+    def _find_or_add(self, key: ShardKey) -> Shard:
         with self._lock:
             shard = self._shards.get(key.shard_id)
             if shard is None:
@@ -496,8 +514,14 @@ class Store:
         return shard
 
     def shard(self, shard_id: int) -> Shard | None:
-        """Return the shard with the given ID, or None if it does not exist on this node."""
-        return self._shards.get(shard_id)
+        """Return the shard with the given ID, or None if it does not exist on this node.
+
+        An owned shard that may be in an unreachable directory exists, and raises OSError when it is read.
+        """
+        if (shard := self._shards.get(shard_id)) is not None or not self._unreachable.exist:
+            return shard
+        key = self._owned_key(shard_id)
+        return self._find_or_add(key) if key and self._unreachable.cause(shard_id, self._directory(key)) else None
 
     def make_replica(self, key: ShardKey, start_ns: int, end_ns: int) -> Replica:
         """Return a shard's replication interface (``Replica``), creating the shard if necessary.
@@ -525,14 +549,18 @@ class Store:
 
         The files are deleted first, then a DROP record invalidates the shard's earlier WAL records, and finally the
         shard is removed from memory. A crash in between leaves a shard with only WAL rows, which the next call removes.
-        Raises OSError, DiskFull or ShardUnavailable. The call is safe to retry.
+        Unreachable shards are kept. Raises OSError, DiskFull or ShardUnavailable. The call is safe to retry.
         """
-        dropped = [shard for shard in self.shards() if not is_live(shard.key)]
+        dropped = [shard for shard in self.shards() if not is_live(shard.key) and self._reachable(shard.shard_id)]
         # Delete all files before writing any record: on a full disk, the records need the freed space.
         for shard in dropped:
             shard.remove_files()
         self._forget(dropped)
         return len(dropped)
+
+    def _reachable(self, shard_id: int) -> Shard | None:
+        shard = self._shards.get(shard_id)
+        return None if shard is None or self._unreachable.cause(shard_id, shard.directory) else shard
 
     def set_aside(self, shards: Sequence[Shard]) -> Path:
         """Move shards to a new data directory below ``SET_ASIDE_DIR``, and return that directory.
@@ -542,6 +570,7 @@ class Store:
         Raises OSError, DiskFull or ShardUnavailable. The call is safe to retry.
         """
         for shard in shards:
+            shard.state.directory.check_available()
             self._flusher.flush(shard)
         names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
         # The destination is one level deeper than ``find_shards`` searches, so startup ignores these shards.
@@ -632,7 +661,7 @@ class Store:
         # later one.
         newest = self._log.sequence
         needed = [oldest for shard in self.unflushed_shards() if (oldest := shard.oldest_wal()) is not None]
-        remove_before(self._wal_dir, min([newest, *needed]))
+        remove_before(self._wal_dir, min([newest, *needed, *self._unreachable.wal_files]))
 
     def _is_disk_low(self) -> bool:
         return any(map(self._disks.is_short, _DISKS))

@@ -13,6 +13,7 @@ from dsdbd.storage import Record, RecordKind, ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
+from dsdbd.storage.unreachable import UnreachableShards
 from dsdbd.storage.wal.log import LogWriter
 from tests.inprocess.cluster import simulated
 from tests.storage.storage_model import KEY, MAX_NS, MIN_NS, make_batch, make_points, open_store, put, scan
@@ -42,6 +43,7 @@ def recover(home):
 def replay_into_new_store(home, **callbacks):
     with closing(open_store(home / "new")) as store:
         options = {"wait_for_memory": bool, "report": pytest.fail, "progress": bool, **callbacks}
+        options["unreachable"] = UnreachableShards()
         return replay_log(home / "wal", lambda key: store.make_replica(key, 0, 99).shard, memory_bytes=0, **options)
 
 
@@ -130,6 +132,7 @@ def test_an_error_while_reading_ahead_fails_the_replay(tmp_path):
         replay_log(
             tmp_path / "wal",
             lambda _: (tmp_path / "missing").stat(),
+            unreachable=UnreachableShards(),
             wait_for_memory=bool,
             memory_bytes=0,
             report=pytest.fail,
@@ -173,6 +176,7 @@ def test_memory_limits_how_far_a_replay_reads_ahead(tmp_path, memory_bytes, queu
 
     with closing(open_store(tmp_path / "new")) as store:
         options = {"wait_for_memory": bool, "report": stall, "progress": bool, "memory_bytes": memory_bytes}
+        options["unreachable"] = UnreachableShards()
         with pytest.raises(InterruptedError):
             replay_log(tmp_path / "wal", lambda key: store.make_replica(key, 0, 99).shard, **options)
         assert len(store.shards()) == queued + 2, "each of the two threads holds one more record"

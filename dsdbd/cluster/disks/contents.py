@@ -60,7 +60,14 @@ def set_statistics_aside(kind: Kind, path: Path, cluster_id: str) -> None:
 
 
 def _shards(path: Path) -> Iterator[Path]:
-    return (shard for shard in path.glob("*/*/*") if shard.name.isdecimal() and any(shard.iterdir()))
+    return (shard for shard in path.glob("*/*/*") if shard.name.isdecimal() and _may_have_files(shard))
+
+
+def _may_have_files(shard: Path) -> bool:
+    try:
+        return any(shard.iterdir())
+    except OSError:
+        return True  # The store reports the shard as unreachable.
 
 
 def _has_user_records(file: Path) -> bool:

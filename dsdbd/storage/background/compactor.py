@@ -14,6 +14,7 @@ from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.change_feed import Changes
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.upkeep import full_compaction_due_s, note_full_compaction
+from dsdbd.storage.unreachable import Unreachable
 
 _ROW_GROUP_COPIES_PER_INPUT = 4
 """The approximate number of copies of a row group that a compaction holds in memory for each input segment."""
@@ -168,7 +169,7 @@ class Compactor:
         self._last_s = time.monotonic()
         try:
             self.counts["merges"] += work(Throttle(self._throttle, self._closing.is_set))
-        except CompactionStopped:
+        except (CompactionStopped, Unreachable):  # Retries for a missing disk would delay the other shards.
             return
         except Exception as error:  # one failing shard must not stop compaction of the other shards
             self.failures[shard.shard_id] = f"cannot compact shard {shard.shard_id}: {error}"

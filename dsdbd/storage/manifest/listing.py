@@ -12,6 +12,7 @@ from typing import NamedTuple
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.file_name import parse_segment_name, superseded
+from dsdbd.storage.unreachable import subdirectories
 from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 SHARED_DIR = escape_name("")
@@ -62,7 +63,7 @@ def list_files(root: Path, replaced: Collection[Path], directories: Iterable[str
     """List all subdirectories of a shard, or the given ones, omitting the files in ``replaced``. Raises OSError."""
     listing = Listing([], [], [])
     if directories is None:
-        directories = [entry.name for entry in _entries(str(root)) if entry.is_dir()]
+        directories = subdirectories(root)
     for directory in directories:
         if directory == CORRUPT_DIR:
             listing.with_corrupt.extend([root] if (root / directory).is_dir() else [])

@@ -29,6 +29,7 @@ from dsdbd.storage.problems import (
     CORRUPT_DIR,
     MISSING_SUFFIX,
     Quarantined,
+    may_exist,
     quarantine_path_for,
     quarantined_in,
     state_path,
@@ -46,6 +47,7 @@ from dsdbd.storage.shard.generations import FileRef
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.sized_cache import SizedCache
+from dsdbd.storage.unreachable import Unreachable, UnreachableShards, check_missing_shard, subdirectories
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
 from dsdbd.system.disk import durable_files
 from dsdbd.system.disk.free_space import reserve_of, space_of
@@ -71,15 +73,6 @@ class ShardInfo(msgspec.Struct):
     database: str
     policy: str
     shard_id: int
-
-
-def _subdirectories(directory: Path) -> list[str]:
-    """Return the sorted names of a directory's subdirectories, or an empty list if it does not exist."""
-    try:
-        with os.scandir(directory) as entries:
-            return sorted(entry.name for entry in entries if entry.is_dir())
-    except FileNotFoundError:
-        return []
 
 
 def remove_empty_parents(directory: Path, root: Path) -> None:
@@ -147,6 +140,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     changes: ChangeFeed = msgspec.field(default_factory=ChangeFeed)
     catalog_if_small: Callable[[int], SeriesCatalog | None] = lambda _: None
     roster: Roster | None = None
+    unreachable: UnreachableShards = msgspec.field(default_factory=UnreachableShards)
 
 
 class CorruptionListener(Protocol):
@@ -183,12 +177,38 @@ class ShardDirectory:
         """Change the catalog for the shared segments that are opened from now on."""
         self._catalog = catalog
 
+    def check_available(self) -> None:
+        """Raise Unreachable if the shard is unavailable until the next startup. Does not access the disk."""
+        if cause := self._resources.unreachable.cause(self._key.shard_id, self.path):
+            raise Unreachable(cause.path, cause.problem)
+
+    @contextlib.contextmanager
+    def reaching(self, *, needs_directory: bool = True) -> Iterator[None]:
+        """Raise Unreachable if the directory cannot be used, and report that error if the ``with`` block raises it.
+
+        A caller that knows the shard's files, and so can record their loss, may not need the directory to exist.
+        """
+        shard_id, roster = self._key.shard_id, self._resources.roster
+        self.check_available()
+        try:
+            # The file is checked first, because a dropped shard leaves the roster before it loses its files.
+            if roster is not None and not may_exist(self.path / SHARD_INFO_FILE) and shard_id in roster.stored:
+                check_missing_shard(self.path)
+                if needs_directory and not may_exist(self.path):
+                    raise Unreachable(self.path, "has disappeared; put it back or mount its disk, and restart the node")
+            yield
+        except Unreachable as error:
+            self._resources.on_problem(error.report)
+            raise
+
     # --- segments
 
     def load(self) -> list[Segment]:
         """Open every segment, quarantining corrupt files. Raises OSError."""
         segments: list[Segment] = []
-        for name in _subdirectories(self.path):
+        with self.reaching():
+            names = subdirectories(self.path)
+        for name in names:
             if name == CORRUPT_DIR:
                 self.report_quarantined(self.path)
             elif name != SHARED_DIR and not name.endswith(durable_files.TEMPORARY_SUFFIX):
@@ -268,6 +288,8 @@ class ShardDirectory:
     def file_sizes(self) -> list[int]:
         """Return the sizes of the segment files without opening them. Raises OSError."""
         sizes: list[int] = []
+        if self._resources.unreachable.cause(self._key.shard_id, self.path):
+            return sizes
         for path in self.path.glob("*/*.parquet"):
             if parse_segment_name(path.name) is not None:
                 # The shard may be dropped concurrently.
@@ -457,7 +479,8 @@ class ShardDirectory:
         """
         path = self.path / TOMBSTONES_FILE
         try:
-            return decode_tombstone_file(path.read_bytes())
+            with self.reaching():
+                return decode_tombstone_file(path.read_bytes())
         except FileNotFoundError:
             return ()
         except (CorruptData, OSError) as error:
@@ -499,7 +522,8 @@ class ShardDirectory:
 
     def create(self) -> None:
         """Create the shard directory and its shard.json if they do not exist. Raises OSError."""
-        durable_files.make_dirs(self.path)
+        with self.reaching(needs_directory=False):
+            durable_files.make_dirs(self.path)
         path = self.path / SHARD_INFO_FILE
         if not path.exists():
             info = ShardInfo(1, self._key.database, self._key.policy, self._key.shard_id)

@@ -1,104 +1,148 @@
-"""Finds the shards of a data directory at startup, including those whose directories have disappeared."""
+"""Finds the shards of a data directory at startup, including those that have disappeared or cannot be reached."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Container, Iterator
+import shutil
+import stat
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
 import msgspec
 
 from dsdbd.decoding import decode_json
-from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.path_names import escape_name
-from dsdbd.storage.problems import CORRUPT_DIR, FileProblem
+from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.quarantine import MISSING_SHARD, WHOLE_SHARD
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, ShardInfo
 from dsdbd.storage.shard.roster import Roster
+from dsdbd.storage.unreachable import (
+    RECOVERED_FILES_DIR,
+    Unreachable,
+    UnreachableShards,
+    cannot_open,
+    check_missing_shard,
+)
 from dsdbd.system.disk import durable_files
 
 _UNREADABLE = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 
 
 def find_shards(
-    data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None]
-) -> Iterator[tuple[ShardKey, Path]]:
-    """Yield the key and directory of every shard under ``data_dir``. Raises OSError.
+    data_dir: Path, directory_of: Callable[[ShardKey], Path], unreachable: UnreachableShards
+) -> list[ShardKey]:
+    """Return the key of every shard under ``data_dir``, and add what cannot be served to ``unreachable``.
 
-    A shard that has disappeared becomes an empty shard with a gap. ``report`` is called with a message for each shard
-    that cannot be served.
+    A shard that has disappeared becomes an empty shard with a gap. Raises OSError.
     """
-    roster = Roster(data_dir)
-    missing = roster.entries()
-    for key, directory in _existing_shards(data_dir, directory_of, report, set(missing)):
-        if missing.pop(key.shard_id, None) is None and any(directory.glob("*/*.parquet")):
-            roster.add(key.shard_id, directory / SHARD_INFO_FILE)
-        yield key, directory
-    for shard_id, entry in missing.items():
+    roster, found = Roster(data_dir), dict[int, ShardKey]()
+    listed = roster.entries()
+    for directory in _shard_directories(data_dir, 2, unreachable):
         try:
-            key = _read_key(entry)
-            directory = directory_of(key)
-            if key.shard_id == shard_id and not any(directory.glob("*/*.parquet")):
-                _record_loss(directory, entry)
-                yield key, directory
-        except (msgspec.MsgspecError, UnicodeDecodeError):
-            continue  # The entry shares its contents with a damaged shard.json, which has been reported.
-        except OSError as error:
-            message = f"the directory of shard {shard_id} has disappeared, and cannot be created: {error}"
-            report(FileProblem(f"{message}; check the disk and restart the node", entry))
+            if (key := _identify(directory, listed.get(int(directory.name)), directory_of)) is None:
+                continue
+            if key.shard_id in found or not _is_same(directory_of(key), directory):
+                raise _ignored(directory, f"its metadata identifies it as shard {key.shard_id} of {key.database!r}")
+        except Unreachable as error:
+            unreachable.directories[directory] = error
+            continue
+        found[key.shard_id] = key
+        if key.shard_id not in listed and _has_segments(directory):
+            roster.add(key.shard_id, directory / SHARD_INFO_FILE)
+    missing = {shard_id: entry for shard_id, entry in listed.items() if shard_id not in found}
+    return [*found.values(), *_missing_shards(missing, directory_of, unreachable)]
+
+
+def _shard_directories(parent: Path, depth: int, unreachable: UnreachableShards) -> Iterator[Path]:
+    """Yield the shard directories that have ``depth`` levels between them and ``parent``. Raises OSError."""
+    for path in sorted(parent.iterdir()):
+        is_leftover = not depth and path.name.endswith(durable_files.TEMPORARY_SUFFIX)
+        if path.name.startswith(".") or path.name == RECOVERED_FILES_DIR:
+            continue
+        if is_leftover and path.is_dir():
+            durable_files.remove_tree(path)  # A crash interrupted the removal of this directory.
+        elif depth or path.name.isdecimal():
+            try:
+                if stat.S_ISDIR(path.stat().st_mode):
+                    yield from _shard_directories(path, depth - 1, unreachable) if depth else [path]
+            except OSError as error:
+                if os.path.lexists(path) or not isinstance(error, FileNotFoundError):
+                    unreachable.directories[path] = cannot_open(path, error)
+
+
+def _missing_shards(
+    entries: dict[int, Path], directory_of: Callable[[ShardKey], Path], unreachable: UnreachableShards
+) -> list[ShardKey]:
+    """Return the keys of the roster's ``entries``, and record the loss of the shards that cannot return."""
+    keys = []
+    for shard_id, entry in entries.items():
+        if (key := _listed_key(entry)) is None:
+            problem = f"is damaged, and shard {shard_id} was not found; if it is lost, remove this file and restart"
+            known = (cause for path, cause in unreachable.directories.items() if path.name == entry.name)
+            unreachable.causes[shard_id] = next(known, Unreachable(entry, problem))
+            continue
+        keys.append(key)
+        try:
+            if unreachable.cause(shard_id, directory_of(key)) is None:
+                check_missing_shard(directory_of(key))
+        except Unreachable as error:
+            unreachable.directories[error.path] = error
+    # Recording a loss creates directories, so it must wait until all shards have been examined.
+    for key in keys:
+        if unreachable.cause(key.shard_id, directory := directory_of(key)) is None:
+            try:
+                _record_loss(directory, entries[key.shard_id])
+            except OSError as error:
+                problem = f"has disappeared, and cannot be created: {error}; check the disk and restart the node"
+                unreachable.causes[key.shard_id] = Unreachable(directory, problem)
+    return keys
 
 
 def _record_loss(directory: Path, entry: Path) -> None:
     marker = directory / WHOLE_SHARD / CORRUPT_DIR / MISSING_SHARD
     durable_files.make_dirs(marker.parent)
     durable_files.write_atomic(marker, b"")
-    entry.rename(directory / SHARD_INFO_FILE)
+    shutil.move(entry, directory / SHARD_INFO_FILE)
     durable_files.fsync_dir(directory)
 
 
-def _existing_shards(
-    data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None], listed: Container[int]
-) -> Iterator[tuple[ShardKey, Path]]:
-    seen: set[int] = set()
-    for directory in sorted(path for path in data_dir.glob("*/*/*") if path.is_dir()):
-        if directory.name.endswith(durable_files.TEMPORARY_SUFFIX):
-            # A crash interrupted the removal of this directory.
-            durable_files.remove_tree(directory)
-        elif directory.name.isdecimal():
-            key = _read_or_rebuild(directory) if int(directory.name) in listed else None
-            key = key or _read_info(directory, report)
-            if key is None:
-                continue
-            if key.shard_id in seen or directory_of(key) != directory:
-                message = (
-                    f"ignoring shard directory {directory}: its metadata identifies it as shard {key.shard_id} of "
-                    f"{key.database!r}"
-                )
-                report(FileProblem(message, directory))
-                continue
-            seen.add(key.shard_id)
-            yield key, directory
+def _identify(directory: Path, entry: Path | None, directory_of: Callable[[ShardKey], Path]) -> ShardKey | None:
+    """Return the key of the shard in ``directory``, or None if it holds no shard. Raises Unreachable."""
+    try:
+        return _read_key(directory / SHARD_INFO_FILE)
+    except PermissionError as error:
+        raise cannot_open(directory / SHARD_INFO_FILE, error) from error
+    except _UNREADABLE as error:
+        # Empty directories are normal after a crash before the first segment was written.
+        if isinstance(error, FileNotFoundError) and not _has_segments(directory):
+            return None
+        if entry is not None and (key := _rebuild_info(directory, entry, directory_of)):
+            return key
+        raise _ignored(directory, f"{directory / SHARD_INFO_FILE} is missing or damaged") from error
 
 
-def _read_or_rebuild(directory: Path) -> ShardKey | None:
-    """Return the key of a shard in the roster, rebuilding a lost shard.json from the directory names if possible."""
-    path = directory / SHARD_INFO_FILE
-    with contextlib.suppress(*_UNREADABLE):
-        return _read_key(path)
+def _ignored(directory: Path, reason: str) -> Unreachable:
+    advice = "move it out of the data directory, restart the node, and load its points with `dsdb import`"
+    error = Unreachable(directory, f"is not used: {reason}; {advice}")
+    error.report = f"ignoring shard directory {directory}: {reason}; {advice}"
+    return error
+
+
+def _rebuild_info(directory: Path, entry: Path, directory_of: Callable[[ShardKey], Path]) -> ShardKey | None:
+    """Rebuild the shard.json of a shard in the roster from its entry or the directory names, if possible."""
+    path, roster = directory / SHARD_INFO_FILE, Roster(directory.parents[2])
     database, policy, number = directory.parts[-3:]
-    key, roster = ShardKey(unquote(database), unquote(policy), int(number)), Roster(directory.parents[2])
-    is_reversible = (escape_name(key.database), escape_name(key.policy)) == (database, policy)
-    if not is_reversible or not any(directory.glob("*/*.parquet")):
+    listed = _listed_key(entry)
+    key = listed or ShardKey(unquote(database), unquote(policy), int(number))
+    if listed is None and (escape_name(key.database), escape_name(key.policy)) != (database, policy):
         return None
-    modified_ns = 0
-    with contextlib.suppress(*_UNREADABLE):
-        if _read_key(entry := roster.entries()[key.shard_id]) != key:
-            return None  # The directory merely has the number of a shard.
-        modified_ns = entry.stat().st_mtime_ns
+    if not _is_same(directory_of(key), directory):
+        return None  # The directory merely has the number of a shard.
     with contextlib.suppress(OSError):
+        modified_ns = 0 if listed is None else entry.stat().st_mtime_ns
         durable_files.write_atomic(path, msgspec.json.encode(ShardInfo(1, key.database, key.policy, key.shard_id)))
         # A shard.json that is newer than the manifest would excuse missing files (see ``outdate_manifest``).
         os.utime(path, ns=(modified_ns, modified_ns))
@@ -107,21 +151,24 @@ def _read_or_rebuild(directory: Path) -> ShardKey | None:
     return key
 
 
-def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | None:
-    path = directory / SHARD_INFO_FILE
-    try:
-        return _read_key(path)
-    except FileNotFoundError:
-        # Empty directories are normal after a crash before the first segment was written.
-        if any(directory.rglob("*.parquet")):
-            message = f"shard directory {directory} is missing {SHARD_INFO_FILE}; its points are not served"
-            report(FileProblem(message, directory))
-        return None
-    except (msgspec.MsgspecError, UnicodeDecodeError, OSError) as error:
-        if isinstance(error, OSError) and not is_unreadable(error):
-            raise
-        report(FileProblem(f"{path} cannot be read: {error}; the points in {directory} are not served", directory))
-        return None
+def _is_same(expected: Path, directory: Path) -> bool:
+    """Compare two shard directories. Where case is ignored, the databases ``home`` and ``Home`` share a directory."""
+    if str(expected).lower() != str(directory).lower():
+        return False
+    with contextlib.suppress(OSError):
+        return expected == directory or expected.samefile(directory)
+    return False
+
+
+def _has_segments(directory: Path) -> bool:
+    return any(directory.glob("*/*.parquet"))
+
+
+def _listed_key(entry: Path) -> ShardKey | None:
+    with contextlib.suppress(*_UNREADABLE):
+        if (key := _read_key(entry)).shard_id == int(entry.name):
+            return key
+    return None
 
 
 def _read_key(path: Path) -> ShardKey:

@@ -7,13 +7,14 @@ from pathlib import Path
 
 from dsdbd.errors import CorruptData
 from dsdbd.storage.manifest.contents import Manifest, shard_fingerprint
-from dsdbd.storage.manifest.listing import Listing, list_files
+from dsdbd.storage.manifest.listing import ListedFile, Listing, list_files
 from dsdbd.storage.manifest.losses import unexplained_removals
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.nonblocking import locked
 from dsdbd.storage.problems import CORRUPT_DIR, may_exist
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE
 from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.unreachable import check_missing_segment
 
 
 class DiskFiles:
@@ -35,7 +36,9 @@ class DiskFiles:
     def listing(self, directories: Iterable[str] | None = None) -> Listing:
         """List all or some subdirectories of the shard, and report the quarantined files in them. Raises OSError."""
         state = self.state
-        listing = list_files(state.directory.path, state.generations.withdrawn(), () if state.dropped else directories)
+        with state.directory.reaching(needs_directory=not state.generations.was_loaded):
+            withdrawn = state.generations.withdrawn()
+            listing = list_files(state.directory.path, withdrawn, () if state.dropped else directories)
         for directory in listing.with_corrupt:
             state.directory.report_quarantined(directory)
         return listing
@@ -65,8 +68,20 @@ class DiskFiles:
         gone = {file.path for file in old.files} - {file.path for file in new.files}
         if gone and not was_checked:
             gone = self._lost_before_startup(old, new)
+        if gone:
+            self._check_reachable([file for file in old.files if file.path in gone])
         paths = {state.directory.path / path for path in gone}
         state.quarantine_missing(list(paths - state.generations.corrupt_paths))
+
+    def _check_reachable(self, missing: Iterable[ListedFile]) -> None:
+        """Raise Unreachable if missing files may be on a disk that is not mounted."""
+        directory = self.state.directory
+        with directory.reaching():
+            manifest = directory.path / MANIFEST_FILE
+            listed_ns = manifest.stat().st_ctime_ns if may_exist(manifest) else 0
+            for file in missing:
+                # A file that was copied here can have a modification time in the future.
+                check_missing_segment(directory.path / file.path, min(file.modified_ns, listed_ns))
 
     def _check_tombstones(self, old: Manifest) -> None:
         """Restore or report a missing tombstone file that existed for ``old``. Only quarantine removes that file."""

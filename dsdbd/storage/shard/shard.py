@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import threading
 import time
 import weakref
@@ -43,6 +44,7 @@ from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.shard.tombstones import FileRows
 from dsdbd.storage.shard.upkeep import removes_file, stored_rows
+from dsdbd.storage.unreachable import Unreachable
 from dsdbd.storage.wal.checkpoint import load_checkpoint
 from dsdbd.storage.wal.log import Position
 from dsdbd.system.disk import durable_files
@@ -518,12 +520,15 @@ class Shard:
         return sizes
 
     def _stored_sizes(self, state: ShardState) -> ShardSizes:
-        if not (self.directory / MANIFEST_FILE).exists():
+        if not os.path.exists(self.directory / MANIFEST_FILE):  # noqa: PTH110 - never raises
             files = state.directory.file_sizes()
             return ShardSizes(len(files), sum(files), 0, 0, False)
-        # Background jobs compare the manifests of unchanged shards with their directories.
-        manifest = self.manifest.current() if state.changes or state.file_changes else self.manifest.estimate()
-        state.load_tombstones()
+        try:
+            # Background jobs compare the manifests of unchanged shards with their directories.
+            manifest = self.manifest.current() if state.changes or state.file_changes else self.manifest.estimate()
+            state.load_tombstones()
+        except Unreachable:
+            return ShardSizes(0, 0, 0, 0, False)
         files, has_deleted = manifest.file_sizes.tolist(), any(one.files for one in state.tombstones.all)
         return ShardSizes(len(files), sum(files), len(manifest.names), manifest.series_count(), has_deleted)
 

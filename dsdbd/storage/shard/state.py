@@ -40,6 +40,7 @@ from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardDirectory, ShardResources
 from dsdbd.storage.shard.generations import FileRef, Generations, ShardContents
 from dsdbd.storage.shard.tombstones import ShardTombstones
+from dsdbd.storage.unreachable import check_missing_segment
 
 _T = TypeVar("_T")
 _RUN_SERIES = attrgetter("run_series")
@@ -674,7 +675,10 @@ class ShardState:
             missing = sorted(path for path in opened.union(paths) if not may_exist(path))
             if not missing or self.dropped or self._is_retired:
                 return
-            self.directory.path.parent.stat()  # Nothing may be created in place of an unmounted disk.
+            with self.directory.reaching(needs_directory=False):
+                self.directory.path.parent.stat()  # Nothing may be created in place of an unmounted disk.
+                for path in missing:
+                    check_missing_segment(path)
             self.directory.create()
             for path in missing:
                 quarantine = self.quarantine_file if path in opened else self._quarantine_unopened
