@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import time
-from collections import deque
+from collections import Counter, deque
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -39,7 +39,7 @@ from dsdbd.coordinator.backup.manifest import (
     grid_digests,
 )
 from dsdbd.errors import CorruptData, NoLeader, NotFound
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, folded, with_suffix
 from dsdbd.storage.segment.verification import verify_segment, verify_shared
 from dsdbd.text.counts import quantity
 
@@ -473,7 +473,8 @@ class Backup:
     def _copy_shard(self, entry: ShardEntry, opened: OpenedShard, name: str) -> ShardRecord:
         lease: dict[str, object] = {"owner": opened.owner, "token": opened.token}
         try:
-            files = [self._copy_file(entry, opened, index, name) for index, _ in enumerate(opened.files)]
+            paths = file_paths(opened.files)
+            files = [self._copy_file(entry, opened, index, f"{name}/{path}") for index, path in enumerate(paths)]
         finally:
             self._release(f"/cluster/backup/shards/{entry.id}", lease)
         return ShardRecord(
@@ -504,14 +505,14 @@ class Backup:
                 f"lease expires: {error.message.splitlines()[0]}"
             )
 
-    def _copy_file(self, entry: ShardEntry, opened: OpenedShard, index: int, name: str) -> FileRecord:
+    def _copy_file(self, entry: ShardEntry, opened: OpenedShard, index: int, path: str) -> FileRecord:
         file = opened.files[index]
         known = self._stored.get(_FileIdentity(opened.uuid, entry.id, *_listed(file)))
         if known is not None:
             # Files reused from earlier backups are verified only after the lease on the owner's files is released,
             # because an idle lease would expire.
             return known
-        path, sha256 = f"{name}/{escape_name(file.measurement)}/{file.name}", ""
+        sha256 = ""
         if self._options.since_ns is not None and file.modified_ns < self._options.since_ns:
             path = ""
         else:
@@ -599,6 +600,21 @@ class Backup:
                 "restore an earlier backup first"
             )
         self._report("backup complete")
+
+
+def file_paths(files: list[ListedFile]) -> list[str]:
+    """Return the path of each file in its shard's backup directory. The paths stay distinct if case is ignored.
+
+    Only file names get a suffix, so that outside readers find every measurement in the directory of its name.
+    """
+    directories = [escape_name(file.measurement) for file in files]
+    spellings = Counter(map(folded, set(directories)))
+    return [
+        f"{directory}/{with_suffix(directory)}.{file.name}"
+        if spellings[folded(directory)] > 1
+        else f"{directory}/{file.name}"
+        for directory, file in zip(directories, files, strict=True)
+    ]
 
 
 def _row_count(path: Path) -> int:

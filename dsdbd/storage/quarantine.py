@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdbd.decoding import decode_json
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, without_suffix
 from dsdbd.storage.problems import CORRUPT_DIR, MISSING_SUFFIX, may_exist, state_path
 from dsdbd.system.disk import durable_files
 
@@ -42,8 +42,8 @@ class GapState(enum.StrEnum):
 class Gap(NamedTuple):
     """The rows that the corrupt file ``path`` may have held for one shard.
 
-    ``shard_id`` is None for a WAL file whose shards are not known yet. ``scope`` is the name of a measurement's
-    directory, or ``WHOLE_SHARD``.
+    ``shard_id`` is None for a WAL file whose shards are not known yet. ``scope`` is the escaped name of a
+    measurement, or ``WHOLE_SHARD``.
     """
 
     path: Path
@@ -89,7 +89,7 @@ class Quarantine:
             with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
                 states = decode_json(state_path(path).read_bytes(), dict[int, GapState])
         is_segment = ".parquet" in path.suffixes or path.name == PLACEHOLDER
-        scope = directory.name if is_segment else WHOLE_SHARD
+        scope = without_suffix(directory.name) if is_segment else WHOLE_SHARD
         gaps = [Gap(path, shard_id, scope)] if states is None else [Gap(path, at, scope, states[at]) for at in states]
         self._publish(path, tuple(gaps))
         return any(gap.state is GapState.OPEN for gap in gaps)

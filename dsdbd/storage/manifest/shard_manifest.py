@@ -20,7 +20,7 @@ from dsdbd.storage.manifest.manifest_file import (
     write_manifest,
 )
 from dsdbd.storage.nonblocking import check_may_read
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.problems import CORRUPT_DIR, may_exist
 from dsdbd.storage.sized_cache import SizedCache
 
@@ -87,7 +87,7 @@ class ShardManifest:
         manifest = self.estimate()
         if not self._is_checked(manifest):
             check_may_read()
-            directories = {SHARED_DIR, escape_name(measurement)}
+            directories = {SHARED_DIR, measurement_directory(self._root, escape_name(measurement)).name}
             with self._lock:
                 files = self._files.listing([*directories, CORRUPT_DIR]).files
                 if files != sorted(file for name in directories for file in manifest.files_in(name)):

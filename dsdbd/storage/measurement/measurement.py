@@ -19,7 +19,7 @@ from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.live_content import LiveContent
 from dsdbd.storage.scan.run_selection import RunLookup
@@ -80,8 +80,8 @@ class Measurement(msgspec.Struct):
 
     @property
     def directory(self) -> Path:
-        """The directory that holds the measurement's dedicated segment files."""
-        return self.shard_directory / escape_name(self.name)
+        """The directory that holds the measurement's dedicated segment files. Raises OSError."""
+        return measurement_directory(self.shard_directory, escape_name(self.name))
 
     @property
     def types(self) -> Mapping[str, FieldType]:

@@ -31,6 +31,8 @@ def flush_blocks(
     rows = without_deleted(masks, segment_rows(blocks, types, ranks))
     segment = None
     if len(rows):
+        if not measurement.segments:
+            state.directory.create()  # The name of the measurement's directory depends on the shard's file system.
         segment = state.directory.write(measurement.directory, order, series, rows, number, types)
     sums = None if segment is None else sums_of_new_file(measurement, blocks, segment, order, rows)
     with state.lock:

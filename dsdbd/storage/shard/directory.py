@@ -25,6 +25,7 @@ from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
+from dsdbd.storage.path_names import escape_name, folded, ignores_case, measurement_directory
 from dsdbd.storage.problems import (
     CORRUPT_DIR,
     MISSING_SUFFIX,
@@ -213,7 +214,25 @@ class ShardDirectory:
                 self.report_quarantined(self.path)
             elif name != SHARED_DIR and not name.endswith(durable_files.TEMPORARY_SUFFIX):
                 segments += self._load_files(self.path / name, self.open)
-        return segments
+        return list(map(self._in_own_directory, segments)) if ignores_case(self.path) else segments
+
+    def _in_own_directory(self, segment: Segment) -> Segment:
+        """Move a segment that an earlier release wrote to the directory of a measurement with a similar name.
+
+        The next file of that measurement could otherwise replace it. Raises OSError.
+        """
+        own, found = escape_name(segment.measurement), segment.path.parent
+        if found.name == own or folded(found.name) != folded(own):
+            return segment
+        target = measurement_directory(self.path, own) / segment.path.name
+        if target.exists():
+            return segment
+        segment.close()
+        durable_files.make_dirs(target.parent)
+        segment.path.rename(target)
+        durable_files.fsync_dir(target.parent)
+        durable_files.fsync_dir(found)
+        return self.open(target, segment.low, segment.high)
 
     def load_shared(self) -> list[SharedSegment]:
         """Open every shared segment, quarantining corrupt files. Raises OSError."""
@@ -278,8 +297,8 @@ class ShardDirectory:
         """Durably record that the shard was copied from a replica with a gap. Raises OSError or CorruptData."""
         if scope in ("", ".", "..") or "/" in scope:
             raise CorruptData(f"{scope!r} is not the name of a measurement's directory")
-        path = self.path / scope / CORRUPT_DIR / PLACEHOLDER
         self.create()
+        path = measurement_directory(self.path, scope) / CORRUPT_DIR / PLACEHOLDER
         durable_files.make_dirs(path.parent)
         state_path(path).unlink(missing_ok=True)
         durable_files.write_atomic(path, b"")

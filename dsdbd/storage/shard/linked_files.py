@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.storage.blocks.tombstone import decode_tombstones, encode_tombstones
+from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, with_suffix
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.shard.directory import TOMBSTONES_FILE
 
@@ -26,7 +27,9 @@ def link_shard_files(directory: Path, segments: Iterable[tuple[str, Path]], enco
     counts: dict[str, int] = {}
     for measurement, path in segments:
         number = counts[measurement] = counts.get(measurement, 0) + 1
-        link = directory / escape_name(measurement) / segment_name(number, number)
+        # The suffix keeps names distinct even if the file system ignores case.
+        name = with_suffix(escape_name(measurement)) if measurement else SHARED_DIR
+        link = directory / name / segment_name(number, number)
         link.parent.mkdir(exist_ok=True)
         link.symlink_to(path.resolve())
     tombstones = [

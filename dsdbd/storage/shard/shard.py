@@ -29,7 +29,7 @@ from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
-from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
@@ -330,7 +330,7 @@ class Shard:
 
     def _files_on_disk(self, name: str) -> set[tuple[int, int]]:
         """Return the numbers of a measurement's own segment files, whether or not they are in use. Raises OSError."""
-        directory = self.directory / escape_name(name)
+        directory = measurement_directory(self.directory, escape_name(name))
         paths = directory.iterdir() if directory.is_dir() else ()
         return {numbers for path in paths if (numbers := parse_segment_name(path.name)) is not None}
 
@@ -373,7 +373,7 @@ class Shard:
                 with state.lock:
                     oldest = min((table.oldest_version for table in state.head_tables(name)), default=horizon)
                     files |= {SHARED_NUMBERS} if state.is_in_shared_segment(name) else set()
-                if (directory := self.directory / escape_name(name)).is_dir():
+                if (directory := measurement_directory(self.directory, escape_name(name))).is_dir():
                     # Sync first, so that a deleted file cannot reappear after a power failure once its tombstones are
                     # gone.
                     durable_files.fsync_dir(directory)
