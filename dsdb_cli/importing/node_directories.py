@@ -108,4 +108,4 @@ def is_directory(path: Path) -> bool:
 
 
 def _is_file(path: Path) -> bool:
-    return os.access(path, os.F_OK)
+    return os.path.isfile(path)  # noqa: PTH113 - never raises

@@ -15,7 +15,7 @@ ROWS = 17_000
 def test_paths_stay_distinct_in_incremental_backups(cluster, tmp_path):
     node, path = cluster.add().start(), tmp_path / "backups"
     node.rows("CREATE DATABASE d; CREATE DATABASE D")
-    for names in (["Steps"], ["steps", "STEPS"]):
+    for names in (["Steps"], ["steps", "shard.json"]):
         for database, name in itertools.product("dD", names):
             lines = (f"{name} v={ord(name[1]) + ord(name[0]) + ord(database)} {at}" for at in range(ROWS))
             assert node.write("\n".join(lines), db=database).status == 204
