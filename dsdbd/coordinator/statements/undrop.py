@@ -144,14 +144,15 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
 
 
 async def _require_intact(entry: DroppedObject, context: StatementContext) -> None:
-    """Raise RequestError if raw points that would replace their summaries are known to be incomplete."""
+    """Raise RequestError if raw points that would replace their summaries are incomplete or unreadable."""
     options = ReadOptions(allows_partial=True, allows_stale=True)
     with context.cancelled.reading(options):
         places = tuple(place for place in lookups.shards_of(entry.content) if place.shard.owners)
         await context.services.reader.shard_schemas(places, None, context.cancelled)
-    if options.lacks_lost_points:
+    if options.lacks_lost_points or options.missing:
+        problem = "cannot be read" if options.missing else "are in a lost or corrupt file"
         raise RequestError(
-            "nothing was restored: some of the raw points are in a lost or corrupt file, so their summaries may be "
+            f"nothing was restored: some of the raw points {problem}, so their summaries may be "
             f"the only copy; see `dsdb status`, or keep the summaries with UNDROP {entry.id} AS <new name>"
         )
 

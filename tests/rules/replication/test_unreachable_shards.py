@@ -99,6 +99,15 @@ def test_undrop_loses_nothing(cluster, choose):
     assert node.rows("SELECT v FROM m", db=f"d_since_{entry}", epoch="ns") == [[1, 1]]
 
 
+def test_undrop_keeps_the_summaries_of_unreachable_raw_points(cluster):
+    replicas = Replicas(cluster, 1, history.SETTINGS)
+    (node := replicas.meta).rows("ALTER RETENTION POLICY autogen ON d DOWNSAMPLE TO 1h AFTER 1d")
+    ((entry, *_),) = wait_until(lambda: node.rows("SHOW DROPPED"), "the shard is downsampled", 60, 0.1)
+    with without_disk(node, f"d/autogen/{replicas.shard}"):
+        assert "nothing was restored" in str(node.query(f"UNDROP {entry}"))
+        assert node.rows("SELECT count(v) FROM m", db="d")[0][1] == 1
+
+
 def test_a_new_replica_waits_for_the_disk(cluster):
     replicas = Replicas(cluster, 1, OFTEN)
     with without_disk(node := replicas.meta):
