@@ -265,6 +265,7 @@ class VersionClock:
             return
         await asyncio.wait({self._storing})
         try:
-            await asyncio.to_thread(self._file.store, self._clock.last)
+            for _ in range(2):  # the higher of the two slots counts
+                await asyncio.to_thread(self._file.store, self._clock.last)
         except OSError as error:
             log.warning("version ceiling cannot be stored", reason=error.strerror)
