@@ -5,8 +5,8 @@ This module performs no I/O.
 The versions of rows and tombstones are timestamps. Rows written after the target time are omitted from the later
 backup, and that backup's tombstones from before the target time are applied to the earlier backup. Later schema
 changes are undone, and shards that were dropped or downsampled later come from the later backup's retired shards.
-Later deletes are ignored, which reveals the deleted rows that are still in the files. ``gaps`` reports what
-neither backup has.
+Later deletes and overwrites are ignored, which reveals the older values that are still in the files. ``gaps`` reports
+what neither backup has.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from msgspec.structs import replace
 from dsdb_tools.backup.concurrent_changes import is_drop
 from dsdb_tools.backup.schema_history import Change, originals
 from dsdb_tools.backup.undrops import advanced, rewound
+from dsdbd.coordinator.backup.discard_entries import discard_of
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, Scope, chosen_shards
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.storage.blocks.tombstone import (
     NO_TOMBSTONES,
     Tombstone,
@@ -32,10 +34,14 @@ from dsdbd.storage.digest.diff import deleted_points
 from dsdbd.storage.shard.delete_log import Removal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from dsdbd.coordinator.backup.manifest import Manifest, ShardRecord
     from dsdbd.model.columns import Points
+    from dsdbd.storage.shard.discards import Discard
+
+MAX_HANDOVER_NS = 3600 * 10**9
+"""How long after its new end a shard group that ends early can still be the only one with the later rows."""
 
 
 class ShardPart(NamedTuple):
@@ -43,7 +49,8 @@ class ShardPart(NamedTuple):
 
     A row is restored if its version (its write time) is at most ``newest`` and no tombstone in ``deleted`` covers it.
     ``applied`` holds the schema changes up to ``newest`` that the shard's rows predate, and ``undone`` holds the later
-    changes that have rewritten them.
+    changes that have rewritten them. ``may_end_later`` is true if the shard's group may have ended early after
+    ``newest``, so that the rows beyond its end were visible then.
     """
 
     record: ShardRecord
@@ -51,6 +58,12 @@ class ShardPart(NamedTuple):
     deleted: tuple[Tombstone, ...] = ()
     applied: tuple[Change, ...] = ()
     undone: tuple[Change, ...] = ()
+    may_end_later: bool = False
+
+    @property
+    def max_ns(self) -> int:
+        """The newest timestamp to restore."""
+        return MAX_TIME_NS if self.may_end_later else self.record.end_ns - 1
 
     def restored(self, points: Points) -> list[Points]:
         """Return the rows to write for a batch of the shard's rows."""
@@ -83,14 +96,19 @@ class ShardPart(NamedTuple):
 class RestorePoint(NamedTuple):
     """The backups that a point-in-time restore reads.
 
-    ``earlier`` is the newest backup that has no data written after the target time, and ``later`` is the following
-    backup, if any.
+    ``earlier`` is the newest backup that has no data written after the target time, and ``later`` is the first
+    backup that started after that time, or else the last one that was running then.
     """
 
     number: int
     earlier: Manifest
     later: Manifest | None
     later_number: int | None = None
+
+    @property
+    def last(self) -> Manifest:
+        """The newer of the two backups."""
+        return self.later or self.earlier
 
     @property
     def numbers(self) -> list[int]:
@@ -115,7 +133,9 @@ def find_restore_point(
             if later is not None and later.past.undrops:
                 manifest, later = advanced(manifest, later, at_ns), rewound(later, at_ns)
             return RestorePoint(number, manifest, later, later_number)
-        later, later_number = manifest, number
+        # A backup that was running at the target time may have copied a shard before its last write.
+        if later is None or manifest.taken_ns >= at_ns:
+            later, later_number = manifest, number
     return None
 
 
@@ -140,24 +160,45 @@ def parts_at(
     omitted = _other_resolution(known, later, has_later_rows)
     unchanged = {number for number in later.keys() & known.keys() if known[number].files == later[number].files}
     removals = removals_between(moment)
+
+    def deletes_in(records: Iterable[ShardRecord]) -> tuple[Tombstone, ...]:
+        found: list[Tombstone] = []
+        for one in records:
+            found += _tombstones_until(later.get(one.id), at_ns)
+            found += [removal.tombstone for removal in removals.get(one.id, ()) if removal.tombstone.version <= at_ns]
+        return tuple(found)
+
     parts = []
     for record in known.values():
         applied = tuple(one for one in changes.get(record.database, ()) if one.entry.version <= at_ns)
-        deleted = _tombstones_until(later.get(record.id), at_ns)
-        deleted += tuple(one.tombstone for one in removals.get(record.id, ()) if one.tombstone.version <= at_ns)
+        deleted = deletes_in([record, *successors(later.get(record.id, record), record.end_ns, later.values())])
         is_rewritten = record.id not in unchanged or any(
             one.version == change.entry.version for change in applied for one in deleted
         )
         parts.append(ShardPart(record, at_ns, deleted, applied if is_rewritten else ()))
     for record in later.values():
         if record.id not in unchanged:
+            may_end_later = (
+                not record.downsampled_ns
+                and record.end_ns > at_ns - MAX_HANDOVER_NS
+                and record.end_ns < (known[record.id].end_ns if record.id in known else MAX_TIME_NS)
+            )
+            deleted = deletes_in(successors(record, MAX_TIME_NS, later.values())) if may_end_later else ()
             undone = tuple(one for one in changes.get(record.database, ()) if one.entry.version > at_ns)
             older = [
                 *_tombstones_until(known.get(record.id), at_ns),
                 *(one.tombstone for one in removals.get(record.id, ())),
             ]
-            parts.append(ShardPart(_undeleted(record, at_ns, undone, older), at_ns, undone=undone))
+            parts.append(ShardPart(_undeleted(record, at_ns, undone, older), at_ns, deleted, (), undone, may_end_later))
     return [part for part in parts if part.record.id not in omitted]
+
+
+def successors(record: ShardRecord, end_ns: int, shards: Iterable[ShardRecord]) -> list[ShardRecord]:
+    """Return the shards of the same retention policy that start between a shard's end and ``end_ns``."""
+    if record.end_ns >= end_ns:
+        return []
+    place = record.database, record.policy
+    return [one for one in shards if (one.database, one.policy) == place and record.end_ns <= one.start_ns < end_ns]
 
 
 def _undeleted(record: ShardRecord, at_ns: int, undone: Sequence[Change], known: Sequence[Tombstone]) -> ShardRecord:
@@ -182,9 +223,18 @@ def removals_between(moment: RestorePoint) -> dict[int, list[Removal]]:
     """Return the recorded deletes between the two backups, by shard ID."""
     found: dict[int, list[Removal]] = {}
     for entry in [] if moment.later is None else moment.later.past.deletes:
-        if entry.version > moment.earlier.taken_ns:
+        if entry.version > moment.earlier.taken_ns and discard_of(entry) is None:
             for tombstone in decode_tombstones(entry.tombstone.encode()):
                 found.setdefault(entry.shard, []).append(Removal(tombstone, entry.written, entry.values))
+    return found
+
+
+def discards_between(moment: RestorePoint) -> dict[int, list[Discard]]:
+    """Return the summaries of the values that were overwritten or deleted between the two backups, by shard ID."""
+    found: dict[int, list[Discard]] = {}
+    for entry in [] if moment.later is None else moment.later.past.deletes:
+        if entry.version > moment.earlier.taken_ns and (discard := discard_of(entry)) is not None:
+            found.setdefault(entry.shard, []).append(discard)
     return found
 
 

@@ -7,14 +7,26 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
+import numpy as np
+from msgspec.structs import replace
 
-from dsdb_cli.errors import ShellError
+from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.server.causes import Cause, has_cause, merged_reason
-from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings, salvaged
-from dsdb_tools.backup.point_in_time import databases_at, parts_at
+from dsdb_tools.backup.gaps import GAP_ADVICE, Gaps, gap_warning, replica_warnings, salvaged
+from dsdb_tools.backup.point_in_time import covers, databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
-from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing, grid_digests
+from dsdbd.cluster.load.batched import in_groups
+from dsdbd.coordinator.backup.manifest import (
+    Contents,
+    DatabaseEntry,
+    DeleteEntry,
+    Scope,
+    add_digests,
+    copy_fingerprint,
+    differing,
+    grid_digests,
+)
 from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
 from dsdbd.influxql import ast
@@ -30,11 +42,13 @@ if TYPE_CHECKING:
     from dsdb_tools.backup.flags import RestoreOptions
     from dsdb_tools.backup.point_in_time import RestorePoint, ShardPart
     from dsdbd.coordinator.backup.manifest import Digests, Manifest, ShardRecord
+    from dsdbd.model.columns import Points
     from dsdbd.storage.shard.replica import Replica
 
 _SETTLE_S = 30.0
 """How long a restore waits for anti-entropy repair to reach all shard owners before it reports rows as missing."""
 _POLL_S = 1.0
+_SHARDS_PER_REQUEST = 128
 
 
 class _Drop(msgspec.Struct):
@@ -67,6 +81,9 @@ class Restore:
         self._directory = open_directory(options)
         self._dropped: dict[str, int] = defaultdict(int)
         self._rows = 0
+        self._created: set[str] = set()
+        self._verdicts: list[str] = []
+        """The results of the verification, which are reported only if nothing at all is missing."""
 
     def run(self) -> None:
         """Run the restore. Raises ShellError, CorruptData, NotFound or OSError.
@@ -79,14 +96,18 @@ class Restore:
 
     def _run(self) -> None:
         with open_backup(self._directory, self._options, self._report) as moment:
-            parts, gaps = self._plan(moment)
-            for gap in gaps:
+            parts, gaps, doubts = self._plan(moment)
+            for gap in (*gaps, *doubts):
                 self._report(gap_warning(gap))
             self._restore(moment, salvaged(parts, gaps))
         for warning in replica_warnings(parts):
             self._report(warning)
         if gaps:
-            raise ShellError("\n  ".join(["the restored rows are kept, but the backups cannot supply:", *gaps]))
+            raise ShellError(
+                "\n  ".join(["the restored rows are kept, but the backups cannot supply:", *gaps]) + f"\n{GAP_ADVICE}"
+            )
+        for verdict in self._verdicts:
+            self._report(verdict)
         self._report("restore complete")
 
     def _restore(self, moment: RestorePoint, parts: list[ShardPart]) -> None:
@@ -121,11 +142,26 @@ class Restore:
         self._report(
             f"restored {quantity(len(shards), 'shard')}: {quantity(files, 'file')}, {quantity(self._rows, 'row')}"
         )
+        self._require_all_rows(compared)
+        if self._options.at_ns is not None and (newer := self._count_overwritten(parts, self._options.at_ns)):
+            raise ShellError(
+                f"{quantity(newer, 'value')} in this cluster {'was' if newer == 1 else 'were'} written again after the "
+                "-at time, and a restore never replaces newer values. To recover the older values, restore under a "
+                "new name with -newdb."
+            )
+
+    def _require_all_rows(self, compared: list[Compared]) -> None:
+        """Raise ShellError if the cluster lacks any of the rows that were sent, apart from expired ones."""
         dropped = sum(self._dropped.values())
         if dropped == self._rows:
             raise ShellError("no rows were stored")
         if any(has_cause(reason, Cause.OTHER_RESOLUTION) for reason in self._dropped):
             raise ShellError("the restore is incomplete, because some rows collide with downsampled data")
+        if refused := sum(count for reason, count in self._dropped.items() if not has_cause(reason, Cause.EXPIRED)):
+            raise ShellError(
+                f"the cluster rejected {refused} of {quantity(self._rows, 'row')} for the reasons above; remove the "
+                "cause and run the same restore again"
+            )
         missing = sum(policy.missing for policy in compared) - dropped
         deleted = sum(policy.deleted for policy in compared)
         if missing > 0:
@@ -141,13 +177,37 @@ class Restore:
 
     # --- preparation
 
-    def _plan(self, moment: RestorePoint) -> tuple[list[ShardPart], list[str]]:
-        """Select the rows to restore, check their files, and find out what is missing."""
+    def _plan(self, moment: RestorePoint) -> tuple[list[ShardPart], list[str], list[str]]:
+        """Select the rows to restore and check their files. Return them with the gaps and the lesser doubts."""
         scope, at_ns = self._options.scope, self._options.at_ns
         gaps = Gaps(self._directory.files, moment, scope, at_ns or 0)
         parts = parts_at(moment, scope, at_ns, gaps.has_later_rows)
         self._check_files([part.record for part in parts])
-        return parts, gaps.find(parts)
+        is_current = moment.last.taken_ns < (at_ns or 0) and self._is_current(moment.last)
+        return parts, gaps.find(parts, is_current=is_current), gaps.doubts
+
+    def _is_current(self, manifest: Manifest) -> bool:
+        """Return True if this is the backed-up cluster, and the selected shards have not changed since the backup."""
+        scope = self._options.scope
+        copies = [one for one in manifest.shards if covers(scope, Scope(one.database, one.policy, one.id))]
+        try:
+            now = self._client.call("GET", "/cluster/backup", Contents, msgspec.structs.asdict(scope))
+            places = [{(one.id, one.database, one.policy) for one in some} for some in (now.shards, copies)]
+            if now.cluster_id != manifest.cluster_id or places[0] != places[1]:
+                return False
+            for some in in_groups(copies, _SHARDS_PER_REQUEST):
+                body = msgspec.json.encode(
+                    {
+                        one.id: copy_fingerprint(one.uuid, one.files, bytes(one.tombstones), one.digests or {})
+                        for one in some
+                    }
+                )
+                found = self._client.call("POST", "/cluster/backup/unchanged", dict[int, list[DeleteEntry]], body=body)
+                if len(found) < len(some):
+                    return False
+        except RequestRejected:
+            return False
+        return True
 
     def _check_files(self, shards: list[ShardRecord]) -> None:
         """Checksum every file. Raises CorruptData, which lists all missing and corrupt files."""
@@ -185,6 +245,8 @@ class Restore:
         for sentence in prepared.kept:
             self._report(sentence)
         for database in databases:
+            if f"database {self._options.new_database or database.name}" in prepared.made:
+                self._created.add(database.name)
             if f"database {database.name}" in prepared.made:
                 self._report_privileges(moment.earlier, database.name, prepared)
         if self._options.new_database and any(database.continuous_queries for database in databases):
@@ -251,11 +313,13 @@ class Restore:
             digests = self._client.call("GET", "/cluster/restore/digests", _PolicyDigests, parameters).digests
             differences = differing(expected, digests)
             if not differences:
-                self._report(f"verified {target[0]}.{target[1]}: its digests match the backup")
+                self._verdicts.append(f"verified {target[0]}.{target[1]}: its digests match the backup")
                 return Compared()
             compared = self._compare(target, set(differences) & expected.keys(), parts)
             if not compared.missing and not compared.deleted:
-                self._report(f"verified {target[0]}.{target[1]}: all restored rows are present, along with other rows")
+                self._verdicts.append(
+                    f"verified {target[0]}.{target[1]}: all restored rows are present, along with other rows"
+                )
             if compared.missing <= sum(self._dropped.values()) or time.monotonic() > deadline_s:
                 return compared
             time.sleep(_POLL_S)
@@ -273,10 +337,37 @@ class Restore:
                     ]
         return Compared(sum(answer.missing for answer in answers), sum(answer.deleted for answer in answers))
 
+    def _count_overwritten(self, parts: list[ShardPart], at_ns: int) -> int:
+        """Return the number of restored values that newer values hide, in the databases that already existed."""
+        count = 0
+        for part in (one for one in parts if one.record.database not in self._created):
+            parameters = dict(zip(("database", "retention"), self._target(part.record), strict=True))
+            with open_stored(self._directory.files, part.record) as replica:
+                for points in (points for name in replica.measurements() for points in _rows(replica, part, name)):
+                    for key, column in points.fields.items():
+                        # With this version, a value is missing unless the cluster has one that was written later.
+                        values = replace(points, fields={key: column}, versions=np.full(len(points), at_ns + 1))
+                        rows = _encoded(values if column.valid is None else values.select(np.flatnonzero(column.valid)))
+                        if rows.row_count:
+                            found = self._client.call(
+                                "POST", "/cluster/restore/compare", Compared, parameters, rows.body
+                            )
+                            count += rows.row_count - found.missing - found.deleted
+        return count
+
+
+def _rows(replica: Replica, part: ShardPart, measurement: str) -> Iterator[Points]:
+    """Yield a measurement's rows to restore, with their versions and without deleted rows, in request batches."""
+    # The newest version of a value may be too new, so the cluster merges the versions after they have been selected.
+    for exported in replica.export(
+        measurement, min_ns=part.record.start_ns, max_ns=part.max_ns, with_overwritten=part.newest is not None
+    ):
+        yield from part.restored(exported)
+
 
 def _encoded_rows(replica: Replica, part: ShardPart, measurement: str) -> Iterator[_EncodedRows]:
-    """Yield a measurement's rows to restore, with their versions and without deleted rows, in request batches."""
-    start_ns, end_ns = part.record.start_ns, part.record.end_ns
-    for exported in replica.export(measurement, None, min_ns=start_ns, max_ns=end_ns - 1, below=None):
-        for points in part.restored(exported):
-            yield _EncodedRows(len(points), encode_batch(Batch(points.newest_version(0), (points,))))
+    return map(_encoded, _rows(replica, part, measurement))
+
+
+def _encoded(points: Points) -> _EncodedRows:
+    return _EncodedRows(len(points), encode_batch(Batch(points.newest_version(0), (points,))))

@@ -42,7 +42,8 @@ def test_restore_point_is_newest_backup_without_later_changes() -> None:
         return None if found is None else (found.number, 0 if found.later is None else found.later.taken_ns)
 
     assert numbers(10) is None
-    assert numbers(11) == numbers(24) == (0, 20), "a file of backup 1 was written at 25"
+    assert numbers(11) == numbers(20) == (0, 20)
+    assert numbers(21) == numbers(24) == (0, 30), "backup 1 was running, and a file of it was written at 25"
     assert numbers(25) == numbers(34) == (1, 30), "backup 2 holds a deletion of 35"
     assert numbers(35) == numbers(99) == (2, 0)
     assert numbers(99, Scope("other")) == (3, 0)

@@ -134,6 +134,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "segment.writer": {"_MAX_LISTED_TAG_VALUES": 3},
     "shard.bulk_digests": {"_MAX_DENSE_VALUES": 16},
     "shard.delete_log": {"_MAX_INSPECTED_TOMBSTONES": 3, "_MAX_RANGES": 2, "_MAX_RECORDS": 8},
+    "shard.discards": {"_MAX_RECORDS": 4, "_MAX_NAMES": 1},
     "shard.replica": {"_MIN_MEASUREMENTS_FOR_BULK_DIGEST": 2},
     "shard.separation": {"_MAX_SHARED_FILES": 3, "_MIN_VALUES_TO_SEPARATE": 24, "_DUE_FACTOR": 1},
     "shard.shared_flush": {"_MAX_COMPACTION_VALUES": 128, "_MAX_EAGER_MERGE_VALUES": 32},

@@ -24,6 +24,7 @@ from dsdbd.replication.transfer.messages import FileEntry, Listing, new_digest, 
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
+from dsdbd.storage.shard.discards import Discard, stored_discards
 
 if TYPE_CHECKING:
     import io
@@ -58,6 +59,7 @@ class _OpenListing(msgspec.Struct):
     paths: list[Path]
     entries: tuple[FileEntry, ...]
     tombstones: bytes
+    discards: tuple[Discard, ...]
     timer: asyncio.TimerHandle | None = None
     readers: int = 0
     closed: bool = msgspec.field(default=False)
@@ -104,7 +106,7 @@ class FileServer:
         token = secrets.token_hex(16)
         self._open[token] = found
         self._start_lease(token, found)
-        return Listing(token, found.entries, found.tombstones, self._clock.last)
+        return Listing(token, found.entries, found.tombstones, self._clock.last, found.discards)
 
     async def read(self, token: str, index: int, offset: int) -> AsyncGenerator[bytes, None]:
         """Yield a file's bytes in chunks from ``offset``, then its digest. Raises NotFound, RequestError or OSError."""
@@ -175,7 +177,9 @@ class FileServer:
 def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int, must_flush: bool) -> _OpenListing:
     """List and pin the files of a shard. Blocks while the head is flushed."""
     with contextlib.ExitStack() as stack:
-        listing = stack.enter_context(store.make_replica(key, start_ns, end_ns).files(must_flush=must_flush))
+        replica = store.make_replica(key, start_ns, end_ns)
+        listing = stack.enter_context(replica.files(must_flush=must_flush))
+        discards = tuple(stored_discards(replica.shard.state))
         paths = [one.path for one in listing.files]
         entries, left_bytes = [], _MAX_LISTED_DIGEST_BYTES
         for one in listing.files:
@@ -183,7 +187,7 @@ def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int, must_fl
             left_bytes -= 0 if known is None else len(known.places) + len(known.sums)
             written_ns = one.path.stat().st_mtime_ns
             entries.append(FileEntry(one.measurement, one.path.name, one.size_bytes, one.rows, written_ns, known))
-        return _OpenListing(stack.pop_all(), paths, tuple(entries), encode_tombstones(listing.tombstones))
+        return _OpenListing(stack.pop_all(), paths, tuple(entries), encode_tombstones(listing.tombstones), discards)
 
 
 class _FileReader:

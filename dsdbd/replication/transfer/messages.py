@@ -11,6 +11,7 @@ import numpy as np
 
 from dsdbd.model.digest import CELLS, DIGEST_FORMAT, Grid, TimeRanges, UInt64s
 from dsdbd.storage.segment.file_digest import FileDigest, FileSums
+from dsdbd.storage.shard.discards import Discard
 
 
 class WireSums(msgspec.Struct, frozen=True, array_like=True):
@@ -63,6 +64,8 @@ class Listing(msgspec.Struct, frozen=True, array_like=True):
     files: tuple[FileEntry, ...]
     tombstones: bytes
     version: int = 0
+    discards: tuple[Discard, ...] = ()
+    """The summary of the overwritten and deleted values that the files no longer have."""
 
 
 class SizesRequest(msgspec.Struct, frozen=True, array_like=True):

@@ -31,6 +31,7 @@ from dsdbd.replication.transfer.workspace import Workspace, remove_leftovers
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.storage.compaction.merge import has_disk_space
+from dsdbd.storage.shard.discards import store_discards
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -343,6 +344,7 @@ class ShardReceiver:
             progress.total_bytes = sum(entry.size_bytes for entry in listing.files)
             progress.done_bytes = sum(entry.size_bytes for entry in listing.files if work.is_adopted(source, entry))
             await asyncio.to_thread(work.remove_other_parts, source, listing.files)
+            await asyncio.to_thread(store_discards, replica.shard.state, listing.discards)
             tombstones = decode_tombstones(listing.tombstones)
             adopting: asyncio.Task[None] | None = None
             try:

@@ -5,7 +5,8 @@ For each (series, time, field), the value with the highest version wins. If vers
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 import numpy as np
@@ -60,6 +61,21 @@ class Rows(msgspec.Struct, frozen=True):
         if coordinator:
             chosen &= self.version & (NODES - 1) == coordinator & (NODES - 1)
         return self if chosen.all() else self.take(np.flatnonzero(chosen))
+
+
+class Overwritten(NamedTuple):
+    """Rows, without their fields, that have each lost a number of ``values`` to the newer version ``by``."""
+
+    rows: Rows
+    by: Int64s
+    values: Int64s
+
+    def with_series(self, numbers: Int64s) -> Overwritten:
+        """Return the rows with the series ID that ``numbers`` has for each rank."""
+        return self._replace(rows=structs.replace(self.rows, series=numbers[self.rows.series]))
+
+
+OnOverwrite = Callable[[Overwritten], None]
 
 
 def series_starts(series: Int64s) -> Int64s:
@@ -207,7 +223,29 @@ def merge_versions(rows: Rows) -> Rows:
     return _merge_groups(rows, _starts(same)) if same.any() else rows
 
 
-def fold_for_storage(rows: Rows) -> Rows:
+def merge_equal_versions(rows: Rows) -> Rows:
+    """Merge the sorted rows that have the same series, timestamp and version."""
+    same = (rows.series[1:] == rows.series[:-1]) & (rows.time_ns[1:] == rows.time_ns[:-1])
+    same &= rows.version[1:] == rows.version[:-1]
+    return _merge_groups(rows, _starts(same)) if same.any() else rows
+
+
+def _report_overwritten(rows: Rows, same_as_next: Bools, on_overwrite: OnOverwrite) -> None:
+    """Report the values that have a successor, in sorted rows without equal versions."""
+    group = np.append(0, np.cumsum(~same_as_next))
+    by, values = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
+    repeated = np.flatnonzero(np.append(same_as_next, False) | np.append(False, same_as_next))
+    for column in rows.fields.values():
+        at = repeated if column.valid is None else repeated[column.valid[repeated]]
+        has_successor = group[at[1:]] == group[at[:-1]]
+        lost = at[:-1][has_successor]
+        by[lost] = np.maximum(by[lost], rows.version[at[1:][has_successor]])
+        values[lost] += 1
+    if len(lost := np.flatnonzero(values)):
+        on_overwrite(Overwritten(Rows(rows.series, rows.time_ns, rows.version, {}).take(lost), by[lost], values[lost]))
+
+
+def fold_for_storage(rows: Rows, on_overwrite: OnOverwrite | None = None) -> Rows:
     """Reduce sorted rows to the fewest rows that remain correct if writes arrive out of order.
 
     Rows with the same series, timestamp and version are merged. A row with an older version keeps only the values that
@@ -215,19 +253,20 @@ def fold_for_storage(rows: Rows) -> Rows:
     with an intermediate version may still arrive and must replace the older value but not the newer one.
 
     The newest row of each series and timestamp is always kept, even if it has no value: ``rows`` may hold only the
-    fields that a query reads, and the point still exists.
+    fields that a query reads, and the point still exists. ``on_overwrite`` receives the values that are dropped.
     """
     if len(rows) < 2:
         return rows
     same = (rows.series[1:] == rows.series[:-1]) & (rows.time_ns[1:] == rows.time_ns[:-1])
     if not same.any():
         return rows
-    same_version = same & (rows.version[1:] == rows.version[:-1])
-    if same_version.any():
-        rows = _merge_groups(rows, _starts(same_version))
+    if len(distinct := merge_equal_versions(rows)) < len(rows):
+        rows = distinct
         same = (rows.series[1:] == rows.series[:-1]) & (rows.time_ns[1:] == rows.time_ns[:-1])
         if not same.any():
             return rows
+    if on_overwrite is not None:
+        _report_overwritten(rows, same, on_overwrite)
     starts = _starts(same)
     size = len(rows)
     keep: npt.NDArray[np.bool_] = np.append(~same, True)

@@ -6,7 +6,7 @@ than processing a separate table per series.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import msgspec
@@ -139,7 +139,7 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         part = slice(start, stop)
         return ValueTable(self.column[part], self.time_ns[part], self.version[part], self.words[part], self.texts)
 
-    def in_order(self, fields: Int64s | None = None) -> ValueTable:
+    def in_order(self, fields: Int64s | None = None, on_overwrite: OnOverwrittenValues | None = None) -> ValueTable:
         """Return the values sorted by field, series and time, keeping only the highest version of each value.
 
         If versions are equal, the last value wins. Fields are ordered by ID, or as in ``fields``, which must list all.
@@ -157,6 +157,8 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         order[at] = at[np.lexsort((table.version[at], table.time_ns[at], run_of[at]))]
         table = table.take(order)
         replaced = (table.column[1:] == table.column[:-1]) & (table.time_ns[1:] == table.time_ns[:-1])
+        if on_overwrite is not None and len(at := np.flatnonzero(replaced & (table.version[1:] > table.version[:-1]))):
+            on_overwrite(table.take(at), table.version[at + 1])
         return table.take(np.append(~replaced, True)) if replaced.any() else table
 
     def _by_column(self, fields: Int64s | None) -> ValueTable:
@@ -202,6 +204,10 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         words = self.words.copy()
         words[at] = encoded.indices.to_numpy()
         return msgspec.structs.replace(self, words=words, texts=encoded.dictionary)
+
+
+OnOverwrittenValues = Callable[[ValueTable, Int64s], None]
+"""Receives the values that a sort drops, and the version that replaces each."""
 
 
 def concat_values(tables: Sequence[ValueTable]) -> ValueTable:

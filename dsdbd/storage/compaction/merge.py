@@ -15,7 +15,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.block import CorruptBlock
-from dsdbd.storage.blocks.rows import Rows, concat_rows
+from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows
 from dsdbd.storage.compaction.policy import choose_full_merge, choose_merge, within_memory
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
 from dsdbd.storage.segment.format import DEFAULT_LAYOUT, SegmentLayout
@@ -93,12 +93,16 @@ def merge_segments(
     throttle: Throttle = UNTHROTTLED,
     filter_rows: Callable[[Rows], Rows] = all_rows,
     layout: SegmentLayout = DEFAULT_LAYOUT,
+    *,
+    on_overwrite: OnOverwrite | None = None,
+    on_merged: Callable[[], None] = lambda: None,
 ) -> Int64s | None:
     """Compact ``segments`` (oldest first) into a new segment at ``path``.
 
     ``series`` contains all series of the inputs in key order, and ``ranks`` maps each series ID to its position in
     ``series``. Duplicate rows are reduced by ``fold_for_storage`` and then passed to ``filter_rows``, with ranks in
-    place of series IDs. About two row groups per input are held in memory.
+    place of series IDs. About two row groups per input are held in memory. ``on_overwrite`` receives the dropped
+    duplicates, also with ranks, and ``on_merged`` is called before the new file replaces its inputs.
 
     Returns the series rank of each run in the new file, which is durable on return. If no rows remain, returns None and
     creates no file. Raises CorruptBlock, CompactionStopped or OSError, in which case no file is left behind.
@@ -118,8 +122,9 @@ def merge_segments(
                 rest=throttle.rest,
             ) as writer,
         ):
-            for rows in _merged_rows(sources, types, throttle):
+            for rows in _merged_rows(sources, types, throttle, on_overwrite):
                 writer.append(filter_rows(rows))
+            on_merged()
             if not writer.rows:
                 raise _NoRowsLeftError
             return writer.finish()
@@ -198,7 +203,9 @@ class _Source:
         return MemoryBlock.from_sorted(rows.slice(0, end)) if end else None
 
 
-def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], throttle: Throttle) -> Iterator[Rows]:
+def _merged_rows(
+    sources: Sequence[_Source], types: Mapping[str, FieldType], throttle: Throttle, on_overwrite: OnOverwrite | None
+) -> Iterator[Rows]:
     """Yield the merged rows of all sources in sorted batches that never split a (series, time) key.
 
     A row can be emitted once every source has been read past its key, so each batch ends at the smallest last key among
@@ -215,7 +222,7 @@ def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], thr
         blocks = [block for source in sources if (block := source.take(bound)) is not None]
         if blocks:
             held = {key for block in blocks for key in block.fields}
-            yield merge_blocks(blocks, {key: types[key] for key in types if key in held})
+            yield merge_blocks(blocks, {key: types[key] for key in types if key in held}, None, on_overwrite)
         elif bound is None:
             return
         else:

@@ -30,6 +30,16 @@ class Deletes(Protocol):
         """Return ``values``, which must be sorted, without the deleted values."""
 
 
+class Notes(Protocol):
+    """The record of the overwritten values that a merge drops."""
+
+    def add_values(self, lost: ValueTable, by: Int64s) -> None:
+        """Note values, with the versions that have replaced them."""
+
+    def save(self) -> None:
+        """Make the notes durable."""
+
+
 class CorruptSharedSegment(CorruptData):
     """A CorruptData error that identifies the corrupt shared segment."""
 
@@ -85,18 +95,20 @@ def merged_portions(
     catalog: SeriesCatalog,
     deletes: Deletes,
     portion_values: int,
+    notes: Notes | None = None,
 ) -> Iterator[ValueTable]:
     """Yield the values of ``files`` (oldest first) and the unsorted ``new`` values in file order, without duplicates.
 
-    Deleted values and the files' fields in ``without`` are omitted. Raises CorruptSharedSegment or OSError.
+    Deleted values and the files' fields in ``without`` are omitted. ``notes`` is saved before the iterator ends.
+    Raises CorruptSharedSegment or OSError.
     """
-    added = concat_values(new)
+    added, note = concat_values(new), None if notes is None else notes.add_values
     stored = np.concatenate([np.empty(0, np.int64), *(file.fields for file in files)])
     fields = np.union1d(stored[~np.isin(stored, without)], np.flatnonzero(np.bincount(added.fields)))
     fields = fields_in_file_order(fields, catalog)
     if not len(fields):
         return
-    added = added.in_order(fields)
+    added = added.in_order(fields, note)
     starts = added.starts()
     counts = np.bincount(fields_of(added.column[starts]), np.diff(starts, append=len(added)), int(fields.max()) + 1)
     counts = counts[fields].astype(np.int64)
@@ -111,7 +123,9 @@ def merged_portions(
         some, values = fields[first:last], added.slice(added_bounds[first], added_bounds[last])
         values = concat_values([*(part for source in sources for part in source.read_fields(some)), values])
         if has_deletes[first:last].any():
-            values = in_file_order(deletes.without_deleted(values.in_order(), catalog), some)
+            values = in_file_order(deletes.without_deleted(values.in_order(None, note), catalog), some)
         elif files:
-            values = values.in_order(some)
+            values = values.in_order(some, note)
         yield values
+    if notes is not None:
+        notes.save()

@@ -17,7 +17,7 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.digest import UInt64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.block import Block, CorruptBlock
-from dsdbd.storage.blocks.rows import Rows, concat_rows, fold_for_storage, sort_rows
+from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows, fold_for_storage, merge_equal_versions, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks, without_deleted
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.scan.block_reader import BlockReader, Limits
@@ -95,13 +95,16 @@ class VersionedScan(msgspec.Struct, frozen=True):
             return []
         return self.reader.narrow([part.where(mixed[part.position]) for part in parts], low, high)
 
-    def read_all(self, chosen: Bools | None = None, sources: Sequence[int] | None = None) -> Iterator[Rows]:
-        """Yield the rows chosen by ``select`` in batches, with overwritten values removed."""
+    def read_all(
+        self, chosen: Bools | None = None, sources: Sequence[int] | None = None, *, with_overwritten: bool = False
+    ) -> Iterator[Rows]:
+        """Yield the rows chosen by ``select`` in batches. Overwritten values are removed, unless they are requested."""
         parts = self.select(chosen, sources)
         overlapping = overlapping_series(parts, len(self.series))
         if overlapping is not None:
             for window in self.windows([part.where(overlapping[part.position]) for part in parts]):
-                yield self.fold([self.reader.rows(part) for part in window])
+                rows = self._sorted([self.reader.rows(part) for part in window])
+                yield merge_equal_versions(rows) if with_overwritten else fold_for_storage(rows)
             parts = [part for part in (one.where(~overlapping[one.position]) for one in parts) if len(part)]
         for part in parts:
             for portion in self.portions(part):
@@ -113,9 +116,17 @@ class VersionedScan(msgspec.Struct, frozen=True):
 
     def fold(self, rows: Sequence[Rows]) -> Rows:
         """Merge and deduplicate rows from several blocks, given oldest first, into their stored form."""
+        return fold_for_storage(self._sorted(rows))
+
+    def find_overwritten(self, on_overwrite: OnOverwrite) -> None:
+        """Report the overwritten values that the blocks still hold."""
+        for window in self.windows(self.overlapping()):
+            fold_for_storage(self._sorted([self.reader.rows(part) for part in window]), on_overwrite)
+
+    def _sorted(self, rows: Sequence[Rows]) -> Rows:
         present = {key for one in rows for key in one.fields}
         types = {key: self.reader.types[key] for key in self.reader.types if key in present}
-        return fold_for_storage(sort_rows(concat_rows(rows, types)))
+        return sort_rows(concat_rows(rows, types))
 
     def read_source(self, number: int) -> Iterator[Rows]:
         """Yield the non-deleted rows of one block. Segments are read without filling the column cache."""

@@ -124,6 +124,12 @@ class Head:
         found = [] if dense is None else [dense]
         return found if copy is None else [*found, copy]
 
+    def all_tables(self) -> list[tuple[str, HeadTable]]:
+        """Return the ``existing_tables`` of all measurements, each with the measurement's name."""
+        return [
+            (name, table) for name in self.dense.keys() | self._copies.keys() for table in self.existing_tables(name)
+        ]
+
     def _copy(self, measurement: str, series: ShardSeries) -> HeadTable | None:
         table, looked_at = self._copies.get(measurement, (None, 0))
         if looked_at == len(self.values):

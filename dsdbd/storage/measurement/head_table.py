@@ -14,7 +14,7 @@ import numpy as np
 
 from dsdbd.model.columns import Int32s, Int64s, Points
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_fields, concat_rows
+from dsdbd.storage.blocks.rows import OnOverwrite, Overwritten, Rows, column_bytes, concat_fields, concat_rows
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.nonblocking import TemporarilyBlocked, locked, must_not_block
@@ -81,6 +81,7 @@ class HeadTable:
     Attributes:
         values: An upper bound on the number of field values added.
         size_bytes: The current memory usage.
+        overwritten: The values that sorting has dropped, until the shard records them (``shard.discards``).
         sort_lock: Held while rows are sorted. Must be acquired before the shard's lock.
     """
 
@@ -98,6 +99,7 @@ class HeadTable:
         self._blocks: tuple[MemoryBlock, ...] = ()
         self._numbered: tuple[ShardSeries | None, Sequence[bytes], Int64s] = (None, (), np.zeros(0, np.int64))
         self._is_cleared = False
+        self.overwritten: list[Overwritten] = []
         self.sort_lock = threading.Lock()
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
@@ -172,6 +174,7 @@ class HeadTable:
         self._small = []
         self._new_rows.clear()
         self._blocks = ()
+        self.overwritten = []
         self.size_bytes = 0
 
     def types(self) -> dict[str, FieldType]:
@@ -224,22 +227,24 @@ class HeadTable:
                 blocks = self._blocks
             if not taken:
                 return
-            merged = list(blocks)
+            merged, lost = list(blocks), list[Overwritten]()
             merges = not must_not_block()
             values = sum([len(rows) * (1 + len(rows.fields)) for rows, _ in taken])
             if not merges and (len(blocks) >= _MAX_NONBLOCKING_BLOCKS or values > _MAX_NONBLOCKING_SORT_VALUES):
                 raise TemporarilyBlocked
             for rows in in_portions([part for part, _ in taken]):
-                merged.append(MemoryBlock.from_unsorted(rows))
+                merged.append(MemoryBlock.from_unsorted(rows, lost.append))
                 if merges and len(merged) < _MAX_BLOCKS_TO_MERGE:
-                    merge_newest(merged, max_merge_rows)
+                    merge_newest(merged, max_merge_rows, lost.append)
             before = sum(size for _, size in taken) + sum(block.size_bytes for block in blocks)
             change = sum(block.size_bytes for block in merged) - before
+            change += sum(map(overwritten_bytes, lost))
             with locked(lock):
                 if self._is_cleared:
                     return
                 del self._new_rows[: len(taken)]
                 self._blocks = tuple(merged)
+                self.overwritten += lost
                 self.size_bytes += change
                 add_bytes(change)
 
@@ -285,6 +290,11 @@ def part_bytes(rows: Rows | Points) -> int:
     return _PART_BYTES + len(rows) * _ROW_BYTES + sum(_COLUMN_BYTES + column_bytes(column) for column in columns)
 
 
+def overwritten_bytes(lost: Overwritten) -> int:
+    """Return the estimated memory usage of an entry of ``HeadTable.overwritten``, in bytes."""
+    return part_bytes(lost.rows) + 2 * _COLUMN_BYTES + lost.by.nbytes + lost.values.nbytes
+
+
 def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
     """Return the type of each field in the batches. A field has only one type in memory."""
     types: dict[str, FieldType] = {}
@@ -323,7 +333,7 @@ def is_sparse(rows: int, fields: int, values: int) -> bool:
     return rows * fields > max(_SPARSITY_CHECK_MIN_CELLS, _MAX_CELLS_PER_VALUE * values)
 
 
-def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
+def merge_newest(blocks: list[MemoryBlock], max_rows: int, on_overwrite: OnOverwrite | None = None) -> None:
     """Merge the newest blocks of sorted in-memory rows in place, for as long as enough have a similar size."""
     while (start := mergeable([block.rows for block in blocks], max_rows)) is not None:
         chosen = blocks[start:]
@@ -334,7 +344,7 @@ def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
         cells = sum(block.rows * len(block.fields) for block in chosen)
         if is_sparse(rows, len(types), cells):
             return
-        blocks[start:] = [MemoryBlock.from_sorted(merge_blocks(chosen, types))]
+        blocks[start:] = [MemoryBlock.from_sorted(merge_blocks(chosen, types, None, on_overwrite))]
 
 
 def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
@@ -355,10 +365,15 @@ def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
     return None
 
 
-def segment_rows(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], ranks: Int64s) -> Rows:
+def segment_rows(
+    blocks: Sequence[MemoryBlock],
+    types: Mapping[str, FieldType],
+    ranks: Int64s,
+    on_overwrite: OnOverwrite | None = None,
+) -> Rows:
     """Merge in-memory blocks into rows sorted by series key, ready to be written as a segment.
 
     In the result, each series ID is replaced by the series' position in key order.
     """
     held = {key for block in blocks for key in block.fields}
-    return merge_blocks(blocks, {key: types[key] for key in types if key in held}, ranks)
+    return merge_blocks(blocks, {key: types[key] for key in types if key in held}, ranks, on_overwrite)

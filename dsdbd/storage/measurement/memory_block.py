@@ -11,7 +11,15 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Decoded, Runs
 from dsdbd.storage.blocks.row_ranges import expand, gather, gather_column
-from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_fields, fold_for_storage, series_starts, sort_rows
+from dsdbd.storage.blocks.rows import (
+    OnOverwrite,
+    Rows,
+    column_bytes,
+    concat_fields,
+    fold_for_storage,
+    series_starts,
+    sort_rows,
+)
 from dsdbd.storage.scan.run_selection import RunLookup
 
 _RUN_BYTES = 40
@@ -55,9 +63,9 @@ class MemoryBlock:
         )
 
     @staticmethod
-    def from_unsorted(rows: Rows) -> MemoryBlock:
+    def from_unsorted(rows: Rows, on_overwrite: OnOverwrite | None = None) -> MemoryBlock:
         """Build a block by sorting and deduplicating a non-empty batch of rows in arrival order."""
-        return MemoryBlock.from_sorted(fold_for_storage(sort_rows(rows)))
+        return MemoryBlock.from_sorted(fold_for_storage(sort_rows(rows), on_overwrite))
 
     @staticmethod
     def from_sorted(rows: Rows) -> MemoryBlock:
@@ -164,7 +172,12 @@ def merge_order(keys: Int64s, runs: Sequence[Runs], blocks: Sequence[MemoryBlock
     return rows, places[new_key], keys[new_key]
 
 
-def merge_blocks(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], ranks: Int64s | None = None) -> Rows:
+def merge_blocks(
+    blocks: Sequence[MemoryBlock],
+    types: Mapping[str, FieldType],
+    ranks: Int64s | None = None,
+    on_overwrite: OnOverwrite | None = None,
+) -> Rows:
     """Merge blocks, given oldest first, into sorted and deduplicated rows.
 
     If ``ranks`` is given, it maps series IDs to sort keys, and the result's ``series`` column contains ranks instead of
@@ -179,4 +192,4 @@ def merge_blocks(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], 
     columns = {key: column.take(order) for key, column in concat_fields(parts, types)}
     times = np.concatenate([block.time_ns for block in blocks])[order]
     versions = np.concatenate([block.version for block in blocks])[order]
-    return fold_for_storage(Rows(np.repeat(run_keys, lengths), times, versions, columns))
+    return fold_for_storage(Rows(np.repeat(run_keys, lengths), times, versions, columns), on_overwrite)

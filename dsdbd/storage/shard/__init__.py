@@ -7,6 +7,7 @@
 - ``separation`` moves large measurements out of shared segments.
 - ``merge`` compacts segments and purges deleted rows.
 - ``tombstones`` stores the delete markers, and ``delete_log`` records what they removed.
+- ``discards`` remembers when the overwritten and deleted values were written, for point-in-time restores.
 - ``file_exchange`` exports segment files to other replicas and imports theirs.
 
 Queries read shards through ``dsdbd.storage.reading``. ``Replica`` is the interface for replication: digests, versioned

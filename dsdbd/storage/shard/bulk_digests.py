@@ -106,11 +106,7 @@ class BulkDigests:
         unflushed = concat_values([rows.candidates(part) for part in self._unflushed]).in_order()
         unflushed = self._deletions.live(unflushed)
         sums += hasher.sums(unflushed, self._count)
-        overlaps = self._overlaps_of_files()
-        if len(unflushed):
-            starts, times = unflushed.starts(), unflushed.time_ns
-            spans = hasher.series_ids(unflushed.column[starts]), times[starts], np.maximum.reduceat(times, starts)
-            overlaps = overlaps.with_block(Spans.of(spans))
+        overlaps = self._overlaps(unflushed)
         if len(overlaps.windows.ids):
             sums -= self._overwritten(overlaps.windows, rows, unflushed)
         found = np.flatnonzero(self._mask(self._names - self.apart) & (sums != 0))
@@ -166,6 +162,25 @@ class BulkDigests:
         return sums
 
     # --- points that are stored more than once
+
+    def overlapping(self) -> set[str]:
+        """Return the measurements in which a point may be stored more than once."""
+        numbers, found = self._numbers, set[int]()
+        for measurement, _ in self._own:
+            self._state.number_series(measurement.name)
+        unflushed = concat_values(self._unflushed).in_order(
+            None, lambda lost, _: found.update(numbers.measurements_of(lost.fields).tolist())
+        )
+        found.update(self._overlaps(unflushed).windows.ids.tolist())
+        return self.apart | set(map(numbers.measurement_name, found))
+
+    def _overlaps(self, unflushed: ValueTable) -> Overlaps:
+        overlaps = self._overlaps_of_files()
+        if not len(unflushed):
+            return overlaps
+        starts, times = unflushed.starts(), unflushed.time_ns
+        series = self._kept.hasher.series_ids(unflushed.column[starts])
+        return overlaps.with_block(Spans.of((series, times[starts], np.maximum.reduceat(times, starts))))
 
     def _overlaps_of_files(self) -> Overlaps:
         files, overlaps = self._kept.overlaps

@@ -1,7 +1,8 @@
 """Records when the values that a delete removes were written.
 
 Flushes and compactions discard deleted values without a trace. A point-in-time restore needs these records to tell
-whether a delete removed values that no backup has. Without a record, it assumes that values are missing.
+whether a delete removed values that no backup has. Without a record, it assumes that values are missing. The records
+are lost at a restart, but ``discards`` remembers that they existed.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import numpy as np
 from dsdbd.errors import CorruptData, Overloaded
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
+from dsdbd.storage.shard.discards import Discard, OverwriteNotes
 from dsdbd.storage.shard.replica import open_snapshot
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
@@ -84,6 +86,28 @@ def inspect_delete(shard: Shard, tombstones: Sequence[Tombstone], deadline_cpu_s
     return found
 
 
+def record_delete(shard: Shard, tombstones: Sequence[Tombstone], removals: Sequence[Removal]) -> None:
+    """Durably note that tombstones are about to remove values. ``removals`` is the result of ``inspect_delete``."""
+    written = {one.tombstone: one.written for one in removals}
+    found: dict[int, Discard] = {}
+    # A delete must succeed on a full disk. Its tombstones then remain as the only record.
+    with contextlib.suppress(OSError), shard.state.files_lock:
+        state = shard.state
+        state.load_tombstones()
+        for one in tombstones:
+            if not state.tombstones.of(one.measurement).hides(one) and (
+                ranges := written.get(one, ((0, one.version),))
+            ):
+                last = max(ranges[-1][1], found[one.version].last if one.version in found else 0)
+                found[one.version] = Discard(0, last, one.version, one.version, 1, (one.measurement,), is_delete=True)
+        notes, names = OverwriteNotes(state), {one.measurement for one in tombstones}
+        with state.lock:
+            tables = [(name, one) for head in state.heads() for name in names for one in head.existing_tables(name)]
+        for name, table in tables:
+            notes.add_table(name, table)  # the delete may drop the whole table
+        notes.save(found.values())
+
+
 def read_removal(state: ShardState, tombstone: Tombstone, deadline_cpu_s: float = math.inf) -> Removal | None:
     """Read the values that a tombstone would remove. Return None at the deadline. Raises CorruptData or OSError."""
     if time.thread_time() >= deadline_cpu_s:
@@ -96,7 +120,7 @@ def read_removal(state: ShardState, tombstone: Tombstone, deadline_cpu_s: float 
         if tombstone.predicate is not None:
             selected = snapshot.measurement.index.select(tombstone.predicate)
             chosen = np.isin(np.arange(len(snapshot.scan.series)), selected)
-        for rows in snapshot.scan.read_all(chosen):
+        for rows in snapshot.scan.read_all(chosen, with_overwritten=True):
             if time.thread_time() >= deadline_cpu_s:
                 return None
             older = rows.version < tombstone.version

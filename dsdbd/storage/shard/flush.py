@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.shard.dedicated_flush import flush_blocks
+from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.placement import Placement
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
@@ -73,8 +74,11 @@ class HeadFlusher:
         with state.lock:
             measurement = state.measurement(name)
             tables = head.tables(name, measurement.series)
+        notes = OverwriteNotes(state)
         for table in tables:
             table.sort_new_rows(state.lock, state.add_head_bytes, _NO_MERGE)
+            notes.add_table(name, table)
+        notes.save()
         # Include the rows from shared segments, so that external readers find all rows in the measurement's files.
         before = state.shared_blocks(name)[1] if is_moved else []
         with state.lock:

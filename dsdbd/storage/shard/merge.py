@@ -27,6 +27,7 @@ from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.directory import removed_on_failure
+from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.separation import Separator
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
@@ -218,9 +219,18 @@ class SegmentMerger:
         path = measurement.directory / segment_name(*numbers)
         with state.lock:
             layout = state.directory.layout(dict(measurement.types))
+        notes = OverwriteNotes(state)
         with removed_on_failure(path):
             runs = merge_segments(
-                segments, ranks, series, path, throttle, lambda rows: without_deleted(masks, rows), layout
+                segments,
+                ranks,
+                series,
+                path,
+                throttle,
+                lambda rows: without_deleted(masks, rows),
+                layout,
+                on_overwrite=lambda lost: notes.add(name, lost.with_series(order)),
+                on_merged=notes.save,
             )
             return None if runs is None else state.directory.open_numbered(path, order[runs])
 

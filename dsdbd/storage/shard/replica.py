@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -13,6 +14,7 @@ from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.digest import Grid, TimeRanges, totals_of
 from dsdbd.storage.blocks.block import CorruptBlock
+from dsdbd.storage.blocks.rows import Overwritten
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
 from dsdbd.storage.digest.digests import digest, digest_since, note_grids
@@ -28,6 +30,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
 from dsdbd.storage.segment.file_digest import FileSums
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
+from dsdbd.storage.shard.discards import Discard, OverwriteNotes, merged, stored_discards
 from dsdbd.storage.shard.file_exchange import PinnedFile, PinnedFiles
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
@@ -304,11 +307,13 @@ class Replica:
         below: int | None = None,
         since: int | None = None,
         coordinator: int = 0,
+        with_overwritten: bool = False,
     ) -> Iterator[Points]:
         """Yield a measurement's rows with their versions, in batches of about 1 MiB.
 
-        ``cells`` restricts the export to those digest grid cells, and the other filters work as in ``digests``. Raises
-        OSError. Raises ShardUnavailable if a file is corrupt; the file is quarantined, so a retry succeeds without it.
+        ``cells`` restricts the export to those digest grid cells, and the other filters work as in ``digests``.
+        ``with_overwritten`` includes the older versions that are still stored. Raises OSError.
+        Raises ShardUnavailable if a file is corrupt; the file is quarantined, so a retry succeeds without it.
         """
         chosen = ExportFilter(self._ranges, cells, below, since, coordinator)
         low, high = max(min_ns, chosen.min_ns), min(max_ns, chosen.max_ns)
@@ -321,7 +326,8 @@ class Replica:
             try:
                 hashes = snapshot.hashes()
                 sources = None if since is None else snapshot.sources_since(since)
-                found = (chosen.rows(rows, hashes) for rows in snapshot.scan.read_all(chosen.series(hashes), sources))
+                read = snapshot.scan.read_all(chosen.series(hashes), sources, with_overwritten=with_overwritten)
+                found = (chosen.rows(rows, hashes) for rows in read)
                 yield from export_batches(measurement, snapshot.measurement.index.keys, found)
             except CorruptBlock as error:
                 state.quarantine(snapshot.measurement, error)
@@ -329,6 +335,30 @@ class Replica:
                     f"{error.message}; the corruption was detected while reading shard {self.shard.shard_id}; "
                     "retry the request"
                 ) from error
+
+    def find_overwritten(self, found: Callable[[str, Overwritten], None], min_ns: int = MIN_NS) -> None:
+        """Report the overwritten values that are still stored, by measurement. Raises CorruptData or OSError."""
+        if not self.shard.state.loaded and self.shard.oldest_wal() is None:
+            with self.shard.state.files_lock:
+                manifest = self.shard.manifest.current()
+            if len(manifest.parts.name) == len(manifest.names):
+                return
+        for name in sorted(self._in_bulk(None, BulkDigests.overlapping)):
+            with open_snapshot(self.shard.state, name, min_ns, MAX_NS) as snapshot:
+                if snapshot is not None:
+                    snapshot.scan.find_overwritten(partial(found, name))
+
+    def overwrites(self) -> list[Discard]:
+        """Return ``stored_discards`` and all overwrites that are not in them yet. Raises CorruptData or OSError."""
+        # The order of the steps follows the values, which a concurrent flush can then only make count twice.
+        notes = OverwriteNotes(self.shard.state)
+        self.find_overwritten(notes.add)
+        with self.shard.state.lock:
+            heads = self.shard.state.heads()
+            tables = [one for head in heads for one in head.all_tables()]
+        for name, table in tables:
+            notes.add_table(name, table)
+        return merged([*notes.records, *stored_discards(self.shard.state)])
 
     def has_rows_outside(self) -> bool:
         """Return True if the shard has a row outside the time range of its shard group.

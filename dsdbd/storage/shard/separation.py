@@ -17,6 +17,7 @@ from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.dedicated_flush import flush_blocks
+from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.placement import Placement
 from dsdbd.storage.shard.state import ShardState
 
@@ -196,7 +197,9 @@ class Separator:
     def _move(self, name: str, values: ValueTable) -> list[Segment]:
         """Write a batch of a measurement's values to a dedicated segment, and return it unless they are all deleted."""
         state, numbers = self._state, self._state.catalog.fields
-        values = values.in_order()
+        notes = OverwriteNotes(state)
+        values = values.in_order(None, notes.add_values)
+        notes.save()
         with state.files_lock:
             if state.dropped:
                 raise CompactionStopped
@@ -217,7 +220,7 @@ class Separator:
 
         def portions() -> Iterator[ValueTable]:
             limit, deletes = state.settings.portion_values, state.tombstones
-            for values in merged_portions(files, [], moved, state.catalog, deletes, limit):
+            for values in merged_portions(files, [], moved, state.catalog, deletes, limit, OverwriteNotes(state)):
                 yield values
                 self._rest(values)
 

@@ -14,6 +14,7 @@ from dsdbd.storage.compaction.shared_merge import CorruptSharedSegment, merged_p
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.placement import Placement
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system.disk import durable_files
@@ -60,10 +61,14 @@ class SharedFlusher:
 
         ``moved`` lists the measurements whose rows are now entirely in their own segment files.
         """
-        state = self._state
+        state, notes = self._state, OverwriteNotes(self._state)
         with state.lock:
             parts = [*head.dense_values(head.dense), *head.values.parts()]
+            tables = list(head.dense.items())
             fields = [number for name in moved for number in state.catalog.fields.of(name)]
+        for name, table in tables:
+            notes.add_table(name, table)
+        notes.save()
         self._write(self._files_to_merge(sum(map(len, parts)), fields), parts, fields)
 
     def consolidate_small_measurements(self) -> int:
@@ -165,7 +170,13 @@ class SharedFlusher:
             high = state.next_shared_number()
             low = merged[0].low if merged else high
             portions = merged_portions(
-                merged, new, without, state.catalog, state.tombstones, state.settings.portion_values
+                merged,
+                new,
+                without,
+                state.catalog,
+                state.tombstones,
+                state.settings.portion_values,
+                OverwriteNotes(state),
             )
             try:
                 file = state.directory.write_shared(portions, low, high)

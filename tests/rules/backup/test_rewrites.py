@@ -290,7 +290,7 @@ def test_renames_and_deletes_are_noticed_after_their_tombstones_have_expired(sou
         (["write", "T", "DELETE FROM m WHERE time < 1s"], True),
         (["write", "T", DROP_SERIES], False),
         (["write", "flush", "T", DROP_SERIES, "DELETE FROM m WHERE host =~ /a|b/"], True),
-        (["write", "flush", "T", DROP_SERIES, "write"], False),
+        (["write", "flush", "T", DROP_SERIES, "write"], True),
         (["write", "flush", "T", "DELETE FROM m WHERE time > 0"], False),
         (["write", "flush", "DELETE FROM m WHERE host = 'a' AND time < 2s", "T", DROP_SERIES], True),
         (["write", "T", "DELETE FROM m WHERE time = 1s", RENAMES[0]], False),

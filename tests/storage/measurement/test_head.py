@@ -19,7 +19,13 @@ from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import CatalogEntry, SeriesCatalog
 from dsdbd.storage.measurement import head_values
 from dsdbd.storage.measurement.head import Head
-from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, mergeable, segment_rows
+from dsdbd.storage.measurement.head_table import (
+    MAX_READER_MERGE_ROWS,
+    HeadTable,
+    mergeable,
+    overwritten_bytes,
+    segment_rows,
+)
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from tests.helpers.examples import examples
@@ -61,7 +67,8 @@ def test_rows_can_be_sorted_at_any_time(written: list, seals: list[bool]) -> Non
             table.sort_new_rows(lock, changes.append, MAX_READER_MERGE_ROWS)
     table.sort_new_rows(lock, changes.append, MAX_READER_MERGE_ROWS)
     blocks = table.snapshot()
-    assert not table.has_new_rows and sum(changes) == table.size_bytes == held_bytes(blocks)
+    lost_bytes = sum(map(overwritten_bytes, table.overwritten))
+    assert not table.has_new_rows and sum(changes) == table.size_bytes == held_bytes(blocks) + lost_bytes
     ranks = np.arange(index.count, dtype=np.int64)[::-1].copy()
     arrived = concat_rows(parts, TYPES)
     expected = sort_rows(Rows(ranks[arrived.series], arrived.time_ns, arrived.version, arrived.fields))

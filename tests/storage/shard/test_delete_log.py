@@ -16,12 +16,13 @@ from tests.storage.storage_model import KEY, open_store, put
 
 @pytest.mark.parametrize("seed", range(4))
 def test_removals_cover_the_deleted_values(tmp_path, seed):
-    rng, stored = random.Random(seed), {}
+    rng, stored, written = random.Random(seed), {}, []
     with contextlib.closing(open_store(tmp_path)) as store:
         for version in range(10, 1000, 10):
             host, at, fields = rng.choice("ab"), rng.randrange(12), rng.choice(["f", "i", "fi"])
             put(store, version, [(host, at, dict.fromkeys(fields, 1))])
             stored |= {(host, at, field): version for field in fields}
+            written += [(host, at, version) for _ in fields]
             if rng.random() < 0.1:
                 store.flush()
             if rng.random() < 0.1:
@@ -31,8 +32,11 @@ def test_removals_cover_the_deleted_values(tmp_path, seed):
                 (exact,), (bounded,) = (
                     inspect_delete(store.shard(1), [tombstone], deadline) for deadline in (math.inf, 0)
                 )
-                assert (exact.values, bounded.values) == (len(removed), None)
-                assert {edge for edges in exact.written for edge in edges} <= set(removed)
+                # Overwritten values count as long as they are stored.
+                covered = [one for host, at, one in written if host in hosts and low <= at <= high]
+                written = [one for one in written if not (one[0] in hosts and low <= one[1] <= high)]
+                assert len(removed) <= exact.values <= len(covered) and bounded.values is None
+                assert {edge for edges in exact.written for edge in edges} <= set(covered)
                 for removal in (exact, bounded):
                     assert all(any(first <= one <= last for first, last in removal.written) for one in removed)
                 store.delete_all([(KEY, [tombstone])])
