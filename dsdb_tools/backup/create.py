@@ -23,6 +23,7 @@ from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdb_tools.backup.verified_shards import VerifiedShards
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.load.rate_limiter import RateLimiter
+from dsdbd.coordinator.backup.discard_entries import entry_of_drop
 from dsdbd.coordinator.backup.manifest import (
     FORMAT,
     Contents,
@@ -152,7 +153,9 @@ class Backup:
         try:
             final, shards = self._copy_consistently(contents)
             undrops = [one for one in final.undrops if 0 < self._first_ns < one.at_ns]
-            history = History(final.finished_changes, self._copy_retired(final), self._recent_deletes(final), undrops)
+            retired = self._copy_retired(final)
+            deletes = [*self._recent_deletes(final), *self._missed_drops(final, retired)]
+            history = History(final.finished_changes, retired, deletes, undrops)
             self._finish(replace(final, taken_ns=contents.taken_ns), shards, history)
         except BaseException:
             self._discard()
@@ -349,6 +352,13 @@ class Backup:
         entries = (one for some in self._deletes.values() for one in some)
         return [one for one in entries if 0 < self._first_ns < one.version and one.version not in changes]
 
+    def _missed_drops(self, contents: Contents, retired: list[RetiredRecord]) -> list[DeleteEntry]:
+        """Return the drops, since the oldest backup, of the shards that no backup has."""
+        known = {*self._earlier, *self._copied, *(one.shard.id for one in retired)}
+        dropped = {one.shard.id: one for one in (*contents.dropped, *contents.retired) if one.dropped_ns}
+        entries = (entry_of_drop(one) for number, one in dropped.items() if number not in known)
+        return [one for one in entries if 0 < self._first_ns < one.version]
+
     def _forget(self, shard_id: int) -> None:
         """Remove the copy of a shard that an earlier pass of this backup has made, if there is one."""
         if (record := self._copied.pop(shard_id, None)) is not None:
@@ -433,7 +443,7 @@ class Backup:
             self._deletes[entry.id] = opened.deletes
             if entry.id in self._copied and _is_copy_of(self._copied[entry.id], opened):
                 self._release(resource, {"owner": opened.owner, "token": opened.token})
-                return replace(self._copied[entry.id], tombstones=opened.tombstones)
+                return replace(self._copied[entry.id], tombstones=opened.tombstones, end_ns=entry.end_ns)
             self._forget(entry.id)
             try:
                 record = self._copy_shard(entry, opened, name)

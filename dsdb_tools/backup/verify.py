@@ -12,7 +12,7 @@ from dsdb_cli.importing.influxdb_files.directories import find_files
 from dsdb_cli.importing.node_directories import is_node_directory
 from dsdb_tools.backup.directory import BackupDirectory, manifest_name
 from dsdb_tools.backup.files.destination import open_destination
-from dsdb_tools.backup.gaps import Gaps, gap_warning, replica_warnings
+from dsdb_tools.backup.gaps import GAP_ADVICE, Gaps, gap_warning, replica_warnings
 from dsdb_tools.backup.point_in_time import RestorePoint, find_restore_point, parts_at
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
@@ -136,15 +136,20 @@ def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> Non
     with open_backup(directory, options, report) as moment:
         gaps = Gaps(directory.files, moment, options.scope, options.at_ns or 0)
         parts = parts_at(moment, options.scope, options.at_ns, gaps.has_later_rows)
-        _verify_shards(directory, [part.record for part in parts], report)
+        summary = _verify_shards(directory, [part.record for part in parts])
         missing = gaps.find(parts)
-    for warning in (*replica_warnings(parts), *map(gap_warning, missing)):
+    if not missing:
+        report(summary)
+    for warning in (*replica_warnings(parts), *map(gap_warning, (*missing, *gaps.doubts))):
         report(warning)
     if missing:
-        raise ShellError("the files are intact, but a restore to this time may lack the data that is listed above")
+        raise ShellError(
+            f"the files are intact, but a restore to this time may lack the data that is listed above. {GAP_ADVICE}"
+        )
 
 
-def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report: Callable[[str], None]) -> None:
+def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord]) -> str:
+    """Check the files of the shards, and return a summary. Raises CorruptData."""
     problems: list[str] = []
     for shard in shards:
         with directory.files.near(paths_of(shard)) as near:
@@ -158,7 +163,7 @@ def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report
     files = [file for shard in shards for file in shard.files if file.path]
     left_out = sum(1 for shard in shards for file in shard.files if not file.path)
     rows = sum(file.rows for file in files)
-    report(
+    return (
         f"verified {quantity(len(shards), 'shard')}: {quantity(len(files), 'file')}, "
         f"{quantity(rows, 'row')}, all intact"
         + (f"; this backup omits {quantity(left_out, 'file')} because of -since" if left_out else "")

@@ -34,7 +34,7 @@ from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FORMAT
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
-from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete
+from dsdbd.storage.shard.delete_log import INSPECTION_CPU_S, DeleteLog, inspect_delete, record_delete
 from dsdbd.storage.shard.directory import ShardResources, remove_empty_parents
 from dsdbd.storage.shard.discovery import find_shards
 from dsdbd.storage.shard.host_links import repair_links
@@ -402,9 +402,10 @@ class Store:
         logged: list[PendingRecord] = []
         try:
             for key, tombstones in deletes:
-                removals = [] if is_copy else inspect_delete(self._shard_for(key), tombstones, deadline_cpu_s)
+                removals = inspect_delete(self._shard_for(key), tombstones, deadline_cpu_s)
+                record_delete(self._shard_for(key), tombstones, removals)
                 self._delete_in_shard(key, tombstones)
-                self.delete_log.add(key.shard_id, removals)
+                self.delete_log.add(key.shard_id, [] if is_copy else removals)
                 self.index.release_if_over_limit()
                 # The tombstones are already in the shard's file. This WAL record marks the point after which field
                 # types may change during replay.

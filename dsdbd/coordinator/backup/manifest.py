@@ -167,6 +167,8 @@ class Contents(msgspec.Struct, frozen=True):
     undrops: list[UndropMove] = []
     original_ends: dict[int, int] = {}
     """The end of the time range that a shard's files can cover, if its group has ended early."""
+    dropped: list[RetiredEntry] = []
+    """The shards that recently left their retention policies before they expired, whether or not they are kept."""
 
     def never_knew(self, shard_id: int) -> bool:
         """Return True if the cluster metadata never contained this shard ID, so the shard cannot have been dropped."""
@@ -384,6 +386,15 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
         list(_retired(state, Scope(scope.database, policy, scope.shard))),
         [one for one in state.undrops if not one.shards or scope.database in ("", one.source[0])],
         {one.shard.id: one.group.original_end_ns for one in lookups.all_shards(state) if one.group.original_end_ns},
+        [
+            RetiredEntry(_shard(lookups.ShardPlace(database, one, group, shard)), group.deleted_at_ns)
+            for database in databases
+            for one in database.policies.values()
+            if policy in ("", one.name) and not scope.shard
+            for group in one.deleted_groups
+            if not 0 < one.duration_ns <= (group.deleted_at_ns or 0) - group.end_ns
+            for shard in group.shards
+        ],
     )
 
 

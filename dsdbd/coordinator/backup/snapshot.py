@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.backup.discard_entries import UNKNOWN, discard_of, entry_of
 from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, digest_text
 from dsdbd.errors import DSDBError, NotFound, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
@@ -24,6 +25,8 @@ from dsdbd.replication.repair.messages import COMPLETE_PATH, CompleteRequest
 from dsdbd.replication.transfer.messages import Listing, ListRequest
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.segment.file_digest import FILE_CHUNK_BYTES
+from dsdbd.storage.shard.discards import stored_discards
+from dsdbd.storage.shard.replica import Replica
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -33,11 +36,10 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import DataNode
     from dsdbd.storage import Store
-    from dsdbd.storage.shard.replica import Replica
 
 _TIMEOUT_S = 600.0
 """The timeout for requests to an owner, which sends nothing while it flushes a shard or computes digests."""
-_DELETES_TIMEOUT_S = 5.0
+_DELETES_TIMEOUT_S = 30.0
 _MAX_LISTING_ATTEMPTS = 3
 """The maximum number of attempts to list a shard's files without a concurrent write changing its digests."""
 
@@ -62,15 +64,21 @@ class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DeletesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request for the recorded deletes of a shard (``POST /internal/backup/deletes``)."""
+    """A request for the recorded deletes of a shard (``POST /internal/backup/deletes``).
+
+    With ``is_spare``, another replica was copied, which may have missed values that are overwritten in this one.
+    """
 
     shard_id: int
+    is_spare: bool = False
 
 
 class DeletesResponse(msgspec.Struct, frozen=True, array_like=True):
     """The recorded deletes of one replica of a shard."""
 
     deletes: list[DeleteEntry]
+    discards: list[DeleteEntry] | None = None
+    """The summaries of discarded values, or None before version 0.5.0."""
 
 
 class BackupSource:
@@ -108,7 +116,7 @@ class BackupSource:
                         await self._complete(owner, shard_id)
                     opened = await self._open_at(owner, shard_id, clean=clean)
                     if not opened.has_gaps:
-                        return replace(opened, deletes=await self._deletes(owners, shard_id))
+                        return replace(opened, deletes=await self._deletes(owners, owner, shard_id))
                     await self.close_shard(owner, opened.token)
                     corrupt.append(owner)
                 except Unavailable as error:
@@ -171,15 +179,20 @@ class BackupSource:
 
     # --- deletes
 
-    async def _deletes(self, owners: list[int], shard_id: int) -> list[DeleteEntry]:
-        """Return the owners' records of what deletes have removed from a shard."""
+    async def _deletes(self, owners: list[int], copied: int, shard_id: int) -> list[DeleteEntry]:
+        """Return the owners' records of what deletes and overwrites have removed from a shard."""
         if self._node.metadata.state.feature_level < 4:
             return []  # older nodes could not read the manifest
-        answers = await asyncio.gather(*(self._deletes_at(owner, shard_id) for owner in owners))
-        return combine_deletes(answers, len(owners))
+        answers = await asyncio.gather(
+            *(self._deletes_at(one, DeletesRequest(shard_id, one != copied)) for one in owners)
+        )
+        known = {owner: one.discards for owner, one in zip(owners, answers, strict=True) if one.discards is not None}
+        if copied not in known or 2 * len(known) < len(owners):
+            known[copied] = [*known.get(copied, ()), entry_of(shard_id, UNKNOWN, is_copied=True)]
+        return combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
 
-    async def _deletes_at(self, owner: int, shard_id: int) -> list[DeleteEntry]:
-        body = encode(DeletesRequest(shard_id))
+    async def _deletes_at(self, owner: int, request: DeletesRequest) -> DeletesResponse:
+        body = encode(request)
         with contextlib.suppress(DSDBError):
             address = self._peer(owner).tcp_addr
             if owner == self._node.data_id:
@@ -188,13 +201,14 @@ class BackupSource:
                 raw = await self._node.peers.call(
                     address, "POST", "/internal/backup/deletes", body, timeout_s=_DELETES_TIMEOUT_S
                 )
-            return decode_response(raw, DeletesResponse, address).deletes
-        return []
+            return decode_response(raw, DeletesResponse, address)
+        return DeletesResponse([])
 
     async def serve_deletes(self, body: bytes) -> bytes:
         """Return the recorded deletes of a local replica, for ``POST /internal/backup/deletes``."""
-        shard_id = decode_request(body, DeletesRequest).shard_id
-        return encode(DeletesResponse(await asyncio.to_thread(recorded_deletes, self._storage.require(), shard_id)))
+        wanted = decode_request(body, DeletesRequest)
+        place = self._node.shards.get(wanted.shard_id) if wanted.is_spare else None
+        return encode(await asyncio.to_thread(_removals, self._storage.require(), wanted.shard_id, place))
 
     # --- requests to the owners
 
@@ -263,7 +277,9 @@ def combine_deletes(answers: Sequence[list[DeleteEntry]], owners: int) -> list[D
     witnesses = Counter(text for answer in answers for text in {one.tombstone for one in answer})
     # Fewer than half of the owners may all have missed a write that a majority acknowledged.
     entries = (
-        one if 2 * witnesses[one.tombstone] >= owners else replace(one, written=((0, one.version),), values=None)
+        one
+        if 2 * witnesses[one.tombstone] >= owners or discard_of(one)
+        else replace(one, written=((0, one.version),), values=None)
         for answer in answers
         for one in answer
     )
@@ -271,11 +287,26 @@ def combine_deletes(answers: Sequence[list[DeleteEntry]], owners: int) -> list[D
 
 
 def recorded_deletes(store: Store, shard_id: int) -> list[DeleteEntry]:
-    """Return what the deletes since startup have removed from a local replica."""
-    return [
+    """Return what deletes and overwrites have removed from a local replica. Blocks while reading a file."""
+    found = _removals(store, shard_id, None)
+    return [*found.deletes, *(found.discards or ())]
+
+
+def _removals(store: Store, shard_id: int, spare: ShardPlace | None) -> DeletesResponse:
+    """Return the records of a local replica. ``spare`` is its place if another replica is being copied."""
+    deletes = [
         DeleteEntry(shard_id, tombstone.version, encode_tombstones([tombstone]).decode(), written, values)
         for tombstone, written, values in store.delete_log.of(shard_id)
     ]
+    if (shard := store.shard(shard_id)) is None:
+        return DeletesResponse(deletes, [])
+    try:
+        found = (
+            stored_discards(shard.state) if spare is None else Replica(shard, *spare.group.digest_range).overwrites()
+        )
+    except (OSError, DSDBError):
+        return DeletesResponse(deletes)
+    return DeletesResponse(deletes, [entry_of(shard_id, one, is_copied=spare is None) for one in found])
 
 
 def _digests(store: Store, place: ShardPlace) -> dict[str, str]:

@@ -11,6 +11,7 @@ from dsdbd.storage.digest.digests import sums_of_new_file
 from dsdbd.storage.measurement.head_table import segment_rows
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.state import ShardState
 
 
@@ -28,7 +29,10 @@ def flush_blocks(
         number = measurement.allocate_segment_number()
     numbers = np.unique(np.concatenate([block.runs().series for block in blocks]))
     order, ranks, series, masks = state.segment_series(measurement, name, numbers)
-    rows = without_deleted(masks, segment_rows(blocks, types, ranks))
+    notes = OverwriteNotes(state)
+    rows = segment_rows(blocks, types, ranks, lambda lost: notes.add(name, lost.with_series(order)))
+    rows = without_deleted(masks, rows)
+    notes.save()
     segment = None
     if len(rows):
         if not measurement.segments:
