@@ -38,6 +38,7 @@ WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 
 _EARLIEST, _LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _STALE_RESULT = "may be out of date"
+_ESTIMATED_RESULT = "the result is an estimate"
 _QUOTED = re.compile(r"""'[^']*+'?|"[^"]*+"?""")
 _SUBQUERY = re.compile(r"\bselect\b|\(\s*+(?:from|table)\b", re.IGNORECASE)
 
@@ -132,6 +133,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         self._since, self._until = _timestamp(options, "since"), _timestamp(options, "until")
         if self._since and self._until and self._since > self._until:
             raise ValueError(f"since ({self._since}) is later than until ({self._until}); swap the two options")
+        self._allows_estimates = options.get("allow_estimates", "").lower() == "true"
         self._where = options.get("where", "").strip()
         if _SUBQUERY.search(_QUOTED.sub("", self._where)):
             raise ValueError(
@@ -162,7 +164,15 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         with self._place.connect().of_shard(number, owners[first:] + owners[:first]) as client:
             self._check_unchanged(client, policy, marker)
             table = f"{_quoted(policy)}.{_quoted(self._place.name)}"  # The default retention policy may have changed.
-            yield from self._place.read(client, self._statement(table)).batches()
+            result = self._place.read(client, self._statement(table))
+            if _ESTIMATED_RESULT in result.warning and not self._allows_estimates:
+                result.close()
+                raise dsdb.StatementError(
+                    f"{self._place.name} is downsampled in shard {number}, so the job would read estimated points "
+                    "instead of the raw points; select a later time range with the 'since' option, or set the "
+                    "'allow_estimates' option to true if the job computes only counts, sums, means or extremes"
+                )
+            yield from result.batches()
             self._check_unchanged(client, policy, marker)
 
     def _check_unchanged(self, client: Client, policy: str, marker: str) -> str:

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import importlib.util
 import itertools
 import json
 import re
-import sys
 import time
-from dataclasses import make_dataclass
 from datetime import datetime
-from functools import cache, partial
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.request import urlopen
@@ -26,6 +23,7 @@ from dsdb_cli.server.rewrites import SourceRewritten
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
 from tests.helpers.databases import data_id, owned
+from tests.helpers.spark import spark_module
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import META_ONLY, Answer, request, wait_until
@@ -68,23 +66,6 @@ REWRITERS = [
     "DROP SERIES WHERE host = 'a'",
 ]
 _databases = (f"d{number}" for number in itertools.count())
-
-
-@cache
-def spark_module() -> Any:
-    """Load ``dsdb.spark`` without PySpark, whose base classes only store their arguments."""
-    api = SimpleNamespace(
-        DataSource=make_dataclass("DataSource", ["options"]),
-        InputPartition=make_dataclass("InputPartition", ["value"]),
-        **dict.fromkeys(("DataSourceReader", "DataSourceArrowWriter", "WriterCommitMessage"), object),
-    )
-    spec = importlib.util.find_spec("dsdb.spark")
-    module = importlib.util.module_from_spec(spec)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(sys.modules, "pyspark.sql", SimpleNamespace(datasource=api))
-        patch.setitem(sys.modules, spec.name, module)
-        spec.loader.exec_module(module)
-    return module
 
 
 class Source(NamedTuple):
@@ -241,6 +222,14 @@ def test_backfill_notices_a_rewrite(source: Source, statement: str) -> None:
     text = f"BACKFILL CONTINUOUS QUERY q ON {source.db} FROM '2023-11-20' TO '2023-11-21'"
     response = source.during({"": partial(source.post, text)}, partial(source.rewrite, statement))[""]
     assert (response.status, b"copy may be incomplete" in response.body) == (503, True), response
+
+
+@pytest.mark.filterwarnings("ignore:.*is downsampled")
+def test_spark_reads_estimates_only_on_request(source: Source) -> None:
+    source.rewrite(DOWNSAMPLE)
+    source.reader.cluster.barrier(source.reader, source.rewriter)
+    assert "allow_estimates" in str(source.spark())
+    assert source.spark(allow_estimates="true") == POINTS
 
 
 @guarantee("never fail a copy")
