@@ -22,6 +22,7 @@ from dsdb_tools.backup.schema_history import Change, originals
 from dsdb_tools.backup.undrops import advanced, rewound
 from dsdbd.coordinator.backup.discard_entries import discard_of
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, Scope, chosen_shards
+from dsdbd.model.database_options import NO_OPTIONS
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.storage.blocks.tombstone import (
     NO_TOMBSTONES,
@@ -298,8 +299,8 @@ def replaces(later: ShardRecord, earlier: ShardRecord) -> bool:
 def databases_at(moment: RestorePoint) -> list[DatabaseEntry]:
     """Return the database definitions for a point-in-time restore.
 
-    They are the databases in the backup before the target time, plus the databases, retention policies and fields that
-    only the following backup has.
+    They are the databases in the backup before the target time, plus the databases, options, retention policies and
+    fields that only the following backup has.
     """
     if moment.later is None:
         return moment.earlier.databases
@@ -313,7 +314,15 @@ def _joined(database: DatabaseEntry, later: DatabaseEntry | None) -> DatabaseEnt
         return database
     others = {policy.name: policy for policy in later.policies}
     policies = [_with_fields(policy, others.pop(policy.name, policy)) for policy in database.policies]
-    return replace(database, policies=[*policies, *(replace(other, default=False) for other in others.values())])
+    policies += [replace(other, default=False) for other in others.values()]
+    options = (later.options or NO_OPTIONS).updated(database.options or NO_OPTIONS)
+    return replace(database, policies=policies, options=options or msgspec.UNSET)
+
+
+def changed_options(moment: RestorePoint) -> set[str]:
+    """Return the databases whose options differ between the two backups, which do not record the time of a change."""
+    later = {} if moment.later is None else {one.name: one.options for one in moment.later.databases}
+    return {one.name for one in moment.earlier.databases if later.get(one.name, one.options) != one.options}
 
 
 def _with_fields(policy: Policy, later: Policy) -> Policy:

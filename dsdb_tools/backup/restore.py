@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.server.causes import Cause, has_cause, merged_reason
 from dsdb_tools.backup.gaps import GAP_ADVICE, Gaps, gap_warning, replica_warnings, salvaged
-from dsdb_tools.backup.point_in_time import covers, databases_at, parts_at
+from dsdb_tools.backup.point_in_time import changed_options, covers, databases_at, parts_at
 from dsdb_tools.backup.shard import open_stored, paths_of
 from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.cluster.load.batched import in_groups
@@ -249,6 +249,11 @@ class Restore:
                 self._created.add(database.name)
             if f"database {database.name}" in prepared.made:
                 self._report_privileges(moment.earlier, database.name, prepared)
+        for name in sorted(self._created & changed_options(moment)):
+            self._report(
+                f"the options of {name} were changed between the two backups, so each has its earlier value if it had "
+                "one, and otherwise its later value; check them with SHOW OPTIONS"
+            )
         if self._options.new_database and any(database.continuous_queries for database in databases):
             self._report("continuous queries refer to databases by name, so they are not restored under a new name")
 
