@@ -13,6 +13,7 @@ from tests.live.daemons import wait_until
 from tests.rules.copies.copiers import COPIERS, Failed, check_database
 from tests.rules.copies.source import Source
 from tests.rules.copies.states import STATES
+from tests.rules.guarantees.statements import guarantee
 
 pytestmark = [pytest.mark.usefixtures("eager_summaries"), pytest.mark.filterwarnings("ignore:.*is downsampled")]
 
@@ -89,6 +90,7 @@ def check_rows_of_table(cluster, target, directory, states, seed):
     check_database(source, source.nodes, "db")
 
 
+@guarantee("never read as empty", "either copy every stored value")
 @pytest.mark.parametrize("state", STATES)
 def test_state(cluster, target, tmp_path, state):
     check_rows_of_table(cluster, target, tmp_path, [state], seed=1)

@@ -9,6 +9,7 @@ import pytest
 from dsdbd.limits import MAX_LISTED_LINES
 from tests.helpers.examples import by_profile
 from tests.live.daemons import request
+from tests.rules.guarantees.statements import guarantee
 from tests.rules.inputs.test_otlp import JSON, body, post
 
 LIMIT = 12
@@ -59,6 +60,7 @@ def node(nodes):
     nodes[0].rows("DROP DATABASE d NOW")
 
 
+@guarantee("A batch that accept_partial=false")
 @pytest.mark.parametrize("width", [0, 10], ids=["tables", "samples"])
 @pytest.mark.parametrize("cause", CAUSES)
 def test_refused_batch_leaves_nothing(node, cause, width):
