@@ -106,6 +106,7 @@ def test_the_documented_query_selects_one_spelling(tmp_path: Path) -> None:
         for name in names:
             write(shard, name, 1 if name == "kwh" else 2)
     page = (Path(__file__).parents[2] / "docs/format/segment.md").read_text()
-    query = page.partition("### File systems that ignore case")[2].partition("```sql")[2].partition("```")[0]
-    query = query.replace("time, value", "i").replace("'data/", f"'{tmp_path}/data/")
+    start = page.index("SET VARIABLE files")
+    selection = page[start : page.index(";", start)].replace("cpu", "kwh").replace("'data/", f"'{tmp_path}/data/")
+    query = f"{selection}; SELECT i FROM read_parquet(getvariable('files'))"
     assert duckdb.connect().execute(query).fetchall() == [(1,), (1,)]
