@@ -3,8 +3,11 @@
 import json
 import random
 
+import msgspec
 import pytest
 
+from dsdbd.coordinator.backup.discard_entries import discard_of
+from dsdbd.coordinator.backup.manifest import DeleteEntry
 from tests.backup.stand_in_node import back_up
 from tests.rules.replication.replicas import NO_HINTS, RARELY, Replicas
 from tests.rules.replication.test_scrub import flush
@@ -32,7 +35,9 @@ def backup(replicas, path, *flags):
 
 def contents(manifest):
     shards = [(one["id"], one["clean"], one["digests"], one["tombstones"]) for one in manifest["shards"]]
-    return shards, sorted(map(str, manifest.get("history", {}).get("deletes", ())))
+    deletes = msgspec.convert(manifest.get("history", {}).get("deletes", []), list[DeleteEntry])
+    # An unchanged shard is not searched for overwritten values, so its summaries can differ.
+    return shards, sorted(str(one) for one in deletes if discard_of(one) is None)
 
 
 @pytest.mark.parametrize("count", [1, 2])
