@@ -125,6 +125,12 @@ def test_results_of_deleted_points_are_removed_only_on_request(cluster: InProces
         ("count(v) INTO o FROM m GROUP BY time(1h), * fill(previous)", "RESAMPLE FOR 3h"),
         ("moving_average(sum(v), 3) INTO o FROM m GROUP BY time(1h), *", ""),
         ("sum(x) INTO o FROM (SELECT max(v) AS x FROM m GROUP BY time(10m)) GROUP BY time(1h), *", ""),
+        ("difference(max(v)) INTO o FROM m GROUP BY time(1h), * fill(0)", ""),
+        ("difference(max(v)) INTO o FROM m GROUP BY time(1h), * fill(previous)", ""),
+        ("moving_average(sum(v), 3) INTO o FROM m GROUP BY time(1h), * fill(linear)", ""),
+        ("max(v) - min(v) INTO o FROM m GROUP BY time(1h), * fill(0)", ""),
+        ("integral(v) INTO o FROM m GROUP BY time(1h), *", ""),
+        ("sum(x) INTO o FROM (SELECT max(v) AS x FROM m GROUP BY time(10m) fill(0)) GROUP BY time(1h), *", ""),
     ],
 )
 def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, select: str, resample: str) -> None:
@@ -154,6 +160,16 @@ def test_filled_windows_follow_their_neighbors(cluster: InProcessCluster, fill: 
         write(node, f"m v={first} {START}", f"m v=7 {START + 3 * HOUR}")
         assert not backfill(node)
     assert list(values(node, "SELECT sum FROM o").values())[:4] == expected
+
+
+def test_filled_gap_of_a_transformation_is_not_taken_for_a_delete(cluster: InProcessCluster) -> None:
+    (node,) = cluster.grow(1)
+    history.create(node)
+    create(node, "q", "SELECT difference(last(v)) INTO o FROM m GROUP BY time(1h) fill(0)")
+    for last in (5, 6):
+        write(node, f"m v=1 {START}", f"m v=2 {START + HOUR}", f"m v={last} {START + 9 * HOUR}")
+        assert not backfill(node, clause="TO '2024-03-29T10:00:00Z'")
+    assert values(node, "SELECT difference FROM o")[START + 9 * HOUR] == 6
 
 
 def test_results_of_a_dropped_field_survive(cluster: InProcessCluster) -> None:

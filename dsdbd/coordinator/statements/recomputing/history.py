@@ -98,7 +98,7 @@ async def find_history(
     ``filled`` comes from the previous step, which may since have replaced the neighbors of those orphans.
     """
     stored, orphans = await _read(reader, shape, times, returned)
-    if not stored or not shape.shows_deletes:
+    if not stored:
         return History(shape, orphans, {}, filled)
     node, start, work = reader.services.node, shape.window_start, reader.services.reader.work
     # The metadata records what has expired or has been downsampled, and such windows are never combined with others.
@@ -117,6 +117,13 @@ async def find_history(
     reach = _reach(shape)
     if not (nearby := orphans | await read_margins(0, reach)):
         return History(shape, {}, {})
+    if not shape.stores_fill_values:
+        # A run fills windows only for the series that have points in it, which limits the length of a filled gap.
+        query = shape.definition
+        longest = query.earlier_windows + 2 * (query.schedule.max_run_windows - 1 + query.overwritten_windows)
+        nearby |= await read_margins(reach, reach + longest + 1)
+        deleted = await work(_in_longer_gaps, shape, nearby, longest)
+        return History(shape, orphans, await work(_beside, shape, stored, deleted, returned), filled)
     nearby |= await read_margins(reach, reach + 1)
     if shape.select.fill in (ast.FillKind.PREVIOUS, ast.FillKind.LINEAR):
         around = nearby | await read_margins(reach + 1, 2 * reach + 1)
@@ -181,6 +188,16 @@ def _filled(shape: Shape, stored: list[Points], orphans: dict[Value, object]) ->
         if distance < _reach(shape):
             distances[at] = distance
     return set(distances)
+
+
+def _in_longer_gaps(shape: Shape, orphans: dict[Value, object], length: int) -> set[Value]:
+    """Return the orphans that belong to more than ``length`` consecutive windows with orphans."""
+    start, gaps = shape.window_start, dict[Value, list[Value]]()
+    for at in sorted(orphans):
+        window, before = (at._replace(time_ns=start(at.time_ns, offset)) for offset in (0, -1))
+        gaps.setdefault(window, gaps.get(before, [])).append(at)
+    long = {id(gap): gap for gap in gaps.values() if len(gap) > length}
+    return {at for gap in long.values() for at in gap}
 
 
 def _beside(shape: Shape, stored: list[Points], deleted: set[Value], returned: HashSet) -> dict[Value, object]:

@@ -52,7 +52,7 @@ class Shape:
 
     Attributes:
         fills: True if the query can return values for windows without source points.
-        shows_deletes: True if such values can be told from the results of points that have been deleted.
+        stores_fill_values: True if such values are stored as ``fill()`` returns them, so that they can be recognized.
     """
 
     def __init__(self, state: MetaState, definition: Definition) -> None:
@@ -64,7 +64,7 @@ class Shape:
         self.result_series = cache(self._result_series)
         filling = [one for one in walk(select) if isinstance(one, ast.Select) and _fills(one, is_outer=one is select)]
         self.fills = bool(filling or definition.overwritten_windows)
-        self.shows_deletes = not self.fills or (
+        self.stores_fill_values = not self.fills or (
             "integral" not in _calls(select.fields)
             and all(isinstance(source, ast.Measurement) for source in select.sources)
             and all(isinstance(one.expr, ast.Call) and not _calls(one.expr.args) for one in select.fields)
