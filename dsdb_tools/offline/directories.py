@@ -54,6 +54,7 @@ class NodeFiles(msgspec.Struct, frozen=True):
         wal: The WAL directory, if there is one.
         metadata: The node's copy of the metadata, if there is one.
         cluster_id: The ID of the cluster that wrote the files, or an empty string if it is unknown.
+        uuid: The UUID of the node, or an empty string if it is unknown.
     """
 
     data: Path
@@ -62,6 +63,7 @@ class NodeFiles(msgspec.Struct, frozen=True):
     wal: Path | None
     metadata: MetaState | None
     cluster_id: str
+    uuid: str = ""
 
 
 def find_nodes(locations: tuple[str, ...], wal_flag: str, meta_flag: str, findings: Findings) -> list[NodeFiles]:
@@ -159,7 +161,7 @@ def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings:
     if path == data:
         _note_other_points(data, findings)
     cluster_id = mark.cluster_id if mark else metadata.cluster_id if metadata else ""
-    return NodeFiles(data, path, depth, wal, metadata, cluster_id)
+    return NodeFiles(data, path, depth, wal, metadata, cluster_id, mark.uuid if mark else "")
 
 
 def _reject_if_in_use(data: Path, mark: Mark | None) -> None:

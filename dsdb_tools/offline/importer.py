@@ -112,8 +112,12 @@ class Importer:
         """Return True if a shard is being imported into the same cluster and database that it came from."""
         return shard.node.cluster_id == self._before.cluster_id and not self._options.node.new_database
 
+    def had_database(self, name: str) -> bool:
+        """Return True if the cluster had a database before the import."""
+        return any(one.name == name for one in self._before.databases)
+
     def _is_live(self, shard: SourceShard) -> bool:
-        return self._is_own(shard) and any(one.name == shard.database for one in self._before.databases)
+        return self._is_own(shard) and self.had_database(shard.database)
 
     def _live_shard(self, shard: SourceShard) -> ShardEntry | None:
         """Return the cluster's shard of which the shard being imported may be a replica, or None.

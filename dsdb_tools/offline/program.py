@@ -19,7 +19,8 @@ from dsdb_tools.backup.client import BackupClient
 from dsdb_tools.offline.directories import find_nodes
 from dsdb_tools.offline.findings import Findings
 from dsdb_tools.offline.importer import Importer, describe_counts
-from dsdb_tools.offline.survey import find_shards, survey
+from dsdb_tools.offline.survey import find_shards, shards_of_other_nodes, survey
+from dsdbd.meta.refusals import named_shards
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -66,6 +67,13 @@ def _run(options: ImportOptions) -> int:
         else:
             _import(importer, shards)
             outcome = describe_counts(importer.counts)
+        for database, ids in shards_of_other_nodes(nodes, shards, options).items():
+            # If the cluster already had the database, the import only adds to it.
+            is_new = importer is not None and not importer.had_database(options.node.new_database or database)
+            (findings.problem if is_new else findings.note)(
+                f"{database} is incomplete in these directories, because only other nodes have {named_shards(ids)}. "
+                "Import the directories of all data nodes with one command"
+            )
         if _file_sizes(nodes) != files:
             findings.problem(
                 "the files changed during the import; stop the daemon that uses them and run the import again"

@@ -196,6 +196,33 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
     return [shard for shard in found if not _duplicates_raw_points(shard, found, findings)]
 
 
+def shards_of_other_nodes(
+    nodes: Sequence[NodeFiles], shards: Sequence[SourceShard], options: ImportOptions
+) -> dict[str, list[int]]:
+    """Return the selected shards of each imported database whose replicas are all on nodes that are not being read."""
+    source, read = options.source, {node.uuid for node in nodes}
+    if "" in read or any(node.selected != node.data for node in nodes):
+        return {}
+    found: dict[str, list[int]] = {}
+    for state in {shard.node.cluster_id: shard.metadata for shard in shards if shard.metadata}.values():
+        owners = {node.id for node in state.data_nodes if node.uuid in read}
+        own = [shard for shard in shards if shard.metadata is state]
+        databases, ids = {shard.database for shard in own}, {shard.reader.key.shard_id for shard in own}
+        # A group that starts after the last write and the newest point was created in advance.
+        last_ns = min(source.to_ns, max(max(shard.max_ns, shard.reader.newest_version) for shard in own))
+        for place in lookups.all_shards(state):
+            if (
+                place.database.name in databases
+                and source.retention_policy in ("", place.policy.name)
+                and place.group.end_ns > source.since_ns
+                and place.group.start_ns <= last_ns
+                and owners.isdisjoint(place.shard.owners)
+                and place.shard.id not in ids
+            ):
+                found.setdefault(place.database.name, []).append(place.shard.id)
+    return found
+
+
 def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], findings: Findings) -> bool:
     """Return True for a downsampled shard whose raw points may also be imported, because there is no metadata."""
     names = {name for name, types in shard.fields.items() if may_have_summaries(types)}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd import limits
-from tests.helpers.databases import data_id
+from tests.helpers.databases import data_id, owned
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import META_ONLY, Cluster, wait_until
 from tests.live.offline.imports import points, run_import, write
@@ -146,6 +146,20 @@ def test_sole_replica_is_imported_after_forced_node_drop(cluster: Cluster) -> No
     other.rows(f"DROP DATA SERVER {lost_id} FORCE")
     run_import(other, lost.root)
     assert points(other) == {("m", 1, "v"): 1}
+
+
+def test_shards_that_only_other_nodes_have_are_named(cluster: Cluster, target: Daemon) -> None:
+    first, second = cluster.grow(2)
+    first.rows("CREATE DATABASE d WITH REPLICATION 1")
+    write(first, "\n".join(f"m,host=h{number} v=1 1" for number in range(20)))
+    (elsewhere,) = (shard for shard, owners in owned(first, "d").items() if owners == {data_id(second)})
+    for node in (second, first):
+        node.stop()
+
+    assert f"only other nodes have shard {elsewhere}." in run_import(target, first.root, code=1)
+    assert "only other nodes have" in run_import(target, second.root)
+    assert len(points(target)) == 20
+    assert "only other nodes have" not in run_import(target, first.root, second.root, "-database", "d", "-newdb", "e")
 
 
 def test_tombstone_on_one_replica_applies_to_all_replicas(cluster: Cluster, target: Daemon) -> None:
