@@ -100,12 +100,16 @@ class Restore:
             for gap in (*gaps, *doubts):
                 self._report(gap_warning(gap))
             self._restore(moment, salvaged(parts, gaps))
-        for warning in replica_warnings(parts):
+        warnings = list(replica_warnings(parts))
+        for warning in warnings:
             self._report(warning)
         if gaps:
             raise ShellError(
                 "\n  ".join(["the restored rows are kept, but the backups cannot supply:", *gaps]) + f"\n{GAP_ADVICE}"
             )
+        if warnings:
+            self._report("restore complete: the cluster has every row of the backup, but see the warning above")
+            return
         for verdict in self._verdicts:
             self._report(verdict)
         self._report("restore complete")

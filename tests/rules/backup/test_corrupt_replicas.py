@@ -39,7 +39,10 @@ def test_backup_uses_an_intact_replica_or_fails(cluster, tmp_path):
     assert "earlier backups are kept" in run("backup", *flags, "-keep", "1", "-stale", backups).output
     assert len(list(backups.glob("meta.*"))) == 2
     for arguments in (("-verify",), (*flags, "-newdb", "partial")):
-        assert "warning: the backup may lack points of d.autogen" in must_run("restore", *arguments, backups)
+        assert "warning: the backup may lack points of d.autogen" in (
+            output := must_run("restore", *arguments, backups)
+        )
+    assert "verified" not in output
 
     rename = "ALTER MEASUREMENT m RENAME TO n"
     assert first.write("m v=1 1000", db="d").status == 204

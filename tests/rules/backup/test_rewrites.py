@@ -335,7 +335,12 @@ def test_restore_before_undrop_keeps_the_field_types_of_the_recreated_database(c
     node = cluster.add().start()
     source = Source(node, tmp_path / "backups")
     source.back_up = lambda: must_run("backup", "-host", node.address, source.path)
-    ((moment, points),) = source.play([RECREATE, 'v="text"', "T", "UNDROP {id}"])
+    source.back_up()
+    source.execute(RECREATE)
+    source.write(2, fields='v="text"')
+    moment, points = now(), source.points()
+    assert "field type conflict" in str(node.query(f"UNDROP DATABASE {source.name}"))
+    source.back_up()
     assert source.restored(moment) == points
 
 
