@@ -202,6 +202,11 @@ class ReadOptions(msgspec.Struct):
 
     def stale_error(self, reason: str) -> StaleRead:
         """Return the error for a result that must not be stale, given the reason why it may be."""
+        if self.stores_result:
+            return StaleRead(
+                f"{_stale_text(reason)}; the statement was stopped, because its results could replace complete ones: "
+                "check the nodes with `dsdb status`, and repeat it when the problem is resolved"
+            )
         change = "use consistency=one and allow_stale=true" if self.consistency == "quorum" else "set allow_stale=true"
         advice = "retry the query" if self.answer_begun else f"{change} to accept such a result"
         return StaleRead(f"{_stale_text(reason)}; check the nodes with `dsdb status`, or {advice}")

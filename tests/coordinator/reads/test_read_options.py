@@ -116,3 +116,9 @@ def test_quorum_read_accepts_a_stale_result_only_if_it_may_be_partial() -> None:
         options.accept_stale(policy, "corrupt")
     assert "retention policy p) needs 2 of its 2" in options.quorum_text(policy, 2)
     assert options.quorum_text(policy, 1) == ReadOptions().quorum_text(policy, 2) == ""
+
+
+def test_a_statement_that_stores_its_result_is_not_advised_to_read_stale_data() -> None:
+    with pytest.raises(ShardUnavailable, match="could replace complete ones") as raised:
+        ReadOptions(stores_result=True).accept_stale(RetentionPolicy("p", 0, 1, 3), "corrupt")
+    assert "allow_stale" not in str(raised.value)
