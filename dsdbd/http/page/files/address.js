@@ -1,6 +1,6 @@
 /** The URL fragment encodes the current view and its state, as in `#explore?db=telegraf&q=SELECT…`. */
 
-import {holdsSecret} from "./secrets.js";
+import {holdsSecret} from "./passwords.js";
 
 export function readAddress(hash = location.hash) {
   const [view, query = ""] = split(hash.replace(/^#/, ""));

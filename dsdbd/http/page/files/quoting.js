@@ -1,6 +1,6 @@
 /** Quotes identifiers and strings for InfluxQL and shell commands. Has no side effects. */
 
-import {holdsSecret} from "./secrets.js";
+import {holdsSecret} from "./passwords.js";
 
 /** Returns a double-quoted InfluxQL identifier. */
 export function identifier(name) {

@@ -8,7 +8,7 @@ import {userName} from "../login.js";
 import {curlCommand} from "../quoting.js";
 import {renew} from "../renew.js";
 import {partOf} from "../repeat.js";
-import {holdsSecret} from "../secrets.js";
+import {holdsSecret} from "../passwords.js";
 import {rows} from "../server.js";
 import {confirmChange} from "./confirmation.js";
 import {csvView} from "./csv.js";

@@ -1,7 +1,7 @@
 /** The query editor, with completion, history and keyboard shortcuts. */
 
 import {h, put} from "../dom.js";
-import {holdsSecret} from "../secrets.js";
+import {holdsSecret} from "../passwords.js";
 import {counted} from "../format.js";
 import {LANGUAGES} from "./languages/languages.js";
 

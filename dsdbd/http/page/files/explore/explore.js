@@ -3,7 +3,7 @@
 import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
 import {partOf, repeat} from "../repeat.js";
-import {holdsSecret} from "../secrets.js";
+import {holdsSecret} from "../passwords.js";
 import {makeAnswer} from "./answer.js";
 import {toggled} from "./conditions.js";
 import {makeEditor, readHistory} from "./editor.js";
