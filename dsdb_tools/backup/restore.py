@@ -326,9 +326,7 @@ class Restore:
                 return Compared()
             compared = self._compare(target, set(differences) & expected.keys(), parts)
             if not compared.missing and not compared.deleted:
-                self._verdicts.append(
-                    f"verified {target[0]}.{target[1]}: all restored rows are present, along with other rows"
-                )
+                self._verdicts.append(f"verified {target[0]}.{target[1]}: all restored rows are present")
             if compared.missing <= sum(self._dropped.values()) or time.monotonic() > deadline_s:
                 return compared
             time.sleep(_POLL_S)
