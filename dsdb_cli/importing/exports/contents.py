@@ -132,16 +132,21 @@ def _command(path: Path, database: str = "NAME", *flags: str) -> str:
     return shlex.join(["dsdb", "import", "-database", database, *flags, str(path)])
 
 
-def _differences(expected: list[tuple[Path, ExportedMeasurement]], files: list[ExportedFile]) -> Iterator[Note]:
-    """Warn about each measurement whose files contain a different number of points than were exported."""
+def _differences(
+    expected: list[tuple[Path, ExportedMeasurement]], files: list[ExportedFile]
+) -> Iterator[InputProblem | Note]:
+    """Report each measurement whose files contain a different number of points than were exported."""
     found = dict.fromkeys((place for place, _ in expected), 0)
     for file in files:
         for place in (file.path, file.path.parent.parent):
             if place in found:
                 found[place] += file.points
     for place, measurement in expected:
-        if found[place] != measurement.points:
-            yield Note(
-                f"Warning: {place} has {counted(found[place], 'point')}, but the manifest lists "
-                f"{measurement.points:,}. Unless you changed the files on purpose, copy the export again."
-            )
+        text = (
+            f"{place} has {counted(found[place], 'point')}, but the manifest lists {measurement.points:,}. Unless you "
+            "changed the files on purpose, copy the export again."
+        )
+        if found[place] < measurement.points:
+            yield InputProblem("missing points", text)
+        elif found[place] > measurement.points:
+            yield Note(f"Warning: {text}")

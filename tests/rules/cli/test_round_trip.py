@@ -254,6 +254,17 @@ def test_changed_parquet_files(plant: Daemon, new: Daemon, tmp_path: Path, dsdb:
     assert "other.parquet: skipped because it was not written by dsdb export" in output
 
 
+@pytest.mark.parametrize(("form", "name"), [("csv", "pump.csv"), ("parquet", "pump")])
+def test_import_of_an_incomplete_export_fails(
+    plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run, form: str, name: str
+) -> None:
+    assert export(plant, tmp_path / "out", form) == 0
+    (tmp_path / "out/plant/raw" / name).rename(tmp_path / "not copied")
+    result = dsdb("import", "-port", new.http_port, tmp_path / "out")
+    assert (result.returncode, f"raw/{name} has 0 points, but the manifest lists 2" in result.stderr) == (1, True)
+    assert new.rows("SELECT * FROM plant.archive.pump")
+
+
 def test_large_csv_file_with_line_ends_in_strings(old: Daemon, new: Daemon, tmp_path: Path) -> None:
     execute(old, "CREATE DATABASE d")
     text = field_text('\r\n"\r\n\0' * 5000)
