@@ -294,21 +294,26 @@ def spark(source, _):
 
 
 def duckdb_query(source, _):
-    """The manual's query returns the floats of one field from the files of one node."""
+    """The manual's query reads one field from the files of one node. It is used for measurements with the tag host."""
     import duckdb
 
     source.flush()
     page = (Path(__file__).parents[3] / "docs/format/segment.md").read_text()
     query = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)[0].replace("usage_idle", "value")
-    found = {}
+    values, found = source.visible(), {}
+    others = {key.measurement for key in values if dict(key.tags).keys() != {"host"}}
+    expected = {key: value for key, value in values.items() if key.measurement not in others}
     for node in source.nodes:
-        with contextlib.closing(duckdb.connect()) as connection:
-            try:
-                rows = connection.sql(query.replace("'data/", f"'{node.root}/data/")).fetchall()
-            except duckdb.Error as error:
-                raise Failed(str(error)) from error
-        found |= {Key("cpu", (("host", host),), time_ns, "value", "float"): value for host, _, time_ns, value in rows}
-    check_equal(found, {key: value for key, value in source.visible("float").items() if key.measurement == "cpu"})
+        for name in sorted({key.measurement for key in expected}):
+            text = query.replace("cpu", name).replace("'data/", f"'{node.root}/data/")
+            with contextlib.closing(duckdb.connect()) as connection:
+                try:
+                    rows = connection.sql(text).fetchall()
+                except duckdb.Error as error:
+                    raise Failed(str(error)) from error
+            for host, _, time_ns, value in rows:
+                found |= point(name, {"host": host}, time_ns, value=value)
+    check_equal(found, expected)
 
 
 COPIERS = {

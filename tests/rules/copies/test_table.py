@@ -20,13 +20,13 @@ pytestmark = [pytest.mark.usefixtures("eager_summaries"), pytest.mark.filterwarn
 TABLE = """
                                lines csv parquet url dirs into backfill read shards spark at backup duckdb undrop merge
 ordinary_points                  =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
-mixed_types                      =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
+mixed_types                      =    =     =     =   =    =      =      =     =      =   =    =      !      =     =
 native_histograms                =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 database_options                 =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 names_that_differ_in_case        =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 overwrites                       =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 future_points_at_an_early_end    =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
-type_change_at_an_early_end      =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
+type_change_at_an_early_end      =    =     =     =   =    =      =      =     =      =   =    =      !      =     =
 deletes                          =    =     =     =   =    =      =      =     =      =   =    =      !      =     =
 summaries                        =    =     =     =   =    =      =      ~     ~      !   =    =      !      =     !
 owner_that_is_down               !    !     !     !   =    !      !      !     !      !   !    !      =      !     !
@@ -34,7 +34,12 @@ disk_that_is_not_mounted         !    !     !     !   !    !      !      !     !
 """
 EQUAL, ESTIMATED, FAILS = VERDICTS = "=~!"
 """The copy equals the model; it has estimates of summarized points and a warning; an error names what is missing."""
-REASONS = {"deletes": "deleted rows", "summaries": "downsampled"}
+REASONS = {
+    "mixed_types": "several types",
+    "type_change_at_an_early_end": "several types",
+    "deletes": "deleted rows",
+    "summaries": "downsampled",
+}
 """What an error must mention in a state in which all shards are readable."""
 
 
