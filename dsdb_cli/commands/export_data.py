@@ -179,8 +179,8 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
         report.say(f"{counted(count, 'point')} {'was' if count == 1 else 'were'} not exported: {cause}.")
     if skipped:
         report.say(
-            f"The export is missing {counted(skipped.total(), 'point')}. Use -format parquet or dsdb backup to "
-            "save all points."
+            f"The export is missing {counted(skipped.total(), 'point')}. Use dsdb backup to save all points, or "
+            "-format parquet to read them in other programs."
         )
     return 1 if skipped else 0
 
