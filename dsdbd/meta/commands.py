@@ -616,6 +616,12 @@ class RecordBackfill(_NamedInDatabase, frozen=True):
     index: Int64
 
 
+class RecordPruning(_NamedInDatabase, frozen=True):
+    """Record that a source of a continuous query loses all points up to ``max_ns``. Needs feature level 11."""
+
+    max_ns: Int64
+
+
 class CreateSubscription(_Command, frozen=True):
     """Forward a retention policy's writes to ``destinations``, which are http, https or udp URLs with a port."""
 
@@ -711,4 +717,5 @@ Command = (
     | CloseOpenJoin
     | RecordSecretRecipient
     | RecordSecretRenewal
+    | RecordPruning
 )

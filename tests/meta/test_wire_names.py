@@ -18,7 +18,7 @@ COMMANDS = """
     PauseNode CreateQueryNode RecordBackup RecordSchemaChange StartDownsampling FinishDownsampling
     CreateDownsampledGroup RecordDrop SetBalancing HoldWrites EndShardGroup PrepareSuccessor AnnounceSummaries
     RevertDownsampling CreateProcess SetProcesses UpdateDatabase
-    CloseOpenJoin RecordSecretRecipient RecordSecretRenewal
+    CloseOpenJoin RecordSecretRecipient RecordSecretRenewal RecordPruning
 """
 RESULTS = "ClusterIs NodeIs ShardGroupsAre ShardsOrphaned FieldTypesAre BroughtBack"
 

@@ -77,6 +77,7 @@ TARGETS = {
     "copies": (
         "coordinator/backup/discard_entries.py",
         "coordinator/balancing/later_rows.py",
+        "coordinator/continuous/pruning.py",
         "coordinator/statements/copy_check.py",
         "coordinator/statements/mixed_fields.py",
         "coordinator/statements/recomputing/history.py",

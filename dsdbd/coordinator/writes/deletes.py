@@ -24,6 +24,7 @@ from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.clock_agreement import clock_problem
+from dsdbd.coordinator.continuous.pruning import record_pruning
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.writes.consistency import Consistency, parse_consistency, required_acks
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
@@ -172,6 +173,8 @@ class Deleter:
         for one, found in deletions:
             add_tombstones(work, one, found, version)
         await self._require_owners(work, level, reached)
+        for one, found in deletions:
+            await record_pruning(self._node.metadata, database, one.name, found, now_ns)
         await self._delete_at_owners(work, version, level)
         return work
 

@@ -102,6 +102,7 @@ HANDLERS: dict[type, Handler] = {
     commands.RecordContinuousQueryRuns: schema.record_continuous_query_runs,
     commands.RecordMissedWindows: missed_windows.record,
     commands.RecordBackfill: missed_windows.record,
+    commands.RecordPruning: missed_windows.record_pruning,
     commands.CreateSubscription: schema.create_subscription,
     commands.DropSubscription: schema.drop_subscription,
     commands.CreateUser: users.create_user,

@@ -1,4 +1,4 @@
-"""Handlers that record which windows of a continuous query need a backfill."""
+"""Handlers that record which windows of a continuous query need a backfill, and which have lost their source."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.meta.commands import RecordBackfill, RecordMissedWindows
+from dsdbd.meta.commands import RecordBackfill, RecordMissedWindows, RecordPruning
 from dsdbd.meta.state.changes import with_database
 from dsdbd.meta.state.meta_state import MissedRange
 
@@ -37,4 +37,14 @@ def record(state: MetaState, command: RecordMissedWindows | RecordBackfill, cont
         first, second = ranges[at : at + 2]
         ranges[at : at + 2] = [MissedRange(first.start_ns, second.end_ns, max(first.index, second.index))]
     queries = {**database.continuous_queries, query.name: replace(query, missed=tuple(ranges))}
+    return with_database(state, replace(database, continuous_queries=queries)), None
+
+
+def record_pruning(state: MetaState, command: RecordPruning, _context: Context) -> Applied:
+    """Advance the time up to which a source was deleted. A query that has been dropped is ignored."""
+    database = state.databases.get(command.database)
+    query = None if database is None else database.continuous_queries.get(command.name)
+    if database is None or query is None or query.pruned_ns >= command.max_ns:
+        return state, None
+    queries = {**database.continuous_queries, query.name: replace(query, pruned_ns=command.max_ns)}
     return with_database(state, replace(database, continuous_queries=queries)), None

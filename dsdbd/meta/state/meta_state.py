@@ -36,7 +36,8 @@ Level 8 adds exemptions from downsampling, raw points beside summaries, and rena
 It also records expired time ranges, and the windows of continuous queries that need a backfill.
 Level 9 adds hosts with several processes.
 Level 10 adds database options and metric descriptions, and guarantees support for histograms in a single field.
-Level 11 adds joins without a secret, records when a shard group ended early, and guarantees support for exact casts.
+Level 11 adds joins without a secret, and guarantees support for exact casts. It also records when a shard group ended
+early, and up to which time the sources of continuous queries were deleted.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -325,6 +326,8 @@ class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """
     missed: tuple[MissedRange, ...] = ()
     """Disjoint and sorted by time. Needs feature level 8."""
+    pruned_ns: int = 0
+    """The latest time up to which a delete has removed all points of a source, or 0. Needs feature level 11."""
 
 
 class SchemaChange(msgspec.Struct, frozen=True, array_like=True):

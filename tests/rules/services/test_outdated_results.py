@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.inprocess.cluster import InProcessCluster
-from tests.live.daemons import Daemon, wait_until
+from tests.live.daemons import Daemon, request, wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, HOUR, START, result
 from tests.rules.services.test_continuous_query_corrections import (
@@ -141,7 +141,7 @@ def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, se
     assert not backfill(node)
     before = stored(node)
     # The delete ends inside a window, and stray points arrive before and inside its time range.
-    node.rows(f"DELETE FROM m WHERE time < {START + 12 * HOUR + 1800}s", db="d")
+    node.rows(f"DELETE FROM m WHERE h = 'a' AND time < {START + 12 * HOUR + 1800}s", db="d")
     write(node, f"m,h=a v=1 {START - 9 * HOUR}", f"m,h=a v=1 {START + 7 * HOUR + 1}")
     write(node, f"m,h=a v=5000 {START + 20 * HOUR + 1}")
     assert "no source points" in backfill(node)
@@ -149,6 +149,27 @@ def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, se
     assert all(one[-3] >= 20 * HOUR for one in before - after)
     assert not any(2 * HOUR <= one[-3] < 20 * HOUR for one in after - before)
     assert before - after, "the window with all its points is recomputed"
+
+
+@pytest.mark.parametrize("route", ["influxql", "v2"])
+def test_a_stray_point_does_not_replace_the_only_pruned_window(cluster: InProcessCluster, route: str) -> None:
+    node = start(cluster)
+    create(node, "q", "SELECT sum(v) INTO o FROM m GROUP BY time(1h)")
+    write(node, *(f"{name} v=10 {START + step * 1800}" for step in range(6) for name in "mn"))
+    assert not backfill(node)
+    # Neither another measurement nor some series are the whole source.
+    node.rows(f"DELETE FROM n WHERE time < {START + DAY}s; DELETE WHERE h = 'a' AND time < {START + DAY}s", db="d")
+    if route == "v2":
+        body = b'{"start": "1970-01-01T00:00:00Z", "stop": "2024-03-29T00:59:59Z", "predicate": "_measurement=\\"m\\""}'
+        assert request("POST", node.url("/api/v2/delete", bucket="d"), body).status == 204
+    else:
+        node.rows(f"DELETE FROM m WHERE time < {START + HOUR}s", db="d")
+    write(node, f"m v=1 {START + 1}", f"m v=1 {START + HOUR + 1}")
+    node.kill()
+    assert "kept 1 stored value" in backfill(node.start())
+    assert stored(node) == {(0, "sum", 20), (HOUR, "sum", 21), (2 * HOUR, "sum", 20)}
+    assert not backfill(node, clause="REMOVE ORPHANS")
+    assert (0, "sum", 1) in stored(node)
 
 
 @pytest.mark.parametrize(("fill", "expected"), [("previous", [4, 4, 4, 7]), ("linear", [4, 5, 6, 7])])

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from dsdbd.coordinator.continuous.pruning import pruned_until
 from dsdbd.coordinator.continuous.recomputation import unsafe_windows
 from dsdbd.coordinator.continuous.time_ranges import subtract
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
@@ -100,6 +101,28 @@ async def find_history(
     stored, orphans = await _read(reader, shape, times, returned)
     if not stored:
         return History(shape, orphans, {}, filled)
+    history = await _around_orphans(reader, History(shape, orphans, {}, filled), stored, times, returned)
+    max_ns = pruned_until(reader.services.node.metadata.state, shape.definition)
+    if not max_ns or (end_ns := shape.window_start(max_ns, _reach(shape))) <= times[0]:
+        return history
+    pruned = await reader.services.reader.work(_before, shape, stored, end_ns, returned)
+    return history._replace(beside_orphans=history.beside_orphans | pruned)
+
+
+def _before(shape: Shape, stored: list[Points], end_ns: int, returned: HashSet) -> dict[Value, object]:
+    return {
+        at: value
+        for points in stored
+        for field, is_old in shape.old_values(points, returned)
+        for _, at, value in values_of(points, field, is_old & (points.time_ns < end_ns))
+    }
+
+
+async def _around_orphans(
+    reader: PointReader, history: History, stored: list[Points], times: Range, returned: HashSet
+) -> History:
+    """Add the results beside deleted history, which only the orphans reveal."""
+    shape, orphans, _, filled = history
     node, start, work = reader.services.node, shape.window_start, reader.services.reader.work
     # The metadata records what has expired or has been downsampled, and such windows are never combined with others.
     unsafe = unsafe_windows(shape.definition, node.metadata.state, node.clock.now_ns())

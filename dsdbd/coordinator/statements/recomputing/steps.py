@@ -82,10 +82,7 @@ class StepRunner:
             yield f"{quantity(self._rejected, 'result')} could not be stored: {self._first_rejection}"
         for kept, reason in (
             (self._orphans, "the window has no source points of the series"),
-            (
-                self._beside_orphans,
-                "the source points of neighboring windows are gone, so the window may be incomplete",
-            ),
+            (self._beside_orphans, "source points in or near the window are gone, so the window may be incomplete"),
             (self._shared, "the value is downsampled, or another continuous query can write it"),
         ):
             if kept.count:
