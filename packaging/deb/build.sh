@@ -66,7 +66,8 @@ prune_libraries() (
     rm -rf pyarrow/include pyarrow/includes pyarrow/src pyarrow/libarrow_python*.so \
         pyarrow/libarrow_python*.so.*.*.* pyarrow/libarrow_flight.so* pyarrow/libarrow_python_flight.so* \
         pyarrow/_flight.* pyarrow/flight.py pyarrow/_gcsfs.* \
-        pyarrow/_azurefs.* pyarrow/_hdfs.* pyarrow/_pyarrow_cpp_tests.* numpy/f2py numpy/_core/include
+        pyarrow/_azurefs.* pyarrow/_hdfs.* pyarrow/_pyarrow_cpp_tests.* numpy/f2py numpy/_core/include \
+        numpy/_core/_simd.*
     # These files refer to paths on the build host, or to files that were removed.
     rm -f ./*.dist-info/{RECORD,INSTALLER,REQUESTED,direct_url.json}
     find . -depth -type d -empty -delete
