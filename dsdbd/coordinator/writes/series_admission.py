@@ -56,6 +56,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("write")
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
 """The memory overhead of a measurement and of a field, excluding their names."""
+_ORDINARY_NAME_BYTES = 256
 _MIN_INTERVAL_S, _INTERVAL_FACTOR = 1.0, 50
 """The minimum interval between estimates of the memory that measurement and field names use.
 
@@ -75,10 +76,15 @@ _KNOWN_FRACTION = 0.1
 def _schema_bytes(database: Database) -> int:
     """Return the estimated memory used by the measurement and field names of a database."""
     return sum(
-        _MEASUREMENT_BYTES + len(name) + _FIELD_BYTES * len(fields) + sum(map(len, fields))
+        _MEASUREMENT_BYTES + _FIELD_BYTES * len(fields) + _name_bytes(len(name) + sum(map(len, fields)), len(fields))
         for policy in database.policies.values()
         for name, fields in policy.schema.items()
     )
+
+
+def _name_bytes(length: int, fields: int) -> int:
+    """Count unusually long names twice, because their copies in the Raft log would otherwise exhaust the budget."""
+    return length + max(0, length - _ORDINARY_NAME_BYTES * (1 + fields))
 
 
 def _describe_schema(database: Database) -> str:
