@@ -114,8 +114,15 @@ class OverwriteNotes:
             if self._state.tombstones.of(name := name_of(number)):
                 at = np.flatnonzero(measurements == number)
                 kept[at] = ~self._were_deleted_first(name, lost.rows.take(at), lost.by[at])
-        written, by, measurements = lost.rows.version[kept], lost.by[kept], measurements[kept]
-        table = np.stack([written, written, by, by, lost.values[kept]], axis=1)
+        if not kept.any():
+            return
+        # Many rows share their versions. Combining them first is cheaper than grouping every row.
+        keys = [lost.rows.version[kept], lost.by[kept], measurements[kept]]
+        order = np.argsort(keys[0] * 1_000_003 + keys[1] * 101 + keys[2])
+        keys = [key[order] for key in keys]
+        starts = np.flatnonzero(np.append(True, np.any([key[1:] != key[:-1] for key in keys], axis=0)))
+        written, by, measurements = (key[starts] for key in keys)
+        table = np.stack([written, written, by, by, np.add.reduceat(lost.values[kept][order], starts)], axis=1)
         found = [
             Discard(*bounds, tuple(map(name_of, np.unique(measurements[rows])[:_MAX_NAMES].tolist())))
             for bounds, rows in _groups(table)
