@@ -1,15 +1,13 @@
 """This version responds to the recorded requests, statements and commands of each release as that release did."""
 
 import json
-import tomllib
 
 import pytest
 
+from tests.compatibility.accepted import accepted
 from tests.live.released import RELEASES
 from tests.live.replay.record import steps_of
 from tests.live.replay.session import RECORDINGS, Session
-
-EXCEPTIONS = tomllib.loads(RECORDINGS.with_name("exceptions.toml").read_text())["exception"]
 
 
 def is_compatible(recorded, found):
@@ -46,16 +44,9 @@ def test_replay(cluster, release):
     assert [step for step, _ in recording] == list(steps_of(release)), f"run tests.live.replay.record {release}"
     session = Session(cluster, release, is_recording=False)
     outcomes = [(step, recorded, session(step)) for step, recorded in recording]
-    exceptions = [one | {"now": json.loads(one["now"])} for one in EXCEPTIONS if release in one["releases"]]
+    exceptions = [one | {"now": json.loads(one["now"])} for one in accepted("replay", release)]
     if problems := list(problems_of(outcomes, exceptions)):
         pytest.fail("\n".join(problems), pytrace=False)
-
-
-def test_every_exception_has_a_reason():
-    for one in EXCEPTIONS:
-        (reason,) = one.keys() - {"step", "releases", "now"}
-        assert reason in ("wrong_result", "security_hole") or (reason, one["step"]) == ("removed_code", "log_events")
-        assert one[reason] and one["releases"] and set(one["releases"]) <= set(RELEASES)
 
 
 def test_differences_and_unused_exceptions_are_reported():
