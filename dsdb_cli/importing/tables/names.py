@@ -102,3 +102,11 @@ def _position(names: Sequence[str], wanted: str) -> int | None:
 
 def _loose(name: str) -> str:
     return ",".join(part.strip() for part in name.casefold().split(","))
+
+
+def no_grid(name: object) -> SourceError:
+    """Return the error for a file to which -unpivot does not apply."""
+    return SourceError(
+        f"{name}: cannot find a row of years, dates, months or times of day for -unpivot. Specify its number with "
+        "-header, and a column with unusual dates with -time and -time-format."
+    )

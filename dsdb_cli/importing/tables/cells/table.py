@@ -16,11 +16,11 @@ from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.cells.fill_down import FilledDown
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
-from dsdb_cli.importing.tables.cells.side_by_side import separated
 from dsdb_cli.importing.tables.cells.time_doubts import TimeDoubts
 from dsdb_cli.importing.tables.cells.untimed_rows import untimed_rows
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.times.completion import Completion
 from dsdb_cli.importing.tables.times.stated_zone import (
@@ -46,7 +46,7 @@ class CellTable:
         self._own_tags = own_tags
         self._name = reader.name
         self._options = options
-        self._reader = separated(reader, options)
+        self._reader = rare_layouts().separated(reader, options)
         if options.table.fill_down:
             self._reader = FilledDown(self._reader, options.table)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.plan import unique_names
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.csv.delimiters import find_layout
 from dsdb_cli.importing.tables.csv.encodings import reject_other_script
-from dsdb_cli.importing.tables.csv.grid import find_grid
 from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
-from dsdb_cli.importing.tables.grids.table import GridTable, no_grid, unpivot_advice
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.table_source import TableSource
 
 _SUFFIXES = (".csv", ".tsv", ".txt", ".tab", ".dat")
@@ -34,7 +31,9 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a CSV file."""
     path = found.path
     assert path is not None
-    return TableSource(path, options, lambda: _open_table(path, options))
+    return TableSource(
+        path, options, lambda: rare_layouts().csv_table(CsvText(path, options.table), options, _PlainTable)
+    )
 
 
 class _PlainTable(CellTable):
@@ -47,28 +46,11 @@ class _PlainTable(CellTable):
         if not (target and any(target.types(measurement, name) for name in unique_names(reader.layout.names))):
             reject_other_script(text, reader.layout.header_line or reader.layout.skipped_lines + 1)
         super().__init__(reader, options)
-        self._grid = find_grid(text, options.table, reader.layout.delimiter)
+        self._grid_advice = rare_layouts().csv_grid_advice(text, options.table, reader.layout.delimiter)
 
     def notes(self) -> Iterator[str]:
         yield from super().notes()
-        if self._grid:
-            yield f"{unpivot_advice(self._grid)} Without it, each column is a field."
+        if self._grid_advice:
+            yield f"{self._grid_advice} Without it, each column is a field."
         elif self._options.table.unpivot:
             yield f"{self._name}: warning: this table is not unpivoted, because its headings are not recognized."
-
-
-def _open_table(path: Path, options: SourceOptions) -> CellTable:
-    text = CsvText(path, options.table)
-    if options.table.unpivot:
-        if grid := find_grid(text, options.table):
-            reject_other_script(text, grid.header.row.number)
-            return GridTable(grid, options)
-        if options.table.columns is None:  # A folder can also have ordinary tables.
-            raise no_grid(path)
-    try:
-        return _PlainTable(text, options)
-    except SourceError as error:
-        if not (grid := find_grid(text, options.table)):
-            raise
-        is_relevant = grid.header.has_timed_rows and not isinstance(error, NoTimeSeries)
-        raise SourceError(f"{error}\n" * is_relevant + unpivot_advice(grid)) from None

@@ -14,7 +14,6 @@ from typing import Any
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.json.columns import Record, Shape, leaves
-from dsdb_cli.importing.tables.json.cubes import from_cube
 from dsdb_cli.importing.tables.json.parsing import Batch
 from dsdb_cli.importing.tables.json.points import from_point, is_point
 from dsdb_cli.importing.tables.json.shapes import SAMPLE, from_row, is_row, table_in, unique_names, with_named_pairs
@@ -29,6 +28,7 @@ from dsdb_cli.importing.tables.json.time_keys import (
     stated_zone,
 )
 from dsdb_cli.importing.tables.names import unused_name
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 
 KeyPath = tuple[str, ...]
 
@@ -185,7 +185,7 @@ class RecordFinder:
                 return False
             if list in types and has_start_and_step(keys) and any(table_in(one, self._is_time) for one in objects):
                 return False
-            if dict in types and "dimension" in keys and any(map(from_cube, objects)):
+            if dict in types and "dimension" in keys and any(map(rare_layouts().from_cube, objects)):
                 return False
             for key in keys if list in types else ():
                 cells = [cell for one in objects if type(member := one.get(key)) is list for cell in member]

@@ -8,11 +8,11 @@ from itertools import chain, islice
 from typing import Any
 
 from dsdb_cli.importing.tables.json.columns import Record, Shape, ShapeError, leaves, text_of
-from dsdb_cli.importing.tables.json.cubes import from_cube
 from dsdb_cli.importing.tables.json.points import from_series
 from dsdb_cli.importing.tables.json.steps import has_start_and_step, stepped_times
 from dsdb_cli.importing.tables.json.time_keys import is_date, is_moment, is_period, is_time, name_rank
 from dsdb_cli.importing.tables.names import unused_name
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 
 SAMPLE = 20
 """The number of keys or elements that are examined to recognize a shape."""
@@ -28,7 +28,7 @@ def table_in(value: Record, has_time: IsTime) -> Shape | None:
     if not any(isinstance(member, dict | list) for member in value.values()):
         return _keyed_by_time(value)
     return (
-        from_cube(value)
+        rare_layouts().from_cube(value)
         or _data_frame(value)
         or _keyed_by_time(value)
         or _named_rows(value)

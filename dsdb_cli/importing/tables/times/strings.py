@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.readings import Reading
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import first_of, matches, to_ascii, to_numpy
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.abbreviations import zone_problem
 from dsdb_cli.importing.tables.times.date_order import DateOrder, in_order
@@ -22,7 +23,6 @@ from dsdb_cli.importing.tables.times.format_search import format_choices
 from dsdb_cli.importing.tables.times.intervals import Intervals
 from dsdb_cli.importing.tables.times.numbers import TimeNumbers
 from dsdb_cli.importing.tables.times.parts import Times, captured, times_of_parts
-from dsdb_cli.importing.tables.times.periods import Periods
 from dsdbd.model.columns import Bools
 
 _ISO = r"^(?:19|20|21)\d\d-\d\d-\d\d(?:[T ]\d\d(?::|$)|$)"
@@ -43,7 +43,7 @@ class TimeStrings:
         self._options = options
         has_format = options.time_format not in ("", *CALENDAR_UNITS)
         self._unit = "" if has_format else options.time_format or precision
-        self._periods = Periods(options.period_ns, options.zone) if options.period_ns else None
+        self._periods = rare_layouts().periods(options.period_ns, options.zone) if options.period_ns else None
         self._sample: Any = None
         self._given_format = patterns.format_pattern(options.time_format) if has_format else ""
         self._numbers = TimeNumbers(self._unit, time.time_ns(), is_influx=is_influx)

@@ -16,8 +16,8 @@ from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, Layout, Row, is_value, layout_of, reject_stray_lines
 from dsdb_cli.importing.tables.cells.scanner import RowScanner
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times.patterns import CLOCK_ONLY, are_dates
-from dsdb_cli.importing.tables.workbook.dates import in_format, with_true_dates
 from dsdb_cli.importing.tables.workbook.sheets import NUMBER, UNCALCULATED, Sheet, SheetRow, unpack
 
 
@@ -31,7 +31,8 @@ class SheetReader:
         self._time_format = "" if "," in options.time else options.time_format
         self._margin = _margin(sheet)
         self.layout = self._find_layout(head, options)
-        self._batches = with_true_dates(sheet, self.layout.skipped_lines, options.dates, self.prefix).batches or []
+        sheet = rare_layouts().with_true_dates(sheet, self.layout.skipped_lines, options.dates, self.prefix)
+        self._batches = sheet.batches or []
         self.preamble = [" ".join(filter(None, row.cells)) for row in head if row.number <= self.layout.skipped_lines]
 
     def _find_layout(self, head: Sequence[SheetRow], options: TableOptions) -> Layout:
@@ -71,7 +72,7 @@ class SheetReader:
             key = margin + scanner.key
             reject_formulas(self.prefix, rows, key)
             for row in rows if self._time_format else ():
-                row.cells[key] = in_format(row.cells[key], row.kinds[key], self._time_format)
+                row.cells[key] = rare_layouts().in_format(row.cells[key], row.kinds[key], self._time_format)
             kinds = {row.number: row.kinds[margin:] for row in rows}
             for block in scanner.blocks(((row.number, row.cells[margin:]) for row in rows), done / len(self._batches)):
                 own = "".join(map(kinds.__getitem__, block.lines.tolist())).encode()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -15,12 +15,10 @@ from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, is_value
 from dsdb_cli.importing.tables.cells.plan import are_periods, unique_names
 from dsdb_cli.importing.tables.chain import ChainedTable
-from dsdb_cli.importing.tables.grids.scan import GridSource
-from dsdb_cli.importing.tables.grids.table import no_grid
-from dsdb_cli.importing.tables.names import find_columns, flag_value, require_tags
+from dsdb_cli.importing.tables.names import find_columns, flag_value, no_grid, require_tags
+from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times.column_names import is_time_name
 from dsdb_cli.importing.tables.workbook.extraction import read_sheets
-from dsdb_cli.importing.tables.workbook.grid import SheetGridTable, find_grid
 from dsdb_cli.importing.tables.workbook.reader import SheetReader
 from dsdb_cli.importing.tables.workbook.sheets import UNCALCULATED, Sheet
 from dsdb_cli.importing.tables.workbook.table import SheetTable
@@ -31,6 +29,7 @@ _NOTES = re.compile(
     re.IGNORECASE,
 )
 _MAX_NOTE_VALUES = 10
+_OpenGrid = Callable[[SourceOptions], SheetTable]
 
 
 class WorkbookTable(ChainedTable):
@@ -41,7 +40,7 @@ class WorkbookTable(ChainedTable):
         sheets = _selected(path, options.table.sheet)
         self._skipped = {sheet.name: "is hidden" for sheet in sheets if sheet.batches is None}
         readers, errors = self._readers([sheet for sheet in sheets if sheet.batches], options)
-        has_grid = any(isinstance(reader, GridSource) for reader in readers.values())
+        has_grid = any(map(callable, readers.values()))
         if options.table.unpivot and options.table.columns is None and not has_grid and not errors:
             raise no_grid(path)
         parts, empty = [], []
@@ -52,7 +51,7 @@ class WorkbookTable(ChainedTable):
         for name, reader in readers.items():
             own = detecting if name in untimed and len(untimed) < len(readers) else shared
             try:
-                table = SheetGridTable(reader, shared) if isinstance(reader, GridSource) else SheetTable(reader, own)
+                table = reader(shared) if callable(reader) else SheetTable(reader, own)
                 parts.append((name, table))
             except EmptyTable:
                 empty.append(name)
@@ -78,12 +77,12 @@ class WorkbookTable(ChainedTable):
 
     def _readers(
         self, sheets: Sequence[Sheet], options: SourceOptions
-    ) -> tuple[dict[str, SheetReader | GridSource], list[SourceError]]:
+    ) -> tuple[dict[str, SheetReader | _OpenGrid], list[SourceError]]:
         """Return the readers of the data sheets, and the errors of those whose layout was not recognized."""
         readers, errors = {}, {}
         for sheet in sheets:
             try:
-                grid = find_grid(self._path, sheet, options.table)
+                grid = rare_layouts().sheet_grid(self._path, sheet, options.table)
                 readers[sheet.name] = grid or SheetReader(self._path, sheet, options.table)
             except SourceError as error:
                 errors[sheet.name] = error
@@ -115,12 +114,12 @@ def _selected(path: Path, wanted: str) -> list[Sheet]:
     return [sheets[position] for position in dict.fromkeys(positions)]
 
 
-def _lacks_time(reader: SheetReader | GridSource, time: str) -> bool:
+def _lacks_time(reader: SheetReader | _OpenGrid, time: str) -> bool:
     """Return whether a sheet lacks a column that -time lists."""
-    return isinstance(reader, GridSource) or bool(find_columns(unique_names(reader.layout.names), time.split(","))[1])
+    return callable(reader) or bool(find_columns(unique_names(reader.layout.names), time.split(","))[1])
 
 
-def _is_notes(sheet: Sheet, reader: SheetReader | GridSource | None) -> bool:
+def _is_notes(sheet: Sheet, reader: SheetReader | _OpenGrid | None) -> bool:
     """Return whether a sheet consists mainly of text, and nothing suggests that it is a list of events."""
     rows = list(islice(sheet.rows(), EXAMINED_ROWS))
     cells = [cell for row in rows for cell in row.cells if cell]
@@ -129,7 +128,7 @@ def _is_notes(sheet: Sheet, reader: SheetReader | GridSource | None) -> bool:
         return False
     if _NOTES.fullmatch(sheet.name.strip()):
         return True
-    if isinstance(reader, GridSource):
+    if callable(reader):
         return False
     if values and reader and any(map(is_time_name, reader.layout.names[reader.layout.key :][:1])):
         return False

@@ -13,7 +13,8 @@ import pyarrow as pa
 
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
-from dsdb_cli.importing.tables.grids.periods import (
+from dsdb_cli.importing.tables.names import find_columns
+from dsdb_cli.importing.tables.rare.grids.periods import (
     YEAR_AS_DATE,
     Period,
     has_short_year,
@@ -21,7 +22,6 @@ from dsdb_cli.importing.tables.grids.periods import (
     month_and_day,
     period,
 )
-from dsdb_cli.importing.tables.names import find_columns
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, is_time_name, name_word
 from dsdb_cli.importing.tables.times.patterns import are_dates
 

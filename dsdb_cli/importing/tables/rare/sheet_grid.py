@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
+from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.blocks import default_measurement
-from dsdb_cli.importing.tables.grids.header import GridRow
-from dsdb_cli.importing.tables.grids.scan import GridSource, first_header
-from dsdb_cli.importing.tables.grids.table import GridTable, unpivot_advice
+from dsdb_cli.importing.tables.rare.grids.header import GridRow
+from dsdb_cli.importing.tables.rare.grids.scan import GridSource, first_header
+from dsdb_cli.importing.tables.rare.grids.table import GridTable, unpivot_advice
 from dsdb_cli.importing.tables.workbook.reader import reject_formulas
 from dsdb_cli.importing.tables.workbook.sheets import NUMBER, Sheet, unpack
 from dsdb_cli.importing.tables.workbook.table import SheetTable
@@ -20,8 +22,8 @@ class SheetGridTable(GridTable, SheetTable):
     """A grid with the checks of percentages that every sheet needs."""
 
 
-def find_grid(path: Path, sheet: Sheet, options: TableOptions) -> GridSource | None:
-    """Return the grid to unpivot, or None. Raises SourceError if the sheet could also be imported as it is."""
+def find_grid(path: Path, sheet: Sheet, options: TableOptions) -> Callable[[SourceOptions], SheetTable] | None:
+    """Return a function that unpivots the sheet, or None. Raises SourceError if it could also be imported as it is."""
 
     def rows() -> Iterator[GridRow]:
         for done, batch in enumerate(batches, 1):
@@ -38,4 +40,4 @@ def find_grid(path: Path, sheet: Sheet, options: TableOptions) -> GridSource | N
             return None
         raise SourceError(f"{unpivot_advice(source)} Use -header {header.row.number} to make each column a field.")
     reject_formulas(source.prefix, sheet.rows(), None)
-    return source
+    return partial(SheetGridTable, source)

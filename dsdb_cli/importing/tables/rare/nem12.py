@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.tables.grids.header import GridRow
+from dsdb_cli.importing.tables.rare.grids.header import GridRow
 
 START = rb'(?i)\s*(?:"?100"?,"?NEM12|200,(?:[^,\n]*,){7}\d\d?\b.*\s+300,\d{8},)'
 DESCRIPTION = "NEM12 (only the interval values and their quality)"

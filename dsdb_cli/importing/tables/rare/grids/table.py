@@ -7,11 +7,11 @@ from dataclasses import replace
 from itertools import islice
 
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import InputProblem, Skipped, SourceError
+from dsdb_cli.importing.source import InputProblem, Skipped
 from dsdb_cli.importing.tables.cells.table import CellTable
-from dsdb_cli.importing.tables.grids.reader import GridReader, heading_name
-from dsdb_cli.importing.tables.grids.scan import GridSource
 from dsdb_cli.importing.tables.names import flag_value
+from dsdb_cli.importing.tables.rare.grids.reader import GridReader, heading_name
+from dsdb_cli.importing.tables.rare.grids.scan import GridSource
 from dsdb_cli.importing.tables.rows import Rows
 from dsdb_cli.output.table import counted
 
@@ -69,12 +69,4 @@ def unpivot_advice(source: GridSource) -> str:
     return (
         f"{source.prefix}{source.header.row.number}: {heading_name(source.header.kind)} run across the columns. Use "
         f"-unpivot {_DEFAULT_FIELD} to store each cell at its own time, in a field of that name."
-    )
-
-
-def no_grid(name: object) -> SourceError:
-    """Return the error for a file to which -unpivot does not apply."""
-    return SourceError(
-        f"{name}: cannot find a row of years, dates, months or times of day for -unpivot. Specify its number with "
-        "-header, and a column with unusual dates with -time and -time-format."
     )

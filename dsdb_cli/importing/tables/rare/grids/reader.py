@@ -17,10 +17,10 @@ from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.cells.blocks import Block
 from dsdb_cli.importing.tables.cells.layout import Layout
 from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
-from dsdb_cli.importing.tables.grids.columns import GROUP, SECTION, Grid
-from dsdb_cli.importing.tables.grids.periods import is_total, period
-from dsdb_cli.importing.tables.grids.scan import DataRow, GridSource, data_rows
 from dsdb_cli.importing.tables.names import find_columns, flag_value, unused_name, wanted_type
+from dsdb_cli.importing.tables.rare.grids.columns import GROUP, SECTION, Grid
+from dsdb_cli.importing.tables.rare.grids.periods import is_total, period
+from dsdb_cli.importing.tables.rare.grids.scan import DataRow, GridSource, data_rows
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdbd.model.columns import Bools
 

@@ -12,9 +12,9 @@ from zoneinfo import ZoneInfo
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.grids.header import ROMAN, SLOT_S, GridRow, Header
-from dsdb_cli.importing.tables.grids.periods import DAY_S, YEAR_AS_DATE, has_short_year, month_and_day, period
 from dsdb_cli.importing.tables.names import flag_value
+from dsdb_cli.importing.tables.rare.grids.header import ROMAN, SLOT_S, GridRow, Header
+from dsdb_cli.importing.tables.rare.grids.periods import DAY_S, YEAR_AS_DATE, has_short_year, month_and_day, period
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 
 _USED_PARTS = {

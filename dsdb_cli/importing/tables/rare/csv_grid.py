@@ -4,20 +4,50 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
-from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.csv import nem12
+from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.csv.delimiters import DELIMITER_NAMES, csv_reader
+from dsdb_cli.importing.tables.csv.encodings import reject_other_script
 from dsdb_cli.importing.tables.csv.reader import CsvText, open_quote
-from dsdb_cli.importing.tables.grids.header import GridRow
-from dsdb_cli.importing.tables.grids.scan import GridSource, first_header
+from dsdb_cli.importing.tables.names import no_grid
+from dsdb_cli.importing.tables.rare import nem12
+from dsdb_cli.importing.tables.rare.grids.header import GridRow
+from dsdb_cli.importing.tables.rare.grids.scan import GridSource, first_header
+from dsdb_cli.importing.tables.rare.grids.table import GridTable, unpivot_advice
 
 
-def find_grid(text: CsvText, options: TableOptions, delimiter: str = "") -> GridSource | None:
+def open_table(
+    text: CsvText, options: SourceOptions, plain: Callable[[CsvText, SourceOptions], CellTable]
+) -> CellTable:
+    """Return the grid for -unpivot, or else the ``plain`` table. If that fails for a grid, the error names the flag."""
+    if options.table.unpivot:
+        if grid := _find_grid(text, options.table):
+            reject_other_script(text, grid.header.row.number)
+            return GridTable(grid, options)
+        if options.table.columns is None:  # A folder can also have ordinary tables.
+            raise no_grid(text.path)
+    try:
+        return plain(text, options)
+    except SourceError as error:
+        if not (grid := _find_grid(text, options.table)):
+            raise
+        is_relevant = grid.header.has_timed_rows and not isinstance(error, NoTimeSeries)
+        raise SourceError(f"{error}\n" * is_relevant + unpivot_advice(grid)) from None
+
+
+def advice(text: CsvText, options: TableOptions, delimiter: str) -> str:
+    """Return the message that suggests -unpivot if a file is a grid, and otherwise an empty string."""
+    grid = _find_grid(text, options, delimiter)
+    return unpivot_advice(grid) if grid else ""
+
+
+def _find_grid(text: CsvText, options: TableOptions, delimiter: str = "") -> GridSource | None:
     """Return the grid at the start of a file, or None. Without a known ``delimiter``, all are tried."""
     if not delimiter and re.match(nem12.START, text.head()):
         return _nem12_grid(text)

@@ -14,11 +14,11 @@ from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.fill_down import nothing_above
 from dsdb_cli.importing.tables.cells.layout import is_value
 from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
-from dsdb_cli.importing.tables.grids.columns import Grid
-from dsdb_cli.importing.tables.grids.header import GridRow, Header, divides_years, header_of, headings
-from dsdb_cli.importing.tables.grids.periods import period
-from dsdb_cli.importing.tables.grids.times import Parts
 from dsdb_cli.importing.tables.names import find_columns
+from dsdb_cli.importing.tables.rare.grids.columns import Grid
+from dsdb_cli.importing.tables.rare.grids.header import GridRow, Header, divides_years, header_of, headings
+from dsdb_cli.importing.tables.rare.grids.periods import period
+from dsdb_cli.importing.tables.rare.grids.times import Parts
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, name_word
 
 _EXAMINED_ROWS = 50

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.cells.layout import is_value
-from dsdb_cli.importing.tables.grids.header import ROMAN, Header, spread
-from dsdb_cli.importing.tables.grids.periods import has_year, is_total, period
-from dsdb_cli.importing.tables.grids.times import GridTimes, Parts
 from dsdb_cli.importing.tables.names import find_columns, flag_value, unused_name, wanted_type
+from dsdb_cli.importing.tables.rare.grids.header import ROMAN, Header, spread
+from dsdb_cli.importing.tables.rare.grids.periods import has_year, is_total, period
+from dsdb_cli.importing.tables.rare.grids.times import GridTimes, Parts
 from dsdb_cli.importing.tables.times.column_names import PART_NAMES, name_word
 
 GROUP, SECTION = "group", "section"
