@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.query.logical_plan import Demands
     from dsdbd.query.schema import Schemas
 
 _PANEL_BYTES, _BYTES_PER_ENCODED_BYTE = 2_000, 8
@@ -64,6 +65,7 @@ class ParsedSelect(msgspec.Struct, frozen=True):
         is_small: Whether it may be planned on the event loop, and its result may be fetched together with the schemas.
         use: What the caller needs from the schemas, if that is less than the statement implies.
         since_ns: If set, earlier points are not read.
+        demands: What the caller computes from the rows, if it evaluates another language.
     """
 
     statement: ast.Select
@@ -74,6 +76,7 @@ class ParsedSelect(msgspec.Struct, frozen=True):
     panel: Panel | None = None
     use: SchemaUse | None = None
     since_ns: int | None = None
+    demands: Demands | None = None
 
     def plan(self, schemas: Schemas) -> tuple[query.TypedPlans, bool]:
         """Return the plans of the statement, and whether its measurements have summaries. Raises RequestError."""

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
+    from dsdbd.query.logical_plan import Demands
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
@@ -85,7 +86,12 @@ class SelectExecutor:
         self.rows = RowReader(node, cluster, threads)
 
     async def select(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, use: SchemaUse | None = None
+        self,
+        statement: ast.Select,
+        now_ns: int,
+        cancelled: Cancellation,
+        use: SchemaUse | None = None,
+        demands: Demands | None = None,
     ) -> AsyncGenerator[ResultPart, None]:
         """Return a generator that yields the result of a fully qualified SELECT in parts.
 
@@ -93,10 +99,12 @@ class SelectExecutor:
         exhaust it. Both this method and the generator raise RequestError, NotFound, ShardUnavailable or QueryCancelled.
 
         If the caller ignores empty tags and casts all fields, ``use`` may limit the schemas to the selected series.
+        ``demands`` replace those of a statement that only selects fields.
         """
         if cancelled.options.prunes:
             statement = narrowed(statement, self._node.metadata.state)
-        return await self.execute(analyze(statement, self._node.metadata.state, now_ns, use), cancelled)
+        parsed = analyze(statement, self._node.metadata.state, now_ns, use)
+        return await self.execute(replace(parsed, demands=demands), cancelled)
 
     async def execute(self, parsed: ParsedSelect, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
         """Return the result of a statement that has already been analyzed, like ``select``."""
@@ -213,7 +221,10 @@ class SelectExecutor:
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         for source in schemas:
             if has_summaries or is_downsampling(self._node.metadata.state, *source):
-                return typed._replace(plans=list(map(with_demands, typed.plans)))
+                if parsed.demands is None:
+                    return typed._replace(plans=list(map(with_demands, typed.plans)))
+                plans = [replace(one, plan=replace(one.plan, demands=parsed.demands)) for one in typed.plans]
+                return typed._replace(plans=plans)
         return typed
 
     async def run(

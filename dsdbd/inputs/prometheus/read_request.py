@@ -5,7 +5,7 @@ Unlike the PromQL scan, a SELECT can also be served by shard owners that run an 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
@@ -30,11 +30,19 @@ if TYPE_CHECKING:
     from dsdbd.model.predicate import TagPredicate
 
 _MAX_PLAN_CHARS = 16 << 20
+_MAX_FUNCTION_BYTES = 64
 FIELDS = (VALUE, nonfinite_field(VALUE), STALE, HISTOGRAM)
 """The fields that ``select_statement`` reads, in order."""
 
 
-def read_queries(body: bytes) -> list[Selection]:
+class Hints(NamedTuple):
+    """The function or aggregation that the client applies to the samples, if any, and the range of its selector."""
+
+    function: str
+    range_ms: int
+
+
+def read_queries(body: bytes) -> list[tuple[Selection, Hints | None]]:
     """Parse the queries in a ``ReadRequest``. Raises RequestError, with InfluxDB 1.x's message if there is one."""
     try:
         request = messages.ReadRequest.FromString(body)
@@ -45,7 +53,9 @@ def read_queries(body: bytes) -> list[Selection]:
         if not query.matchers:
             raise RequestError("expected matcher")
         matchers = tuple(_matcher(one.type, one.name, one.value) for one in query.matchers)
-        queries.append(Selection(matchers, query.start_timestamp_ms, query.end_timestamp_ms))
+        selection = Selection(matchers, query.start_timestamp_ms, query.end_timestamp_ms)
+        hints = Hints(query.hints.func[:_MAX_FUNCTION_BYTES].decode(errors="replace"), query.hints.range_ms)
+        queries.append((selection, hints if query.HasField("hints") else None))
     return queries
 
 

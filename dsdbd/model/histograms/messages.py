@@ -64,10 +64,12 @@ _MESSAGES: dict[str, dict[str, tuple[int, str]]] = {
     "Request2": {"symbols": (4, "repeated bytes"), "timeseries": (5, "repeated TimeSeries2")},
     "EncodedRequest2": {"symbols": (4, "repeated bytes"), "timeseries": (5, "repeated bytes")},
     "LabelMatcher": {"type": (1, "int32"), "name": (2, "bytes"), "value": (3, "bytes")},
+    "ReadHints": {"func": (2, "bytes"), "range_ms": (7, "int64")},
     "Query": {
         "start_timestamp_ms": (1, "int64"),
         "end_timestamp_ms": (2, "int64"),
         "matchers": (3, "repeated LabelMatcher"),
+        "hints": (4, "ReadHints"),
     },
     "ReadRequest": {"queries": (1, "repeated Query")},
     "QueryResult": {"timeseries": (1, "repeated bytes")},

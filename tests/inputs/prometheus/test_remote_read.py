@@ -20,12 +20,13 @@ from tests.inputs.prometheus.requests import TIME_MS, captured
 def query_of(*matchers: tuple[int, str, str], **times: int) -> Selection:
     conditions = [{"type": kind, "name": name.encode(), "value": value.encode()} for kind, name, value in matchers]
     request = ReadRequest(queries=[{"matchers": conditions, **times}])
-    (query,) = read_queries(request.SerializeToString())
+    ((query, _),) = read_queries(request.SerializeToString())
     return query
 
 
 def test_prometheus_query_becomes_select() -> None:
-    (query,) = read_queries(captured("prometheus-read.b64"))
+    ((query, hints),) = read_queries(captured("prometheus-read.b64"))
+    assert hints == ("", 0)
     assert measurements(query, ["other", "node_network_receive_bytes_total"]) == ["node_network_receive_bytes_total"]
     text = to_text(select_statement(query, "d", "p", ["m"]))
     fields = "value::float, __nonfinite__value::float, __stale__::float, __histogram__::float"

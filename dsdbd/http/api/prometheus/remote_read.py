@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow as pa
 from aiohttp import web
@@ -14,9 +14,10 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.predicates import of_selections
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse
-from dsdbd.errors import RequestError
+from dsdbd.errors import NeedsRawPoints, RequestError
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
+from dsdbd.http.api.prometheus.read_hints import hinted_demands
 from dsdbd.http.server.base_url import url_params
 from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
@@ -48,6 +49,18 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import RetentionPolicy
     from dsdbd.promql.reading.selection import Selection
     from dsdbd.query import ResultPart, SeriesRows
+    from dsdbd.query.logical_plan import Demands
+
+
+class _Context(NamedTuple):
+    """What the statements for one query of a request have in common."""
+
+    request: web.Request
+    database: str
+    policy: RetentionPolicy
+    hold: Hold
+    options: ReadOptions
+    demands: Demands | None
 
 
 class RemoteReadHandler:
@@ -75,16 +88,13 @@ class RemoteReadHandler:
         body = await read_body(request, self._node.config.http.max_body_size_bytes, packed="snappy")
         with self._response_budget.held() as hold:
             results, label = [], options.replica_label(self._node.metadata.state, database)
-            for query in read_queries(body):
-                read = with_context(query) if label else query
-                found = await self._select(request, read, database, policy, hold, options)
-                if needs_all_bounds(found, query):
-                    found = await self._select(request, read.without(BOUND_LABEL), database, policy, hold, options)
-                for names in portions(query, read_histograms.measurements(query, policy.schema.items())):
-                    stored = read_histograms.stored_series(read)
-                    statement = select_statement(stored, database, policy.name, names, read_histograms.FIELDS)
-                    add = partial(read_histograms.add_rows, found, query)
-                    await self._run(request, read, statement, database, add, hold, options)
+            for query, hints in read_queries(body):
+                demands = None if hints is None else hinted_demands(hints, query.max_ms - query.min_ms + 1)
+                context = _Context(request, database, policy, hold, options, demands)
+                try:
+                    found = await self._read(context, query, with_context(query) if label else query)
+                except NeedsRawPoints as error:
+                    raise NeedsRawPoints(error.message.replace("raw points", "raw samples", 1)) from None
                 results.append(await self._services.reader.work(_encode, found, query, label))
             packed = await asyncio.to_thread(_encode_and_compress, results)
             headers = {"Content-Encoding": "snappy"}
@@ -94,38 +104,34 @@ class RemoteReadHandler:
                 headers[PARTIAL_HEADER] = "true"
             return web.Response(body=packed, content_type="application/x-protobuf", headers=headers)
 
-    async def _select(
-        self,
-        request: web.Request,
-        query: Selection,
-        database: str,
-        policy: RetentionPolicy,
-        hold: Hold,
-        options: ReadOptions,
-    ) -> FoundSamples:
+    async def _read(self, context: _Context, query: Selection, read: Selection) -> FoundSamples:
+        """Read the samples and histograms for a query. ``read`` also selects those that deduplication needs."""
+        found = await self._select(context, read)
+        if needs_all_bounds(found, query):
+            found = await self._select(context, read.without(BOUND_LABEL))
+        for names in portions(query, read_histograms.measurements(query, context.policy.schema.items())):
+            stored = read_histograms.stored_series(read)
+            statement = select_statement(stored, context.database, context.policy.name, names, read_histograms.FIELDS)
+            await self._run(context, read, statement, partial(read_histograms.add_rows, found, query))
+        return found
+
+    async def _select(self, context: _Context, query: Selection) -> FoundSamples:
         """Read the samples of a query. Raises RequestError if the result is too large."""
-        found = FoundSamples()
+        found, policy = FoundSamples(), context.policy
         names = measurements(
             query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
         )
         for some in portions(query, names):
-            statement = select_statement(query, database, policy.name, some)
-            await self._run(request, query, statement, database, partial(add_rows, found, query), hold, options)
+            statement = select_statement(query, context.database, policy.name, some)
+            await self._run(context, query, statement, partial(add_rows, found, query))
         return found
 
     async def _run(
-        self,
-        request: web.Request,
-        query: Selection,
-        statement: ast.Select,
-        database: str,
-        add: Callable[[SeriesRows], int],
-        hold: Hold,
-        options: ReadOptions,
+        self, context: _Context, query: Selection, statement: ast.Select, add: Callable[[SeriesRows], int]
     ) -> None:
         """Pass the rows of a statement to ``add``, which returns their size in a response."""
-        cancelled = Cancellation(options)
-        reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
+        cancelled, database, hold = Cancellation(context.options), context.database, context.hold
+        reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(context.request)
         text = to_text(statement)
         with (
             self._services.query_stats.begin("influxql", text, database, client.user),
@@ -133,7 +139,7 @@ class RemoteReadHandler:
             client.cancel_when_gone(cancelled),
         ):
             answer = await reader.select(
-                statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query]))
+                statement, self._node.clock.now_ns(), cancelled, SchemaUse(of_selections([query])), context.demands
             )
             async with contextlib.aclosing(answer) as parts:
                 async for part in parts:
