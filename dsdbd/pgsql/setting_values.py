@@ -139,6 +139,7 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "dsdb.allow_stale": _one_of("default", "on", "off"),
     "dsdb.consistency": _one_of("default", "one", "quorum", "linearizable"),
     "dsdb.dialect": _one_of("duckdb", "postgresql"),
+    "dsdb.downsampled": _one_of("estimates", "stored", "exact"),
     "dsdb.partial": _one_of("on", "off"),
     "dsdb.prune": _one_of("on", "off"),
     "intervalstyle": _one_of("postgres"),

@@ -10,7 +10,7 @@ from dsdbd.model.memo import Memo, MemoLimit
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.syntax import tree
-from dsdbd.query.logical_plan import Demands, Expr, Lit, Op, Shape
+from dsdbd.query.logical_plan import Demands, Expr, Lit, Op
 from dsdbd.query.summaries.demands import DemandBuilder, Value
 
 SAMPLE = "sample"
@@ -29,7 +29,7 @@ def function_demands(function: str, range_ms: int) -> Demands:
 
 
 def _selector_demands(expression: tree.Node) -> SelectorDemands:
-    """Return the demands of the selectors that have any, by their matchers and their ``Selection.function``."""
+    """Return the demands of the selectors, by their matchers and their ``Selection.function``."""
     builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
     paths: list[tuple[tree.Node, ...]] = [(expression,)]
     while paths:
@@ -40,8 +40,7 @@ def _selector_demands(expression: tree.Node) -> SelectorDemands:
             builder, value = builders.setdefault((node.matchers, function), DemandBuilder()), Value.of_field(SAMPLE)
             for operand, parent in pairwise(path):
                 value = _apply(builder, parent, operand, value) if value.fields else value
-    found = {key: builder.demands() for key, builder in builders.items()}
-    return {key: one for key, one in found.items() if one.requirements or one.shapes.get(SAMPLE, Shape()) != Shape()}
+    return {key: builder.demands() for key, builder in builders.items()}
 
 
 selector_demands = Memo(

@@ -244,6 +244,7 @@ class Demands(msgspec.Struct, frozen=True):
         reads_last_points: True if the stored row of a summary gives the same result as all of its points.
         zones: The time zones in which SQL combines the plan's buckets into multiples of ``bucket_ns``.
         used_series: A tag predicate. The query discards the rows of all other series.
+        reads_stored: True if no points may be estimated. Nodes below feature level 11 ignore it.
     """
 
     requirements: list[Requirement] = []
@@ -253,6 +254,7 @@ class Demands(msgspec.Struct, frozen=True):
     bucket_ns: int = 0
     zones: list[str] = []
     used_series: list[Any] = []
+    reads_stored: bool = False
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]

@@ -9,12 +9,16 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.owner_response import lacks_result
 from dsdbd.coordinator.reads.promql_batches import BatchedExecution
 from dsdbd.coordinator.reads.pruning import predicates
+from dsdbd.coordinator.reads.read_options import SummaryUse
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-from dsdbd.errors import DSDBError
+from dsdbd.coordinator.reads.summary_review import DEMANDS_LEVEL, EXACT_ADVICE, STORED_LEVEL, STORED_NEEDS_UPGRADE
+from dsdbd.errors import DSDBError, NeedsRawPoints, ShardUnavailable
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, SMALL_QUERY_VALUES
 from dsdbd.promql.batching.slices import Slicer
 from dsdbd.promql.errors import SampleLimitExceeded, TooLarge
@@ -48,7 +52,6 @@ if TYPE_CHECKING:
 
 _MAX_RESPONSE_SAMPLES = MAX_INTERNAL_BODY_BYTES // SAMPLE_BYTES * 3 // 4
 """The maximum number of samples in the response of one owner. More samples are requested in several time ranges."""
-_DEMANDS_LEVEL = 8
 _SELECTIONS_PER_TURN = 4
 _SLICES_PER_BATCH = 3
 """The size of a batch relative to that of a slice. Batches are larger, because each searches all series again."""
@@ -72,7 +75,7 @@ class PromqlExecutor:
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
         reader, steps = self._reader(source, cancelled), query.steps()
-        if self._metadata.state.feature_level >= _DEMANDS_LEVEL:
+        if self._metadata.state.feature_level >= DEMANDS_LEVEL:
             reader.demands = selector_demands(query.expression)
         is_divisible = not isinstance(query.expression, RangeSelector)
         points, limits = cancelled.points.used, self._slice if steps.size > 1 else self._batch
@@ -134,6 +137,7 @@ class PromqlExecutor:
     def _reader(self, source: Source, cancelled: Cancellation) -> _Reader:
         reader = _Reader(self._cluster, self._threads, source, cancelled)
         reader.replica_label = cancelled.options.replica_label(self._metadata.state, source[0])
+        reader.supports_stored = self._metadata.state.feature_level >= STORED_LEVEL
         return reader
 
 
@@ -144,6 +148,7 @@ class _Reader:
         self._cluster, self._threads, self._source, self._cancelled = cluster, threads, source, cancelled
         self.last_cost = 0
         self.replica_label = ""
+        self.supports_stored = True
         self.demands: SelectorDemands = {}
 
     async def samples(
@@ -157,11 +162,16 @@ class _Reader:
             if number % _SELECTIONS_PER_TURN == 0:
                 await self._threads.wait_for_turn(self._cancelled)
             demands = self.demands.get((selection.matchers, selection.function))
+            if self._cancelled.options.summaries is SummaryUse.STORED and self.supports_stored:
+                demands = demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
+                demands = replace(demands, reads_stored=True)
             wanted = selection if demands is None else selection._replace(demands=demands)
             if self.replica_label:
                 demands = demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
                 wanted = with_context(wanted)._replace(demands=demands)
             samples = await self._read(wanted.within(batch), limits, used)
+            if samples.downsampled_ns:
+                self._check_option()
             if on_bounds:
                 if samples.histograms or self.replica_label:  # These buckets depend on each other.
                     raise limits.too_many_samples()
@@ -183,6 +193,13 @@ class _Reader:
             used += samples.cost()
         self.last_cost = used
         return found
+
+    def _check_option(self) -> None:
+        """Fail if the read option ``downsampled`` does not allow samples from summaries."""
+        if (use := self._cancelled.options.summaries) is SummaryUse.EXACT:
+            raise NeedsRawPoints(f"part of the time range is downsampled, and {EXACT_ADVICE}")
+        if use is SummaryUse.STORED and not self.supports_stored:
+            raise ShardUnavailable(STORED_NEEDS_UPGRADE)
 
     async def examples(self, selection: Selection, batch: tuple[Matcher, ...]) -> list[Labels]:
         """Return the labels of some of the series that ``samples`` would read."""

@@ -29,7 +29,17 @@ class ReadLevel(enum.Enum):
     """Read one replica after repairing it from a quorum of the owners."""
 
 
-READ_PARAMETERS = ("consistency", "allow_stale", "partial", "prune")
+class SummaryUse(enum.Enum):
+    """The read option ``downsampled``, which determines what a query reads in place of downsampled points."""
+
+    ESTIMATES = "estimates"
+    STORED = "stored"
+    """Read the last point of each summary, or aggregate whole summaries."""
+    EXACT = "exact"
+    """Fail if the result would be an estimate."""
+
+
+READ_PARAMETERS = ("consistency", "allow_stale", "partial", "prune", "downsampled")
 """The request parameters that every read route accepts."""
 _LEVELS = {
     "": None,
@@ -121,6 +131,8 @@ class ReadOptions(msgspec.Struct):
     """Whether the statement has read a replica with a lost or corrupt file, because no other replica was available."""
     dedup: str = ""
     """The ``dedup`` parameter, which applies only to Prometheus' APIs."""
+    summaries: SummaryUse = SummaryUse.ESTIMATES
+    """The ``downsampled`` parameter."""
 
     def replica_label(self, state: MetaState, database: str) -> str:
         """Return the label by which series are deduplicated, or an empty string. Raises RequestError."""
@@ -247,6 +259,10 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         raise RequestError(f'invalid allow_stale "{params["allow_stale"]}" (use true or false)')
     if (prune := params.get("prune", "").lower()) not in _BOOLEANS:
         raise RequestError(f'invalid prune "{params["prune"]}" (use true or false)')
+    try:
+        summaries = SummaryUse(params.get("downsampled", "").lower() or "estimates")
+    except ValueError:
+        raise RequestError(f'invalid downsampled "{params["downsampled"]}" (use estimates, stored or exact)') from None
     level, allows_stale, is_partial = _LEVELS[consistency], _BOOLEANS[stale], params.get("partial") == "true"
     if allows_stale:
         if level is ReadLevel.QUORUM:
@@ -263,4 +279,5 @@ def parse_read_options(params: Mapping[str, str], *, can_warn: bool, is_query: b
         watches_rewrites=True,
         prunes=prune != "false",
         dedup=params.get("dedup", ""),
+        summaries=summaries,
     )

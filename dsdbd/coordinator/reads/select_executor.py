@@ -27,6 +27,7 @@ from dsdbd.coordinator.reads.pruning.shards import are_partitioned
 from dsdbd.coordinator.reads.pruning.subqueries import narrowed
 from dsdbd.coordinator.reads.queried_shards import time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
+from dsdbd.coordinator.reads.read_options import SummaryUse
 from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
@@ -196,14 +197,14 @@ class SelectExecutor:
         if found.prefetched and prefetch.have_same_columns(found.prefetched.guessed, found.schemas):
             plans, warning, _ = found.prefetched.typed
         elif parsed.is_small and query.is_small_schema(found.schemas):
-            plans, warning, _ = self._plan(parsed, found.schemas)
+            plans, warning, _ = self._plan(parsed, found.schemas, cancelled)
         else:
-            plans, warning, _ = await cancelled.guard(self.work(self._plan, parsed, found.schemas))
+            plans, warning, _ = await cancelled.guard(self.work(self._plan, parsed, found.schemas, cancelled))
         if warning:
             cancelled.options.warning = cancelled.options.warning or warning
         return plans
 
-    def _plan(self, parsed: ParsedSelect, schemas: Schemas) -> query.TypedPlans:
+    def _plan(self, parsed: ParsedSelect, schemas: Schemas, cancelled: Cancellation) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
         typed, has_summaries = parsed.plan(schemas)
         if self._node.metadata.state.feature_level < EXACT_CASTS_LEVEL and any(map(_has_exact_cast, typed.plans)):
@@ -222,7 +223,8 @@ class SelectExecutor:
         for source in schemas:
             if has_summaries or is_downsampling(self._node.metadata.state, *source):
                 if parsed.demands is None:
-                    return typed._replace(plans=list(map(with_demands, typed.plans)))
+                    is_stored = cancelled.options.summaries is SummaryUse.STORED
+                return typed._replace(plans=[with_demands(one, reads_stored=is_stored) for one in typed.plans])
                 plans = [replace(one, plan=replace(one.plan, demands=parsed.demands)) for one in typed.plans]
                 return typed._replace(plans=plans)
         return typed
@@ -382,7 +384,7 @@ class SelectExecutor:
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None
         try:
-            typed = self._plan(parsed, guessed)
+            typed = self._plan(parsed, guessed, cancelled)
         except RequestError:
             return None  # Planning failed with the cached schemas, but may succeed with the actual schemas.
         step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None

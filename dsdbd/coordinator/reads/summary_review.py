@@ -9,11 +9,13 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.reads.owner_response import lacks_result, merged
+from dsdbd.coordinator.reads.read_options import SummaryUse
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import NeedsRawPoints, ShardUnavailable
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.query.execution.shard_runner import ESTIMATE
 from dsdbd.query.summaries.influxql import is_copy
 
 if TYPE_CHECKING:
@@ -25,6 +27,14 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import NestedPlan, SelectPlan
     from dsdbd.query.schema import Schemas
+
+DEMANDS_LEVEL, STORED_LEVEL = 8, 11
+"""The feature levels from which every owner estimates points, and from which it supports ``Demands.reads_stored``."""
+STORED_NEEDS_UPGRADE = (
+    "part of the time range is downsampled, and downsampled=stored is not available until every node runs a version "
+    "that supports it; finish the upgrade, and check the nodes with `dsdb status`"
+)
+EXACT_ADVICE = "the read option downsampled=exact needs raw points; to accept such a result, use downsampled=estimates"
 
 
 def is_downsampling(state: MetaState, database: str, policy_name: str) -> bool:
@@ -102,9 +112,14 @@ async def review(
         for response in await cluster.gather(request, part, query.read_range(part), cancelled, places):
             if isinstance(response, bytes):
                 warning = warning or response.decode()
+                may_be_ignored = DEMANDS_LEVEL <= state.feature_level < STORED_LEVEL or ESTIMATE.encode() in response
+                if response and plan.demands.reads_stored and may_be_ignored and not is_copy(plan):
+                    raise ShardUnavailable(STORED_NEEDS_UPGRADE)
             elif ends:
                 warning = warning or _without_estimates(part, kind)
     cancelled.points.used = points
+    if warning and cancelled.options.summaries is SummaryUse.EXACT and not is_copy(plan):
+        raise NeedsRawPoints(f"{warning}; {EXACT_ADVICE}")
     return warning
 
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 KEYWORD_PARAMS = frozenset(
     (
         *("async", "chunk_size", "chunked", "consistency", "epoch", "max_points", "partial", "precision", "pretty"),
-        *("escape_formulas", "prune", "read_only"),
+        *("downsampled", "escape_formulas", "prune", "read_only"),
     )
 )
 """Parameters whose value is a keyword or a number. All other parameters may contain arbitrary text."""

@@ -32,6 +32,9 @@ def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iter
 
 def _estimate(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
     demands = selection.demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
+    if demands.reads_stored and selection.function in ("", "last_over_time") and not demands.combines_rows:
+        is_inside = chunk.time_ns <= selection.times_ns()[1]
+        return iter([chunk.where(is_inside)] if is_inside.any() else [])
     summaries = FieldSummaries(chunk.fields, field)
     try:
         check_requirements(demands.requirements, chunk, {SAMPLE: summaries})

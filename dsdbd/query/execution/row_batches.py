@@ -13,7 +13,7 @@ from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.partial_result import TooManyRows
 from dsdbd.query.execution.scan import ScannedRows
-from dsdbd.query.execution.summary_scan import SummaryScan
+from dsdbd.query.execution.stored_scan import scan_class
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.system.memory import query_memory
@@ -46,7 +46,7 @@ def scan_every_row(
             if within is None:
                 continue
             if plan.demands is not None and may_have_summaries(stored := within.summary(measurement.name).fields):
-                found = SummaryScan(plan, measurement, stored, every_row=True).rows(within)
+                found = scan_class(plan)(plan, measurement, stored, every_row=True).rows(within)
             else:
                 found = ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True)
             for rows in found:

@@ -18,6 +18,7 @@ from dsdbd.query.execution.partial_result import PartialCollector, PartialResult
 from dsdbd.query.execution.raw_points import raw_point_table
 from dsdbd.query.execution.row_batches import scan_every_row
 from dsdbd.query.execution.scan import ScannedRows
+from dsdbd.query.execution.stored_scan import scan_class
 from dsdbd.query.execution.summary_scan import SummaryScan
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
@@ -26,6 +27,8 @@ from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
 from dsdbd.query.summaries.influxql import is_copy
 from dsdbd.query.tables.groups import group_series
 
+ESTIMATE = "the result is an estimate"
+"""The part of a warning that tells that an owner estimates points."""
 _MIN_MEASUREMENTS_FOR_COMBINED_SCAN = 16
 
 
@@ -111,7 +114,7 @@ def _summary_scans(
     schemas = shard_schema(readers, [one.name for one in measurements])
     for one in measurements:
         if one.name in schemas and may_have_summaries(stored := schemas[one.name].fields):
-            scan = SummaryScan(plan, one, stored, every_row=kind != "select", is_aggregate=kind == "aggregates")
+            scan = scan_class(plan)(plan, one, stored, every_row=kind != "select", is_aggregate=kind == "aggregates")
             interval_ns = max(intervals_in(stored), default=0)
             yield from ((one.name, interval_ns, scan, reader) for reader in readers)
 
@@ -133,7 +136,9 @@ def review_summaries(
             raise QueryCancelled("query interrupted")
         if scan.review(reader, is_estimate=bool(warning)) and not warning:
             interval = format_duration(interval_ns)
-            effect = f"where the result is an estimate; for exact results, aggregate by multiples of {interval} in UTC"
+            is_stored = plan.demands is not None and plan.demands.reads_stored
+            result = "each summary counts as one point, or as a whole in one bucket" if is_stored else ESTIMATE
+            effect = f"where {result}; for exact results, aggregate by multiples of {interval} in UTC"
             if is_copy(plan):
                 effect = "and a time bound or a condition divides a summary, which is selected by its last point"
             warning = f'measurement "{name}" is downsampled to {interval} in part of the time range, {effect}'

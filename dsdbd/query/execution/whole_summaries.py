@@ -42,6 +42,9 @@ def reduce_whole(plan: SelectPlan, rows: ScannedRows, scanned: TimeRange, *, eve
     chunk, name, function = rows.points, plan.calls[0].ref.name, plan.calls[0].function
     if name in chunk.fields:
         time_ns = chunk.time_ns - read_state(chunk.fields, name, f"{function}age").values
+        # The result must stay in the time range and the bucket in which the summary counts.
+        earliest_ns = plan.bucket_bounds(chunk.time_ns)[0] if plan.interval_ns else scanned[0]
+        time_ns = np.maximum(time_ns, np.maximum(earliest_ns, scanned[0]))
         value = replace(read_state(chunk.fields, name, function), valid=chunk.fields[name].valid)
         chunk = replace(chunk, time_ns=time_ns, fields={**chunk.fields, name: value})
     return aggregate_rows(plan, replace(rows, points=chunk, time_ns=chunk.time_ns), scanned)
@@ -80,7 +83,7 @@ def _call_states(
     elif call.function == "mean":
         states["wraps"] = Column(FieldType.INTEGER, read_state(fields, name, "wraps").values * mask)
     if "time" in states:
-        found["time"] = rows.time_ns - read_state(fields, name, f"{call.function}age").values
+        found["time"] = rows.points.time_ns - read_state(fields, name, f"{call.function}age").values
         states["value"] = cast_column(read_state(fields, name, call.function), kind)
     for state, values in found.items():
         states[state] = Column(states[state].type, np.where(mask, values, states[state].values))

@@ -150,7 +150,7 @@ class DemandBuilder:
         """Apply an InfluxQL aggregate to time buckets, or to the whole time range if ``bucket_ns`` is 0."""
         if 0 < bucket_ns <= value.bucket_ns:
             return value  # The aggregate only combines series.
-        self._combines_rows = True
+        self._combines_rows |= function not in ("first", "last")
         shape = shape_for(function, bucket_ns)
         if not value.origin:
             self._shape(value, shape)

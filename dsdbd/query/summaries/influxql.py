@@ -16,10 +16,13 @@ from dsdbd.query.summaries.demands import DemandBuilder, Value
 _Columns = Callable[[str], Value]
 
 
-def with_demands(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> NestedPlan:
+def with_demands(nested: NestedPlan, outer: Sequence[NestedPlan] = (), *, reads_stored: bool = False) -> NestedPlan:
     """Add the demands to a plan and its subqueries. ``outer`` holds the enclosing statements, innermost first."""
-    plan = replace(nested.plan, demands=demands_of(nested, outer)) if nested.stored().sources else nested.plan
-    return replace(nested, plan=plan, inner=tuple(with_demands(one, (nested, *outer)) for one in nested.inner))
+    plan = nested.plan
+    if nested.stored().sources:
+        plan = replace(plan, demands=replace(demands_of(nested, outer), reads_stored=reads_stored))
+    inner = tuple(with_demands(one, (nested, *outer), reads_stored=reads_stored) for one in nested.inner)
+    return replace(nested, plan=plan, inner=inner)
 
 
 def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:

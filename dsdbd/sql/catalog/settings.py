@@ -22,6 +22,7 @@ SETTINGS = {
     "dsdb.allow_stale": "default",
     "dsdb.consistency": "default",
     "dsdb.dialect": "duckdb",
+    "dsdb.downsampled": "estimates",
     "dsdb.partial": "off",
     "dsdb.prune": "on",
     "extra_float_digits": "1",

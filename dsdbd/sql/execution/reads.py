@@ -9,9 +9,11 @@ import weakref
 from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from msgspec.structs import replace
+
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.schemas import has_only_raw_points
-from dsdbd.coordinator.reads.read_options import ReadOptions
+from dsdbd.coordinator.reads.read_options import ReadOptions, SummaryUse
 from dsdbd.coordinator.reads.summary_review import is_downsampling
 from dsdbd.errors import Forbidden, NeedsRawPoints
 from dsdbd.meta.state import lookups
@@ -140,6 +142,7 @@ class Reads:
 
     def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
         """Execute a query plan and yield its rows as record batches."""
+        plan = self._with_options(plan)
         extents, cancelled = self._check_allowed(plan), self._cancellation()
         lazy = self.wait(self._rows.scan(plan, cancelled, self._shards)) if self._is_lazy else None
         batches = self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if lazy is None else lazy
@@ -150,6 +153,7 @@ class Reads:
 
         This is slower, but a scan that is paused holds little memory.
         """
+        plan = self._with_options(plan)
         slices = self._rows.read(
             plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
         )
@@ -157,7 +161,7 @@ class Reads:
 
     def aggregate(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
-        self._check_allowed(plan)
+        self._check_allowed(plan := self._with_options(plan))
         found = self.wait(self._rows.aggregate(plan, self._cancellation(), self._shards))
         self._review(plan, "aggregates")
         return found
@@ -168,6 +172,11 @@ class Reads:
         source, lines = plan.sources[0], self.wait(self._rows.explain(plan, self._cancellation(), self._shards))
         table = ".".join(map(quoted, (source.database, source.policy, source.measurements[0].name)))
         return "\n  ".join([f"Shards of {table}:", *(lines or ["none"])])
+
+    def _with_options(self, plan: SelectPlan) -> SelectPlan:
+        if plan.demands is None or self._options.summaries is not SummaryUse.STORED:
+            return plan
+        return replace(plan, demands=replace(plan.demands, reads_stored=True))
 
     def _checked(self, batches: Iterator[Any], plan: SelectPlan) -> Iterator[Any]:
         """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""

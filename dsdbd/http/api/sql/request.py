@@ -74,6 +74,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     allow_stale: bool | None = None
     partial: bool | None = None
     prune: bool | None = None
+    downsampled: str = ""
 
 
 _body_decoder = json_decoder(_Body)
