@@ -222,9 +222,9 @@ class SelectExecutor:
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         for source in schemas:
             if has_summaries or is_downsampling(self._node.metadata.state, *source):
-                if parsed.demands is None:
-                    is_stored = cancelled.options.summaries is SummaryUse.STORED
-                return typed._replace(plans=[with_demands(one, reads_stored=is_stored) for one in typed.plans])
+                is_stored = cancelled.options.summaries is SummaryUse.STORED
+                if parsed.demands is None or is_stored:
+                    return typed._replace(plans=[with_demands(one, reads_stored=is_stored) for one in typed.plans])
                 plans = [replace(one, plan=replace(one.plan, demands=parsed.demands)) for one in typed.plans]
                 return typed._replace(plans=plans)
         return typed
