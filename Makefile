@@ -6,7 +6,7 @@ STAMP := $(VENV)/.stamp
 RUN_STAMP := $(VENV)/.run-stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test test-system check lint types layers reference mutation soak fault containers bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers compatibility reference mutation soak fault containers bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -76,6 +76,11 @@ test: setup      ## run the static checks and the fast tests; for one package: m
 # Many of these tests wait for daemons, so two cores can serve four workers.
 test-system: setup ## run the remaining tests: real processes, clients, packages, upgrades and faults
 	$(PYTEST) -m slow -n 4 $(PYTEST_FLAGS) $(TESTS)
+
+# PARTS selects from suites, histories and recordings. PYTEST_FLAGS applies to the suites, and SEED and N to the histories.
+compatibility: setup ## check that programs for the releases keep working: make compatibility RELEASES=0.4.0 PARTS=suites
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.compatibility $(if $(RELEASES),--releases $(RELEASES)) \
+		$(if $(PARTS),--parts $(PARTS)) $(if $(SEED),--seed $(SEED)) $(if $(N),--count $(N)) -- $(PYTEST_FLAGS)
 
 # SEED and N select the random statements.
 reference: setup ## compare InfluxQL results with a real InfluxDB: make reference SEED=7 N=5000
