@@ -52,6 +52,8 @@ from typing import ClassVar
 
 STALE_RESULT = "the result may be out of date"
 """The prefix of the warning that a replica may have missed writes. Clients match on this text."""
+ESTIMATED_POINTS = "the rows include estimated points"
+"""The end of the warning for points, as opposed to aggregates, of downsampled data. Clients match on this text."""
 
 
 class DSDBError(Exception):

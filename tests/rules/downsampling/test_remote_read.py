@@ -117,3 +117,15 @@ def test_function_is_refused_only_for_downsampled_samples(nodes, raw, function):
     assert "needs raw samples" in read(nodes[0], "gauge", WINDOW, function, 300)
     recent = {second: value for second, value in raw["gauge"].items() if second > RAW_FROM}
     assert read(nodes[0], "gauge", (RAW_FROM, LAST), function, 300) == recent
+
+
+def test_client_without_hints_gets_estimates_only_on_request(nodes, raw):
+    for node in nodes:
+        stored = read(node, "gauge")
+        assert stored.items() <= raw["gauge"].items()
+        assert {second // HOUR for second in stored} == {second // HOUR for second in raw["gauge"]}
+        assert read(node, "gauge", function="", downsampled="stored") == stored
+        estimated = read(node, "gauge", downsampled="estimates")
+        assert estimated == read(node, "gauge", function="")
+        assert len(estimated) == len(raw["gauge"]) - 1 > 2 * len(stored)
+        assert "downsampled=exact" in read(node, "gauge", function="rate", range_s=300, downsampled="exact")

@@ -14,6 +14,8 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.predicates import of_selections
 from dsdbd.coordinator.reads.pruning.schemas import SchemaUse
+from dsdbd.coordinator.reads.read_options import SummaryUse
+from dsdbd.coordinator.reads.summary_review import STORED_LEVEL
 from dsdbd.errors import NeedsRawPoints, RequestError
 from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER, WARNING_HEADER
 from dsdbd.http.api.prometheus.read_access import readable_policy
@@ -90,6 +92,9 @@ class RemoteReadHandler:
             results, label = [], options.replica_label(self._node.metadata.state, database)
             for query, hints in read_queries(body):
                 demands = None if hints is None else hinted_demands(hints, query.max_ms - query.min_ms + 1)
+                if not params.get("downsampled") and self._node.metadata.state.feature_level >= STORED_LEVEL:
+                    # A client without hints copies the samples, and would store estimates as if they were real.
+                    options.summaries = SummaryUse.STORED if hints is None else SummaryUse.ESTIMATES
                 context = _Context(request, database, policy, hold, options, demands)
                 try:
                     found = await self._read(context, query, with_context(query) if label else query)
