@@ -217,7 +217,8 @@ def undrop_and_merge(source, _):
 def remote_read(source, _):
     """Prometheus has only numbers with millisecond timestamps, and native histograms."""
     names = sorted({"delay", *(key.measurement for key in source.written)} - {"delay_bucket"})
-    queries = [{"end_timestamp_ms": 2**42, "matchers": [{"name": b"__name__", "value": one.encode()}]} for one in names]
+    query = {"end_timestamp_ms": 2**42, "hints": {"func": b"sum_over_time", "range_ms": 2**42}}
+    queries = [query | {"matchers": [{"name": b"__name__", "value": one.encode()}]} for one in names]
     body = pa.compress(messages.ReadRequest(queries=queries).SerializeToString(), codec="snappy", asbytes=True)
     response = request("POST", source.first.url("/api/v1/prom/read", db="db", dedup="false"), body, timeout_s=120)
     if response.status != 200:
