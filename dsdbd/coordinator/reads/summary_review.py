@@ -11,7 +11,7 @@ from dsdbd import query
 from dsdbd.coordinator.reads.owner_response import lacks_result, merged
 from dsdbd.coordinator.reads.read_options import SummaryUse
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-from dsdbd.errors import NeedsRawPoints, ShardUnavailable
+from dsdbd.errors import ESTIMATED_POINTS, NeedsRawPoints, ShardUnavailable
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import may_have_summaries
@@ -120,7 +120,10 @@ async def review(
     cancelled.points.used = points
     if warning and cancelled.options.summaries is SummaryUse.EXACT and not is_copy(plan):
         raise NeedsRawPoints(f"{warning}; {EXACT_ADVICE}")
-    return warning
+    is_aggregate = (
+        kind == "aggregates" or plan.demands.combines_rows or any(one.function != "raw" for one in plan.calls)
+    )
+    return f"{warning}; {ESTIMATED_POINTS}" if ESTIMATE in warning and not is_aggregate else warning
 
 
 def _without_estimates(plan: SelectPlan, kind: str) -> str:
