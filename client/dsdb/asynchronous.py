@@ -60,7 +60,7 @@ class Asked:
 
     def _read(self) -> Result:
         result = self._ask(self._call.client)
-        result.arrow()
+        result._all_rows()
         return result
 
 

@@ -47,7 +47,8 @@ class Client:
     def sql(self, text: str, /, *parameters: object, **named: object) -> Result:
         """Run a SQL statement. Positional arguments bind to ``$1``, ``$2`` …, and keyword arguments to ``$name``.
 
-        ``consistency`` and ``allow_stale`` are request options, unless the statement has a parameter of that name.
+        ``consistency``, ``allow_stale`` and ``downsampled`` are request options, unless the statement has a parameter
+        of that name.
         """
         options = _take_options(text, named)
         if parameters and named:
@@ -59,7 +60,7 @@ class Client:
     def influxql(self, text: str, /, **named: object) -> Result:
         """Run InfluxQL statements, binding keyword arguments to ``$name``. Their rows are concatenated in order.
 
-        ``consistency`` and ``allow_stale`` are request options, as for ``sql``. The level also applies to deletes.
+        The request options are those of ``sql``. The consistency level also applies to deletes.
         """
         return self._influxql(text, self._database(), named)
 
@@ -163,7 +164,7 @@ class Client:
         if answer.status < 300:
             if answer.warning:
                 warnings.warn(answer.warning, stacklevel=3)
-            return Result(answer)
+            return Result(answer, allows_estimates=fields.get("downsampled") == "estimates")
         document = answer.document()
         if answer.status in (401, 403):
             raise AccessDenied(document["error"])
@@ -189,7 +190,7 @@ class Client:
 
 def _take_options(text: str, named: dict[str, object]) -> dict[str, str]:
     """Remove the request options from the keyword arguments of a statement, and return them as form fields."""
-    names = [name for name in ("consistency", "allow_stale") if name in named]
+    names = [name for name in ("consistency", "allow_stale", "downsampled") if name in named]
     options = {name: named.pop(name) for name in names if not re.search(rf'\$"?{name}\b', text, re.IGNORECASE)}
     return {name: str(value).lower() for name, value in options.items() if value is not None}
 

@@ -91,6 +91,7 @@ class _Target:
         self.name = options["path"]
         self.policy = options.get("policy", "")
         self.tags = [name.strip() for name in options.get("tags", "").split(",") if name.strip()]
+        self.downsampled = options.get("downsampled", "").lower()
         # A retried Spark task must write the same points, so a time column is required.
         self.time = options.get("time", "time")
 
@@ -108,7 +109,8 @@ class _Target:
         """Run a query. A stale result is an error unless the options allow it, because Spark shows no warnings."""
         level, stale = (self._options.get(name, "").lower() for name in ("consistency", "allow_stale"))
         # Jobs share their options between reads and writes, and a quorum read sees every write at the level "all".
-        result = client.sql(statement, consistency="quorum" if level == "all" else level, allow_stale=stale or "false")
+        level = "quorum" if level == "all" else level
+        result = client.sql(statement, consistency=level, allow_stale=stale or "false", downsampled=self.downsampled)
         if stale != "true" and _STALE_RESULT in result.warning:  # Versions before 0.4.0 only warn.
             result.close()
             raise dsdb.Unavailable(result.warning)
@@ -133,7 +135,6 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         self._since, self._until = _timestamp(options, "since"), _timestamp(options, "until")
         if self._since and self._until and self._since > self._until:
             raise ValueError(f"since ({self._since}) is later than until ({self._until}); swap the two options")
-        self._allows_estimates = options.get("allow_estimates", "").lower() == "true"
         self._where = options.get("where", "").strip()
         if _SUBQUERY.search(_QUOTED.sub("", self._where)):
             raise ValueError(
@@ -165,12 +166,13 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             self._check_unchanged(client, policy, marker)
             table = f"{_quoted(policy)}.{_quoted(self._place.name)}"  # The default retention policy may have changed.
             result = self._place.read(client, self._statement(table))
-            if _ESTIMATED_RESULT in result.warning and not self._allows_estimates:
+            if _ESTIMATED_RESULT in result.warning and self._place.downsampled != "estimates":
                 result.close()
                 raise dsdb.StatementError(
                     f"{self._place.name} is downsampled in shard {number}, so the job would read estimated points "
                     "instead of the raw points; select a later time range with the 'since' option, or set the "
-                    "'allow_estimates' option to true if the job computes only counts, sums, means or extremes"
+                    "'downsampled' option to 'estimates' if the job computes only counts, sums, means or extremes, or "
+                    "to 'stored' for only the real points"
                 )
             yield from result.batches()
             self._check_unchanged(client, policy, marker)

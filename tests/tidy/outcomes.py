@@ -30,6 +30,7 @@ _PERMITTED = {
     "_DROPPED.fullmatch(sentence)",  # the InfluxDB API, in the Python client
     "_STALE_RESULT in result.warning",
     "_ESTIMATED_RESULT in result.warning",
+    "_ESTIMATED_POINTS in self.warning",
     # These only keep a message from giving the same advice twice.
     "'; retry' in error.message",
     "'dsdb import' in message",

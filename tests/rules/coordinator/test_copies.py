@@ -228,8 +228,9 @@ def test_backfill_notices_a_rewrite(source: Source, statement: str) -> None:
 def test_spark_reads_estimates_only_on_request(source: Source) -> None:
     source.rewrite(DOWNSAMPLE)
     source.reader.cluster.barrier(source.reader, source.rewriter)
-    assert "allow_estimates" in str(source.spark())
-    assert source.spark(allow_estimates="true") == POINTS
+    assert "'downsampled' option" in str(source.spark())
+    assert source.spark(downsampled="estimates") == POINTS
+    assert 0 < source.spark(downsampled="stored") < POINTS
 
 
 @guarantee("never fail a copy")
