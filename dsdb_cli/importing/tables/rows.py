@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 import numpy as np
-import pyarrow as pa
-import pyarrow.compute as pc
 
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, point_keys
 from dsdb_cli.importing.report import MAX_PRINTED_ERRORS
 from dsdb_cli.importing.source import InputProblem, Skipped
-from dsdb_cli.output.table_points import points_of
+from dsdb_cli.importing.tables.sparse import Sparse, present, stored
+from dsdb_cli.output.table_points import lines_of, points_of
 from dsdbd.model.columns import Bools, Int64s, Points
+from dsdbd.model.line_protocol.writer import format_sparse_lines, joined
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Rows:
         measurement: The name of the measurement.
         tags: The tag values, as Arrow string arrays.
         times: The timestamps, in nanoseconds since 1970.
-        fields: The field values, as Arrow arrays. Missing values are null.
+        fields: The field values, as Arrow arrays. Missing values are null. A rare field can be ``Sparse``.
         is_local: A mask of the timestamps that have no time zone and are in local time rather than UTC.
         prefix: The text that precedes a line or row number in messages, such as ``house.csv:``.
         numbers: The line or row numbers.
@@ -54,12 +54,12 @@ class Rows:
         """Return the rows for which ``chosen`` is true."""
         if chosen.all():
             return self
-        mask = pa.array(chosen)
+        rows = np.flatnonzero(chosen)
         return replace(
             self,
-            tags={key: values.filter(mask) for key, values in self.tags.items()},
+            tags={key: values.take(rows) for key, values in self.tags.items()},
             times=self.times[chosen],
-            fields={key: values.filter(mask) for key, values in self.fields.items()},
+            fields={key: values.take(rows) for key, values in self.fields.items()},
             is_local=self.is_local[chosen],
             numbers=self.numbers[chosen],
         )
@@ -67,14 +67,19 @@ class Rows:
     def have_values(self) -> Bools:
         """Return a mask of the rows that have at least one field value."""
         found = np.zeros(len(self), np.bool_)
-        for values in self.fields.values():
-            found |= np.asarray(pc.is_valid(values)) if values.null_count else True
+        for rows, values in map(stored, self.fields.values()):
+            found[rows] |= np.asarray(values.is_valid()) if values.null_count else True
         return found
 
-    def points(self) -> Points:
-        """Convert the rows to columnar points."""
+    def lines(self) -> tuple[bytes, list[Points] | None]:
+        """Return rows that have values as line protocol, and also as columnar points unless they are sparse."""
+        if any(isinstance(values, Sparse) for values in self.fields.values()):
+            fields = {key: present(values) for key, values in self.fields.items()}
+            return joined(format_sparse_lines(points_of(self.measurement, self.tags, self.times, {}), fields)), None
         points = points_of(self.measurement, self.tags, self.times, self.fields)
-        return Points(self.measurement, points.series, points.series_index, points.time_ns, points.fields)
+        body, count = lines_of(points)
+        assert count == len(self)
+        return body, [Points(self.measurement, points.series, points.series_index, points.time_ns, points.fields)]
 
     def keys(self) -> Keys:
         """Return a hash of each row's series and timestamp."""

@@ -30,7 +30,7 @@ from dsdb_cli.importing.tables.collisions.overwrites import Overwrites
 from dsdb_cli.importing.tables.rows import Rows, Table, TableItem
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table import counted
-from dsdb_cli.output.table_points import lines_of, tag_text
+from dsdb_cli.output.table_points import tag_text
 from dsdbd.model.columns import Bools
 
 _WEEK_NS = 7 * 86_400 * 10**9
@@ -171,18 +171,16 @@ class TableSource:
         if len(filled) < len(inside):
             yield Skipped(WITHOUT_VALUES, len(inside) - len(filled))
         if len(filled):
-            points = filled.points()
-            body, count = lines_of(points)
-            assert count == len(filled)
+            body, parsed = filled.lines()
             yield Points(
                 self._options.database,
                 self._options.retention_policy,
                 body,
-                count,
+                len(filled),
                 str(position),
                 read=rows.share,
                 ordered=self._has_duplicates,
-                parsed=[points],
+                parsed=parsed,
                 file=rows.prefix,
                 row_numbers=filled.numbers,
             )

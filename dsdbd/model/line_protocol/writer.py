@@ -7,13 +7,14 @@ a backslash, can only come from query aliases; the receiver rejects such lines.
 from __future__ import annotations
 
 import functools
+from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Column, Points
+from dsdbd.model.columns import Column, Int64s, Points
 from dsdbd.model.field_type import FieldType, field_of
 
 _FIELD_KEY_ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\=", '"': r"\""})
@@ -45,6 +46,20 @@ def format_lines(points: Points, start: int, stop: int) -> Any:
         return keys
     fields = pc.binary_join_element_wise(*columns, ",", null_handling="skip")
     return pc.binary_join_element_wise(keys, " ", fields, " ", times, "\n", "")
+
+
+def format_sparse_lines(points: Points, fields: Mapping[str, tuple[Int64s, Any]]) -> Any:
+    """Like ``format_lines``, but each field is given as the rows that have it and an Arrow array of their values.
+
+    Every row must have a value, and floats must be finite. The cost follows the number of values.
+    """
+    parts = (_cells(key, Column.from_arrow(values)) for key, (_, values) in fields.items())
+    cells = pa.concat_arrays([pc.binary_join_element_wise(*one, "") for one in parts])
+    rows = np.concatenate([rows for rows, _ in fields.values()])
+    order = rows.argsort(kind="stable")
+    lists = pa.ListArray.from_arrays(rows[order].searchsorted(np.arange(len(points) + 1)), cells.take(order))
+    keys, times = _keys(points, 0, len(points)), pa.array(points.time_ns).cast(_TEXT)
+    return pc.binary_join_element_wise(keys, " ", pc.binary_join(lists, ","), " ", times, "\n", "")
 
 
 def joined(lines: Any) -> bytes:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol
 
+import numpy as np
+
 from dsdb_cli.importing.tables.cells.layout import Layout
+from dsdb_cli.importing.tables.sparse import stored
 from dsdbd.model.columns import Bools, Int64s
 
 
@@ -18,7 +21,7 @@ class Block:
     Attributes:
         names: The column names in the header.
         header_line: The line on which this header first occurs.
-        columns: One array of trimmed strings for each column.
+        columns: One array of trimmed strings for each column. A rare column can be ``Sparse``, and its mask too.
         lines: The line on which each row starts.
         short_rows: The number of rows that had fewer cells than the header.
         unmatched_lines: The lines of rows that are omitted because their cells do not match the header.
@@ -36,9 +39,22 @@ class Block:
     short_rows: int
     unmatched_lines: Int64s
     share: float
-    typed: Mapping[int, Bools] = field(default_factory=dict)
+    typed: Mapping[int, Any] = field(default_factory=dict)
     tags: tuple[str, ...] | None = None
     inherited: tuple[int, ...] = ()
+
+    def take(self, rows: Int64s | None) -> Block:
+        """Return the given rows, which must be ascending. None selects all rows."""
+        if rows is None or len(rows) == len(self.lines):
+            return self
+        typed = {position: mask.take(rows) for position, mask in self.typed.items()}
+        return replace(self, columns=[one.take(rows) for one in self.columns], lines=self.lines[rows], typed=typed)
+
+    def stored(self, position: int) -> tuple[Any, Bools | None, Int64s]:
+        """Return the cells that a column stores, their mask of typed numbers, and their lines."""
+        rows, cells = stored(self.columns[position])
+        typed = np.asarray(stored(self.typed[position])[1]) if position in self.typed else None
+        return cells, typed, self.lines[rows]
 
 
 class CellReader(Protocol):

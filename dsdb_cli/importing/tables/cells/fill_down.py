@@ -13,6 +13,7 @@ from dsdb_cli.importing.tables.arrays import NO_STRING
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.plan import plain_names, unique_names
 from dsdb_cli.importing.tables.names import find_columns, require_columns
+from dsdb_cli.importing.tables.sparse import dense
 
 
 class FilledDown:
@@ -36,11 +37,12 @@ class FilledDown:
             names, columns, typed = unique_names(plain_names(block.names)), list(block.columns), dict(block.typed)
             for at in find_columns(names, self._wanted)[0] if len(block.lines) else ():
                 text, is_typed = above.get((block.names, at), ("", False))
+                columns[at] = dense(columns[at])
                 is_empty = pc.equal(columns[at], "")
                 columns[at] = pc.fill_null_forward(pc.if_else(is_empty, NO_STRING, columns[at])).fill_null(text)
                 if not str(columns[at][0]):
                     raise nothing_above(f"{self.prefix}{block.lines[0]}", names[at])
-                mask = pc.fill_null_forward(pc.if_else(is_empty, None, typed.get(at, False))).fill_null(is_typed)
+                mask = pc.fill_null_forward(pc.if_else(is_empty, None, dense(typed.pop(at, False)))).fill_null(is_typed)
                 if mask.true_count:
                     typed[at] = mask.to_numpy(zero_copy_only=False)
                 above[block.names, at] = str(columns[at][-1]), mask[-1].as_py()

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -14,6 +15,7 @@ from dsdb_cli.importing.source import NoTimeSeries
 from dsdb_cli.importing.tables.arrays import NO_STRING, matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.names import existing_tags, find_columns, require_columns, unused_name, usable_key
+from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
 from dsdb_cli.importing.tables.times.columns import ZONED_MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.patterns import are_dates
@@ -90,7 +92,7 @@ class HeaderPlan:
         dates = block.columns[self.time.positions[0]].slice(0, _SAMPLE_ROWS)
         self.has_zoned_dates = len(self.time_names) == 1 and bool(matches(dates, ZONED_MIDNIGHT).all())
         self._packed_tags = 1 if self.is_influx and original[1] == "tags" else None
-        packed = () if self._packed_tags is None else split_tags(unescape(block.columns[self._packed_tags]))
+        packed = () if self._packed_tags is None else split_tags(unescape(dense(block.columns[self._packed_tags])))
         self._declared_tags = set(packed)
         taken = {*self.time.positions, *([0, self._packed_tags] if self.is_influx else [])}
         if block.names == reader.layout.names and not self.is_influx:
@@ -178,18 +180,19 @@ class HeaderPlan:
 
     def tag_values(self, measurement: str, columns: Sequence[Any]) -> dict[str, Any]:
         """Return the tag values of a block of rows, as one array per tag key."""
-        tags = {key: unescape(columns[position]) for key, position in self._tags_of(measurement).items()}
+        tags = {key: unescape(dense(columns[position])) for key, position in self._tags_of(measurement).items()}
         if len(self._missing):
             tags = {key: pc.if_else(pc.is_in(cells, self._missing), NO_STRING, cells) for key, cells in tags.items()}
-        return tags if self._packed_tags is None else tags | split_tags(unescape(columns[self._packed_tags]))
+        return tags if self._packed_tags is None else tags | split_tags(unescape(dense(columns[self._packed_tags])))
 
     def measurements(self, columns: Sequence[Any]) -> Iterator[tuple[str, Any]]:
         """Yield each measurement in a block with the indices of its rows, or with None if it covers all rows."""
         if not self.is_influx or self._has_given_measurement:
             yield self._measurement, None
             return
-        for name in pc.unique(columns[0]).to_pylist():
-            yield unescape_text(name) or self._measurement, pc.indices_nonzero(pc.equal(columns[0], name))
+        names = dense(columns[0])
+        for name in pc.unique(names).to_pylist():
+            yield unescape_text(name) or self._measurement, np.flatnonzero(pc.equal(names, name))
 
 
 def plain_names(names: Sequence[str]) -> list[str]:

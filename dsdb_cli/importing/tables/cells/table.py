@@ -7,7 +7,6 @@ from functools import partial
 from typing import Any
 
 import numpy as np
-import pyarrow as pa
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, InputProblem, NoTimeSeries, Skipped, SourceError
@@ -22,6 +21,7 @@ from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
 from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
+from dsdb_cli.importing.tables.sparse import holding
 from dsdb_cli.importing.tables.times.completion import Completion
 from dsdb_cli.importing.tables.times.stated_zone import (
     zone_in_names,
@@ -29,7 +29,6 @@ from dsdb_cli.importing.tables.times.stated_zone import (
 )
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.output.table import counted
-from dsdbd.model.columns import Bools
 
 _TIME_START = r"^[^0-9:=]{0,24}[0-9]"
 
@@ -100,13 +99,12 @@ class CellTable:
     def _field_cells(self, block: Block, time_cells: Any) -> Iterator[FieldCells]:
         plan = self._plans[block.names]
         # Rows without a time, such as totals at the end, are rejected and must not affect the types.
-        has_time = matches(time_cells, _TIME_START)
-        columns = block.columns if has_time.all() else [one.filter(pa.array(has_time)) for one in block.columns]
-        for measurement, rows in plan.measurements(columns):
-            lines = _take(block.lines[has_time], rows)
+        timed = block.take(np.flatnonzero(matches(time_cells, _TIME_START)))
+        for measurement, rows in plan.measurements(timed.columns):
+            own = timed.take(rows)
             for key, position in plan.fields_of(measurement).items():
-                typed = _typed(block, position, has_time, rows)
-                yield FieldCells((measurement, key), _take(columns[position], rows), typed, self._reader.prefix, lines)
+                cells, typed, lines = own.stored(position)
+                yield FieldCells((measurement, key), cells, typed, self._reader.prefix, lines)
 
     def _time_strings(self, plan: HeaderPlan) -> TimeStrings:
         names = plan.time_names
@@ -193,22 +191,19 @@ class CellTable:
             yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue
-            plan, columns, lines = self._plans[block.names], block.columns, block.lines
-            cells = plan.time.cells(columns)
+            plan = self._plans[block.names]
+            cells = plan.time.cells(block.columns)
             time_ns, is_valid, is_local = self._time_strings(plan).convert(cells)
             if not is_valid.all():
                 yield from untimed_rows(prefix, block, plan, cells, ~is_valid, self._options.table.fill_down)
-                columns = [one.filter(is_valid) for one in columns]
-                time_ns, is_local, lines = time_ns[is_valid], is_local[is_valid], lines[is_valid]
-            for measurement, rows in plan.measurements(columns):
-                own = [_take(one, rows) for one in columns]
-                at = slice(None) if rows is None else np.asarray(rows)
+                block, time_ns, is_local = block.take(np.flatnonzero(is_valid)), time_ns[is_valid], is_local[is_valid]
+            for measurement, rows in plan.measurements(block.columns):
+                own, at = block.take(rows), slice(None) if rows is None else rows
                 fields: dict[str, Any] = {}
                 for key, position in plan.fields_of(measurement).items() if with_fields else ():
-                    fields |= self._fields.convert(
-                        measurement, key, own[position], _typed(block, position, is_valid, rows)
-                    )
-                tags = plan.tag_values(measurement, own)
+                    converted = self._fields.convert(measurement, key, *own.stored(position)[:2])
+                    fields |= {name: holding(own.columns[position], values) for name, values in converted.items()}
+                tags = plan.tag_values(measurement, own.columns)
                 yield Rows(
                     measurement,
                     tags,
@@ -216,22 +211,13 @@ class CellTable:
                     fields,
                     is_local[at],
                     prefix,
-                    lines[at],
+                    own.lines,
                     block.share,
                     plan.time_names,
                     plan.has_zoned_dates,
-                    partial(_time_advice, plan, measurement, own),
+                    partial(_time_advice, plan, measurement, own.columns),
                 )
 
 
 def _time_advice(plan: HeaderPlan, measurement: str, columns: Sequence[Any]) -> str:
     return Completion(plan.names, columns, plan.time, list(plan.fields_of(measurement).values())).advice()
-
-
-def _take(cells: Any, rows: Any) -> Any:
-    return cells if rows is None else cells.take(rows)
-
-
-def _typed(block: Block, position: int, kept: Bools, rows: Any) -> Bools | None:
-    """Return a column's mask of typed numbers for the given ``rows`` among the ``kept`` rows of a block."""
-    return _take(block.typed[position][kept], rows) if position in block.typed else None

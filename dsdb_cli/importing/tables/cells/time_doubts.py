@@ -17,6 +17,7 @@ from dsdb_cli.importing.tables.cells.values import PLACEHOLDERS
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
 from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows, Table
+from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.completion import Completion, is_named_part
 from dsdb_cli.importing.tables.times.stated_zone import (
     UTC_CELL,
@@ -54,7 +55,8 @@ class TimeDoubts:
             self.counts_hours |= bool(matches(cells, " 24$").any())
         for key, position in (plan.fields | plan.tags).items():
             if is_zone_name(key) and matches(cells, r"\d[:T ]\d").any():
-                self._zone_cells.setdefault(key, set()).update(pc.unique(block.columns[position])[:5].to_pylist())
+                zones = pc.unique(dense(block.columns[position]))[:5]
+                self._zone_cells.setdefault(key, set()).update(zones.to_pylist())
 
     def reject_unread_part(self, block: Block, plan: HeaderPlan, existing: ExistingFields) -> None:
         """Raise SourceError for a new field such as the week of a year, because later files would overwrite the row."""

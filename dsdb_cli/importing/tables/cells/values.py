@@ -98,6 +98,8 @@ class ColumnValues:
             self._add(cells.filter(pa.array(~typed)), is_text=True)
 
     def _add(self, cells: Any, *, is_text: bool) -> None:
+        if not len(cells):
+            return
         tally = pc.value_counts(cells)
         cells, counts = tally.field("values"), to_numpy(tally.field("counts"))
         if self._missing or self.wanted == "boolean" or not matches(cells, _SIMPLE).all():

@@ -20,6 +20,7 @@ from dsdb_cli.importing.tables.collisions.overwrites import Groups, Overwrites, 
 from dsdb_cli.importing.tables.collisions.tag_choice import ORIGINS, origin, separating_tags, split
 from dsdb_cli.importing.tables.names import flag_value, unused_name
 from dsdb_cli.importing.tables.rows import Rows, Table
+from dsdb_cli.importing.tables.sparse import dense, present
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table import counted
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -58,7 +59,7 @@ class Advice:
         for rows in self._rows(_Remedy()):
             count += len(rows)
             for name in filter(table.can_be_tag, rows.fields):
-                self._columns[name] += rows.fields[name].drop_null().to_pylist()
+                self._columns[name] += present(rows.fields[name])[1].to_pylist()
             if sum(map(len, self._columns.values())) > _FIRST_CELLS:
                 break
         # A column that is nearly always empty has remarks, such as a logger's events.
@@ -186,11 +187,11 @@ class Advice:
                 # The text cells of a numeric column are in a field of their own.
                 for key in (name, f"{name}_text"):
                     if key in fields and (key == name or not self._table.can_be_tag(key)):
-                        tags[key] = fields.pop(key).cast(pa.string())
+                        tags[key] = dense(fields.pop(key)).cast(pa.string())
             rows = replace(rows, tags=tags, fields=fields)
             total += len(rows)
             emptied += int((item.have_values() & ~rows.have_values()).sum())
-            has_numbers |= any(one.null_count < len(one) and one.type != pa.string() for one in fields.values())
+            has_numbers |= any(len(one) and one.type != pa.string() for _, one in map(present, fields.values()))
             yield rows
         # A few such rows are gaps in a series of readings. Otherwise the columns are the data, as in a list of events.
         if emptied and (4 * emptied > total or not has_numbers):

@@ -14,6 +14,7 @@ from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.collisions.overwrites import Groups, Row
 from dsdb_cli.importing.tables.rows import Rows
+from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.column_names import MEASURED_TIME_WORD, name_word
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, TimeColumns
@@ -84,7 +85,7 @@ def with_time(rows: Rows, name: str, options: TableOptions) -> Rows | None:
 
 
 def _cells(rows: Rows, name: str) -> Any:
-    return rows.fields[name].cast(pa.string()).fill_null("")
+    return dense(rows.fields[name]).cast(pa.string()).fill_null("")
 
 
 def _are_hour_ranges(cells: Any) -> bool:

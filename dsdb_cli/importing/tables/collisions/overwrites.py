@@ -15,6 +15,7 @@ from dsdb_cli.importing.reconciling.key_file import KeyFile, distinct
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, scramble
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.rows import Rows
+from dsdb_cli.importing.tables.sparse import present
 
 _FILTER_BITS = 23
 _FILTER_SHIFT = np.uint64(64 - _FILTER_BITS)
@@ -81,9 +82,9 @@ class Overwrites:
                 points.add(keys[chosen])
                 keys, places = keys[chosen], (start + np.flatnonzero(chosen)).astype(np.uint64)
                 start += len(rows)
-                for name, values in rows.filter(chosen).fields.items():
-                    present = to_numpy(values.is_valid())
-                    cells.add(_cell_keys(keys[present], name), places[present], value_hashes(values.drop_null()))
+                for name, column in rows.filter(chosen).fields.items():
+                    at, values = present(column)
+                    cells.add(_cell_keys(keys[at], name), places[at], value_hashes(values))
             for part in cells.parts():
                 keys, places, values = part.T
                 is_lost = values != values[np.searchsorted(keys, keys, "right") - 1]
@@ -118,13 +119,14 @@ def _sample(table: Iterable[Rows], cells: Keys) -> Groups:
     """Collect the rows whose (series, timestamp, field) hash is in ``cells``, grouped by series and timestamp."""
     groups: dict[int, list[Row]] = defaultdict(list)
     sampled = 0
-    for rows in table:
+    for rows in filter(len, table):
         keys = rows.keys()
         if sampled < _MAX_SAMPLED_CELLS:
-            chosen = np.zeros(len(rows), np.bool_)
+            ordered, wanted = np.sort(keys), set()
             for name in rows.fields:
-                own = _cell_keys(keys, name)
-                chosen |= cells.take(cells.searchsorted(own), mode="clip") == own
+                own = _cell_keys(cells, name)  # The function is its own inverse.
+                wanted.update(own[ordered.take(ordered.searchsorted(own), mode="clip") == own].tolist())
+            chosen = np.isin(keys, np.fromiter(wanted, np.uint64))
         else:
             # The sample is full. Keep collecting rows only for the first series and timestamp, so that there is always
             # a conflict to show.
@@ -133,12 +135,14 @@ def _sample(table: Iterable[Rows], cells: Keys) -> Groups:
                 break
             chosen = keys == first
         some = rows.filter(chosen)
-        columns = {name: values.to_pylist() for name, values in some.fields.items()}
-        for index, key in enumerate(keys[chosen].tolist()):
-            values = {name: column[index] for name, column in columns.items() if column[index] is not None}
-            row = Row(some.prefix, int(some.numbers[index]), int(some.times[index]), bool(some.is_local[index]), values)
+        places = zip(some.numbers.tolist(), some.times.tolist(), some.is_local.tolist(), strict=True)
+        found = [Row(some.prefix, *place, {}) for place in places]
+        for name, column in some.fields.items():
+            for index, value in zip(*(one.tolist() for one in present(column)), strict=True):
+                found[index].values[name] = value
+        for key, row in zip(keys[chosen].tolist(), found, strict=True):
             groups[key].append(row)
-        sampled += len(some) * len(columns)
+        sampled += len(some) * len(some.fields)
     return list(groups.values())
 
 

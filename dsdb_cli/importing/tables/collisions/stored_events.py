@@ -18,21 +18,22 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, point_keys, scramble
 from dsdb_cli.importing.tables.arrays import integers, matches, to_numpy
 from dsdb_cli.importing.tables.collisions.overwrites import value_hashes
+from dsdb_cli.importing.tables.sparse import present
 from dsdb_cli.output.table_points import series_of
 
 
 def contents(fields: Mapping[str, Any], rows: int) -> Keys:
     """Return a hash of each row's fields, or 0 if it has none."""
     found = np.zeros(rows, np.uint64)
-    for name, values in fields.items():
-        present = values.drop_null()
-        own = value_hashes(present)
+    for name, column in fields.items():
+        at, values = present(column)
+        own = value_hashes(values)
         if pa.types.is_floating(values.type):
             # A query returns integers as floats if another shard group has floats.
-            numbers = to_numpy(present)
+            numbers = to_numpy(values)
             is_whole = (numbers == np.floor(numbers)) & (np.abs(numbers) < 2.0**63)
             own[is_whole] = numbers[is_whole].astype(np.int64).view(np.uint64)
-        found[to_numpy(values.is_valid())] += scramble(own ^ hashes([name]))
+        found[at] += scramble(own ^ hashes([name]))
     return found
 
 

@@ -13,12 +13,15 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Bools
 from dsdbd.text.spreadsheet_cells import escape
 
 Record = dict[str, Any]
+ByRow = dict[int, Any]
+"""Values by the index of their record, in ascending order."""
 
 MAX_COLUMNS = 2_000
+MAX_SPARSITY = 16
+"""The number of rows per value beyond which a column omits the rows that lack its key."""
 DOTNET_DATE = re.compile(r"/Date\((-?\d{1,15})(?:[+-]\d{4})?\)/")
 """Matches .NET's dates. The milliseconds are in UTC even if an offset follows."""
 _MONGO_TYPES = frozenset(("$date", "$oid", "$numberInt", "$numberLong", "$numberDouble", "$numberDecimal"))
@@ -50,18 +53,18 @@ def leaves(record: Record, parent: str = "") -> Iterator[tuple[str, Any]]:
             yield _name(parent, key), value
 
 
-def flatten(records: Sequence[Record]) -> dict[str, list[Any]]:
-    """Return the ``leaves`` of many records by column, with None where a record has no value.
+def flatten(records: Sequence[Record]) -> dict[str, ByRow]:
+    """Return the ``leaves`` of many records by column. A record without a value is omitted or has None.
 
     Arrays of named readings also become columns.
     """
-    found: dict[str, list[Any]] = {}
-    for name, values in _columns(records, ""):
+    found: dict[str, ByRow] = {}
+    for name, values in _columns(dict(enumerate(records)), ""):
         if name in found:
-            pairs = list(zip(found[name], values, strict=True))
-            if any(None not in pair and pair[0] != pair[1] for pair in pairs):
+            earlier = {row: one for row, one in found[name].items() if one is not None}
+            if any(values.get(row) not in (None, one) for row, one in earlier.items()):
                 raise ShapeError(f'two keys of one record would both become the column "{name}". Rename one of them')
-            values = [other if one is None else one for one, other in pairs]
+            values = dict(sorted((values | earlier).items()))
         found[name] = values
         check_width(len(found), name)
     return found
@@ -76,25 +79,31 @@ def check_width(count: int, example: str) -> None:
         )
 
 
-def _columns(records: Sequence[Record], parent: str) -> Iterator[tuple[str, list[Any]]]:
-    keys = list(dict.fromkeys(chain.from_iterable(records)))
-    for key in keys:
-        check_width(len(keys), _name(parent, keys[-1]))
-        name, values = _name(parent, key), list(map(dict.get, records, repeat(key)))
+def _columns(records: ByRow, parent: str) -> Iterator[tuple[str, ByRow]]:
+    holders = dict.fromkeys(chain.from_iterable(records.values()), records)
+    check_width(len(holders), _name(parent, next(reversed(holders), "")))
+    if len(holders) * len(records) > MAX_SPARSITY * sum(map(len, records.values())):
+        holders = {key: {} for key in holders}
+        for row, record in records.items():
+            for key in record:
+                holders[key][row] = record
+    for key, own in holders.items():
+        name, values = _name(parent, key), list(map(dict.get, own.values(), repeat(key)))
         values = list(map(_mongo_date, values)) if key == "$date" else values
         types = set(map(type, values))
         if list in types and (key in _VALUE_KEYS or _has_readings(values)):
-            values = [_readings(record, key) for record in records]
+            values = [_readings(record, key) for record in own.values()]
             types = set(map(type, values))
         if dict in types and any("_seconds" in one or "seconds" in one for one in values if type(one) is dict):
             values = list(map(joined_time, values))
             types = set(map(type, values))
+        column = dict(zip(own, values, strict=True))
         if dict not in types:
-            yield name, values
+            yield name, column
             continue
         if types - {dict, NoneType}:
-            yield name, [None if isinstance(value, dict) else value for value in values]
-        yield from _columns([one if type(one) is dict else {} for one in values], name)
+            yield name, {row: one for row, one in column.items() if type(one) is not dict}
+        yield from _columns({row: one for row, one in column.items() if type(one) is dict}, name)
 
 
 def _has_readings(column: list[Any]) -> bool:
@@ -147,8 +156,10 @@ def _mongo_date(value: Any) -> Any:
     return value
 
 
-def cells_of(values: list[Any]) -> tuple[Any, Bools]:
-    """Return the values of a column as an array of trimmed strings, and a mask of the values that are numbers."""
+def cells_of(column: ByRow, length: int) -> tuple[Any, Any, Any]:
+    """Return a column's values as trimmed strings, a mask of the numbers, and their rows unless it has ``length``."""
+    is_sparse = MAX_SPARSITY * len(column) < length
+    values = list(column.values() if is_sparse or len(column) == length else map(column.get, range(length)))
     types = set(map(type, values)) - {NoneType}
     try:
         (only,) = types
@@ -164,7 +175,7 @@ def cells_of(values: list[Any]) -> tuple[Any, Bools]:
     if str in types and pc.any(has_apostrophe := pc.starts_with(cells, "'")).as_py():
         # The conversion of cells removes an apostrophe before a formula, but in JSON it is part of the value.
         cells = pc.if_else(has_apostrophe, escape(cells), cells)
-    return cells, is_number
+    return cells, pa.array(is_number), pa.array(list(column) if is_sparse else [], pa.int64())
 
 
 def text_of(value: Any) -> str:

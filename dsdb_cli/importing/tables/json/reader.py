@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterator
-from itertools import islice
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain, islice
 from pathlib import Path
 
 import numpy as np
-import pyarrow as pa
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.readings import Reading
 from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
 from dsdb_cli.importing.tables.cells.layout import Layout
-from dsdb_cli.importing.tables.json.columns import ShapeError
+from dsdb_cli.importing.tables.json.columns import ShapeError, cells_of
 from dsdb_cli.importing.tables.json.parsing import Parser
 from dsdb_cli.importing.tables.json.points import HEADER
 from dsdb_cli.importing.tables.json.record_set import RecordSet
@@ -24,6 +23,7 @@ from dsdb_cli.importing.tables.json.shapes import SAMPLE
 from dsdb_cli.importing.tables.json.spool import shared_spool
 from dsdb_cli.importing.tables.json.time_keys import END, LATER_TIME, START, name_rank
 from dsdb_cli.importing.tables.names import existing_tags, flag_value
+from dsdb_cli.importing.tables.sparse import Sparse
 from dsdb_cli.output.table import counted
 
 _MAX_PATHS = 1_000
@@ -55,20 +55,26 @@ class JsonReader:
 
     def _read(self) -> None:
         spool = shared_spool()
-        for batch in self._parser.batches():
-            try:
+        pending: list[Sequence[int]] = []
+        try:
+            for batch in self._parser.batches():
+                pending.append(batch.lines)
                 for part, lines in self._finder.parts(batch):
                     if part.path not in self._sets:
                         if len(self._sets) == _MAX_PATHS:
                             raise self._several(self._sets)
                         self._sets[part.path] = RecordSet(spool, lines[0])
                     self._sets[part.path].add(part, lines)
-                for records in self._sets.values():
-                    records.flush()
-            except (ShapeError, RecursionError) as error:
-                cause = error if isinstance(error, ShapeError) else "a JSON value is nested too deeply"
-                lines_text = "-".join(map(str, dict.fromkeys((batch.lines[0], batch.lines[-1]))))
-                raise SourceError(f"{self.name}:{lines_text}: {cause}.") from None
+                if all(len(pending) >= records.block_scale for records in self._sets.values()):
+                    for records in self._sets.values():
+                        records.flush()
+                    pending.clear()
+            for records in self._sets.values():
+                records.flush()
+        except (ShapeError, RecursionError) as error:
+            cause = error if isinstance(error, ShapeError) else "a JSON value is nested too deeply"
+            span = dict.fromkeys(end(chain.from_iterable(pending)) for end in (min, max))
+            raise SourceError(f"{self.name}:{'-'.join(map(str, span))}: {cause}.") from None
 
     def _select(self) -> KeyPath:
         """Return the path of the records to import."""
@@ -201,14 +207,17 @@ class JsonReader:
         done = 0
         inherited = tuple(at for at, key in enumerate(self._keys) if key in self.records.outer_times)
         for found, lines in self.records.blocks():
-            absent = pa.repeat("", len(lines)), np.zeros(len(lines), np.bool_)
-            columns = [found.get(key, absent) for key in self._keys]
+            absent, columns, typed = cells_of({}, len(lines)), [], {}
+            for position, key in enumerate(self._keys):
+                cells, mask, rows = found.get(key, absent)
+                is_sparse, rows = len(cells) < len(lines), rows.to_numpy()
+                columns.append(Sparse(len(lines), rows, cells, "") if is_sparse else cells)
+                if mask.true_count:
+                    typed[position] = Sparse(len(lines), rows, mask, False) if is_sparse else np.asarray(mask)
             numbers = lines if self.records.has_own_lines else np.arange(done + 1, done + 1 + len(lines))
             done += len(lines)
-            typed = {position: mask for position, (_, mask) in enumerate(columns) if mask.any()}
-            cells = [cells for cells, _ in columns]
             share = done / self.records.count
-            yield Block(self.layout.names, 0, cells, numbers, 0, numbers[:0], share, typed, inherited=inherited)
+            yield Block(self.layout.names, 0, columns, numbers, 0, numbers[:0], share, typed, inherited=inherited)
 
 
 def _column_order(keys: list[str]) -> list[str]:

@@ -13,6 +13,7 @@ from dsdb_cli.importing.tables.times.stated_zone import is_zone_name
 from dsdbd.model.columns import Int64s
 
 _BLOCK_ROWS = 20_000
+_BLOCK_COLUMNS = 250
 _MAX_TRACKED = 1_000
 
 
@@ -76,27 +77,37 @@ class RecordSet:
 
     def flush(self) -> None:
         """Write the added records to the spool."""
-        for start in range(0, len(self._lines), _BLOCK_ROWS):
+        start = 0
+        while start < len(self._lines) and not self.problem:
+            end = start + _BLOCK_ROWS * self.block_scale
             try:
-                if not self.problem:
-                    self._write(self._records[start : start + _BLOCK_ROWS], self._lines[start : start + _BLOCK_ROWS])
+                self._write(self._records[start:end], self._lines[start:end])
             except ShapeError as error:
                 self.problem = f"{self._lines[start]}: {error}"
+            start = end
         self._records, self._lines = [], []
+
+    @property
+    def block_scale(self) -> int:
+        """How many times larger than usual a block should be, because each of its columns has a fixed cost."""
+        return 1 + len(self.names) // _BLOCK_COLUMNS
 
     def _write(self, records: list[Record], lines: list[int]) -> None:
         self.has_own_lines &= len({self._last_line, *lines}) > len(lines)
         self._last_line = lines[-1]
         columns = flatten(records)
-        for name, values in columns.items():
+        for name, column in columns.items():
             self.names[name] = None
             check_width(len(self.names), name)
+            values = column.values()
             is_new = name not in self.arrays and list in set(map(type, values))
             if is_new and (first := next((value for value in values if isinstance(value, list) and value), None)):
                 self.arrays[name] = isinstance(first[0], dict | list)
         zones = {name: values for name, values in columns.items() if is_zone_name(name) and name not in self.arrays}
         if len(self.zones) < _MAX_TRACKED:
-            rows = set(zip(*([value or None for value in values] for values in zones.values()), strict=True))
+            rows = set(
+                zip(*([one.get(row) or None for row in range(len(lines))] for one in zones.values()), strict=True)
+            )
             self.zones.update(filter(None, (stated_zone(dict(zip(zones, row, strict=True))) for row in rows)))
         # One record represents all records that have the same keys in the same order.
         for index in dict(zip(map(tuple, records), range(len(records)), strict=True)).values():
@@ -104,8 +115,8 @@ class RecordSet:
             if keys := tuple(key for key in found if key not in self.outer_times):
                 self.time_keys.setdefault(keys, lines[index])
                 self.kinds.add(is_point(records[index]))
-        cells = {name: cells_of(one) for name, one in columns.items()}
-        self.numbers += sum(int(is_number.sum()) for _, is_number in cells.values())
+        cells = {name: cells_of(one, len(lines)) for name, one in columns.items()}
+        self.numbers += sum(is_number.true_count for _, is_number, _ in cells.values())
         self._positions.append(self._spool.write(cells, lines))
 
     def blocks(self) -> Iterator[tuple[Columns, Int64s]]:

@@ -187,8 +187,11 @@ class RecordFinder:
                 return False
             if dict in types and "dimension" in keys and any(map(rare_layouts().from_cube, objects)):
                 return False
-            for key in keys if list in types else ():
-                cells = [cell for one in objects if type(member := one.get(key)) is list for cell in member]
+            arrays: dict[str, list[Any]] = {}
+            for key, member in chain.from_iterable(map(dict.items, objects)) if list in types else ():
+                if type(member) is list:
+                    arrays.setdefault(key, []).extend(member)
+            for key, cells in arrays.items():
                 is_named = name_rank(key) or key.casefold() in (*self._times, "index", "x")
                 if (cells and is_named) or {dict, list} & set(map(type, cells)) or any(map(is_date, set(cells))):
                     return False

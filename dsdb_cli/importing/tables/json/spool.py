@@ -17,10 +17,10 @@ import pyarrow as pa
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.scratch import scratch_directory
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Int64s
 
-Columns = Mapping[str, tuple[Any, Bools]]
-"""The cells of each column, and the mask of those that are numbers."""
+Columns = Mapping[str, tuple[Any, Any, Any]]
+"""The three arrays of ``cells_of`` for each column."""
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
 
 
@@ -33,8 +33,10 @@ class Spool:
 
     def write(self, columns: Columns, lines: Sequence[int]) -> range:
         """Append a block, and return its position in the file."""
-        arrays = [np.array(lines, np.int64), *(array for column in columns.values() for array in column)]
-        batch = pa.record_batch(arrays, names=["", *(name for name in columns for _ in range(2))])
+        arrays = [pa.array(lines, pa.int64()), *(array for column in columns.values() for array in column)]
+        # The arrays differ in length, so each is one list in a single row.
+        lists = [pa.ListArray.from_arrays([0, len(array)], array) for array in arrays]
+        batch = pa.record_batch(lists, names=["", *(name for name in columns for _ in range(3))])
         start = self._file.tell()
         try:
             with (
@@ -53,9 +55,9 @@ class Spool:
         """Yield the columns and the lines of the blocks at the given positions."""
         for position in positions:
             batch = pa.ipc.open_stream(os.pread(self._file.fileno(), len(position), position.start)).read_next_batch()
-            lines, *arrays = batch.columns
-            columns = zip(batch.schema.names[1::2], arrays[::2], arrays[1::2], strict=True)
-            yield {name: (cells, np.asarray(mask)) for name, cells, mask in columns}, np.asarray(lines)
+            lines, *arrays = (column.values for column in batch.columns)
+            columns = zip(arrays[::3], arrays[1::3], arrays[2::3], strict=True)
+            yield dict(zip(batch.schema.names[1::3], columns, strict=True)), np.asarray(lines)
 
 
 _SPOOLS: weakref.WeakSet[Spool] = weakref.WeakSet()

@@ -10,6 +10,7 @@ import pyarrow.compute as pc
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import matches, to_ascii
+from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.column_names import (
     PART_NAMES,
 )
@@ -57,11 +58,11 @@ class TimeColumns:
     def cells(self, columns: Sequence[Any]) -> Any:
         """Return the time of each row as one string. Raises SourceError with ``doubt``."""
         if len(self.parts) == 1 and self.parts[0][1] in ("date", "text"):
-            return columns[self.parts[0][0]]
+            return dense(columns[self.parts[0][0]])
         roles = {role for _, role in self.parts}
         joined = None
         for position, role in self.parts:
-            cells = to_ascii(columns[position])
+            cells = to_ascii(dense(columns[position]))
             if role == "hhmmss" and self.doubt and matches(cells, _LIKE_HHMM).any():
                 raise SourceError(self.doubt)
             if role in PART_NAMES:
