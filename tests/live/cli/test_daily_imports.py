@@ -104,11 +104,12 @@ def test_an_import_that_began_with_0_2_keeps_its_strings(node, tmp_path):
 def test_an_import_that_began_with_0_3_keeps_its_scales(node, tmp_path):
     usual = {"a": "1013 hPa", "b": "5 mm", "c": "21 °C", "d": "3.2 kWh"}
     load(node, tmp_path, 5, usual | {"p": "1.2 kW", "q": "12 ms"}, release="0.3.0")
-    day = usual | {"p": "900 W", "q": "15 ms"}
-    flag = shlex.split(load(node, tmp_path, 6, day, status=1).rpartition("as in ")[2])
-    assert flag == ["-units", "p=kW,q=ms"]
-    load(node, tmp_path, 6, day, *flag)
-    assert stored(node, tmp_path, "*") == [[1013, 5, 21, 3.2, 1.2, 12], [1013, 5, 21, 3.2, 0.9, 15]]
+    load(node, tmp_path, 6, usual | {"p": "0.9 kW", "q": "15 ms"})
+    day = usual | {"p": "800 W", "q": "9 ms"}
+    flag = shlex.split(load(node, tmp_path, 7, day, status=1).rpartition("as in ")[2])
+    assert flag == ["-units", "p=kW"]
+    load(node, tmp_path, 7, day, *flag)
+    assert stored(node, tmp_path, "*") == [[1013, 5, 21, 3.2, *own] for own in ((1.2, 12), (0.9, 15), (0.8, 9))]
 
 
 def test_a_query_result_that_0_3_read_as_a_table_keeps_its_names(node, tmp_path):

@@ -9,14 +9,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
-import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import first_of
 from dsdb_cli.importing.tables.cells.review import NumberReview
-from dsdb_cli.importing.tables.cells.units import PLAIN, declared_scale, is_currency, is_multiplier
+from dsdb_cli.importing.tables.cells.units import PLAIN, Scale, declared_scale, is_currency, is_multiplier
 from dsdb_cli.importing.tables.cells.values import EXAMPLE_CHARS, NUMERIC, ColumnValues
 from dsdb_cli.importing.tables.existing_fields import WORDS, ExistingFields
 from dsdb_cli.importing.tables.names import flag_value, unused_name, wanted_type, wanted_units
@@ -85,13 +84,6 @@ class Fields:
                     column.kind = "float"
         self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
         reviews = self._review()
-        if established := self._established_units(reviews):
-            for field, unit in established.items():
-                column = self._columns[field]
-                column.declared_units = (unit,)
-                column.decide(continued[field])
-                column.remarks.append(f"because the field appears to be in {unit} (otherwise, use -units)")
-            reviews = self._review()
         self._check_scales(reviews)
         for field, review in reviews.items():
             self._apply(field, review)
@@ -105,8 +97,8 @@ class Fields:
         reviews = {}
         for field, column in self._columns.items():
             if column.kind in NUMERIC:
-                has_guessed_scale = (column.scale.doubtful or column.scale.rivals()) and not column.declared_units
-                compares = (has_guessed_scale and not self._earlier_unit(field)) or self._has_guessed_separator(column)
+                has_guessed_scale = column.scale.rivals() and not (column.declared_units or self._earlier_unit(field))
+                compares = has_guessed_scale or self._has_guessed_separator(column)
                 stored = self._existing.sizes(*field) if compares else []
                 reviews[field] = NumberReview(column, self._separator(column), stored)
         pending = {field for field, review in reviews.items() if review.needs_cells}
@@ -124,21 +116,6 @@ class Fields:
     def _has_guessed_separator(self, column: ColumnValues) -> bool:
         return bool(column.unclear_number) and not (column.decimal_separator or self._options.decimal)
 
-    def _established_units(self, reviews: Mapping[_Field, NumberReview]) -> dict[_Field, str]:
-        """Return the unit of each column that has one unit throughout, and whose field is evidently in that unit."""
-        found = {}
-        for field, review in reviews.items():
-            column = self._columns[field]
-            unit, conversions = column.scale.doubtful, column.scale.conversions
-            if unit and set(conversions) == {"", unit} and "bare" not in column.examples:
-                is_unit = not is_multiplier(unit) or (unit == "m" and column.examples["unit m"].endswith(" m"))
-                earlier = self._earlier_unit(field)
-                if is_unit and (
-                    unit == earlier if earlier else review.matches_history(float(conversions[unit].factor))
-                ):
-                    found[field] = unit
-        return found
-
     def _check_scales(self, reviews: Mapping[_Field, NumberReview]) -> None:
         """Raise one SourceError for all columns whose scale is ambiguous."""
         lines, place = [], ""
@@ -149,6 +126,7 @@ class Fields:
             earlier = self._earlier_unit(field)
             if earlier:
                 differs = declared_scale(scale.conversions, [earlier]).conversions != scale.conversions
+                differs |= (earlier, *scale.units) == ("B", PLAIN)  # 3B may have meant billions.
             else:
                 differs = any(map(review.suggests, scale.rivals().values()))
             if column.declared_units or not (scale.doubtful or is_unrelated or differs):
@@ -160,7 +138,7 @@ class Fields:
                 for unit in (earlier or review.likely_unit(), *(scale.units[1:] if column.wanted else ()))
             ]
             evidence = f" (an earlier table was stored in {earlier})" if earlier else _stored_range(review)
-            lines.append(f"  {field[1]}: {self._scale_choices(column, cell)}{evidence}")
+            lines.append(f"  {field[1]}: {_scale_choices(scale, cell)}{evidence}")
         if lines:
             raise SourceError(
                 f"{place}: the scale of these columns is ambiguous, because other files may use other units:\n"
@@ -182,17 +160,6 @@ class Fields:
     def given_units(self) -> list[str]:
         """Return the entries of -units, which a suggested flag must repeat."""
         return [f"{key}={unit}" for key, units in self._options.units.items() for unit in units]
-
-    def _scale_choices(self, column: ColumnValues, cell: str) -> str:
-        """Describe the values that a cell has in the units that its field may have."""
-        scale = column.scale
-        if len(scale.units) > 1:
-            units = ", ".join(filter(None, scale.conversions))
-            return f"unrelated units ({units}); cells that fit none of the given units are stored in a text field"
-        number = column.exact_numbers(pa.array([cell]), self._separator(column))[0].as_py()
-        names = ["1 (a plain number)" if unit == PLAIN else unit for unit in (*scale.units, *scale.rivals())]
-        others = f", but the field may be in {' or '.join(names[1:])}" if names[1:] else ""
-        return f'"{cell}" is {f"{float(number):.15g}" if number else "read"} in the unit {names[0]}{others}'
 
     def _apply(self, field: _Field, review: NumberReview) -> None:
         """Widen a column that has fractions, and note any rounding. Raise SourceError for a suspicious separator."""
@@ -380,6 +347,15 @@ class Fields:
             return {}
         values, words = column.convert(cells, self._separator(column), typed)
         return {key: values} if words is None else {key: values, self._word_fields[measurement, key]: words}
+
+
+def _scale_choices(scale: Scale, cell: str) -> str:
+    """Describe the unit in which a cell would be stored, and the other units that its field may have."""
+    if len(scale.units) > 1:
+        units = ", ".join(filter(None, scale.conversions))
+        return f"unrelated units ({units}); cells that fit none of the given units are stored in a text field"
+    own, *others = ("1 (a plain number)" if unit == PLAIN else unit for unit in (*scale.units, *scale.rivals()))
+    return f'"{cell}" would be stored in {own}' + (f", but the field may be in {' or '.join(others)}" if others else "")
 
 
 def _stored_range(review: NumberReview) -> str:

@@ -10,12 +10,13 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells import headings
-from dsdb_cli.importing.tables.times.column_names import is_time_name
+from dsdb_cli.importing.tables.times.column_names import CLOCK_WORD, is_time_name, name_word, named_time_columns
 
 EXAMINED_ROWS = 2_000
 _MAX_HEADER_LINES = 8
@@ -65,6 +66,7 @@ class Layout:
         key: The index of a column that has a digit in every data row, which distinguishes data from other rows.
         header_rows: The row that has the names, followed by the other rows of the header, such as units.
         stray_lines: The lines above the header that look like data rows.
+        rival_line: A later line that is more likely to be the header, or 0.
         former_names: The names that version 0.3.0, which took them from a single row, gives to the columns.
     """
 
@@ -76,6 +78,7 @@ class Layout:
     header_rows: tuple[tuple[str, ...], ...] = ()
     stray_lines: tuple[int, ...] = ()
     former_names: tuple[str, ...] = ()
+    rival_line: int = 0
 
 
 def header_names(cells: Sequence[str]) -> tuple[str, ...]:
@@ -124,7 +127,12 @@ def first_table(rows: Sequence[Row], later: Layout) -> Layout:
 
 
 def reject_stray_lines(prefix: str, layout: Layout, options: TableOptions) -> None:
-    """Raise SourceError if data rows would be skipped because they are above the detected header."""
+    """Raise SourceError if the detected header is in doubt, or if data rows are above it and would be skipped."""
+    if layout.rival_line:
+        raise SourceError(
+            f"{prefix}{layout.rival_line}: the header is ambiguous. Use -header {layout.rival_line} if this line has "
+            f"the column names, or -header {layout.header_line} if they are {', '.join(filter(None, layout.names))}."
+        )
     if layout.stray_lines and options.header is None:
         raise SourceError(
             f"{prefix}{layout.stray_lines[0]}: this line looks like data, but is above the header. To skip "
@@ -209,7 +217,11 @@ class Body:
         ):
             header = start - 1
         if header is not None:
-            return replace(self._with_header(delimiter, rows, header, options), former_names=former)
+            found = self._with_header(delimiter, rows, header, options)
+            rival = self._rival_line(rows, found) if options.header is None else 0
+            if rival > found.skipped_lines and not any(found.header_rows[0][: self.key + 1]):
+                return self.layout(delimiter, rows, replace(options, header=rival))  # Only the rival names the time.
+            return replace(found, former_names=former, rival_line=rival)
         has_text = any(any(row.cells[1:]) and row.cells[0][:1] != "#" for row in rows[:start])
         if start == len(rows) or options.header or (has_text and options.header is None):
             return None
@@ -238,6 +250,38 @@ class Body:
         above = [row for row in rows[:header] if self.fits(row) and len(row.cells) == self.width]
         stray = [row.first_line for row in above if self.pattern is _TIME and sum(map(is_value, row.cells)) > 1]
         return Layout(delimiter, stack[main].first_line, stack[-1].last_line, names, self.key, own, tuple(stray))
+
+    def _rival_line(self, rows: Sequence[Row], found: Layout) -> int:
+        """Return the line directly above the data if it has names, and the header may be a title or part of a form."""
+        below = [row for row in rows if row.first_line > found.header_line][: 2 * _MIN_BODY_ROWS]
+        own = "".join(found.header_rows[0][self.key : self.key + 1])
+        is_plain = bool(named_time_columns([own])) and not own.endswith(":")
+        for at, (row, data) in enumerate(pairwise(below)):
+            rating = self._rate_header(row) if self.fits(data) and not self.fits(row) else None
+            if not rating or row.last_line + 1 < data.first_line or row.cells[0].startswith("#"):
+                continue
+            if any(self._resembles(earlier, data) for earlier in below[:at]):
+                break
+            names = [name for name, cell in zip_longest(row.cells, data.cells) if cell]
+            is_full = all(names) and len(set(names)) == len(names) and rating.has_no_times
+            if not is_full or row.cells[self.key].endswith(":") or headings.is_units(row.cells, self.key):
+                continue
+            if row.first_line > found.skipped_lines:  # The row would be rejected, unless it starts another table.
+                is_rival = not rating.is_titled and not (is_plain and any(map(is_value, names)))
+            else:  # The row would be skipped as a part of the header.
+                upper = [one for one in rows if found.header_line <= one.first_line <= row.first_line]
+                is_apart = any(one.last_line + 1 < later.first_line for one, later in pairwise(upper))
+                is_label = own.endswith(":") or bool(CLOCK_WORD.match(name_word(row.cells[self.key])))
+                is_rival = is_apart or (bool(own) and not is_plain and is_label)
+            if is_rival:
+                return row.first_line
+        return 0
+
+    def _resembles(self, row: Row, data: Row) -> bool:
+        """Return whether the time of a row has as many numbers as that of a ``data`` row, and follows no label."""
+        if not self.fits(row) or any(cell.endswith(":") for cell in row.cells[: self.key]):
+            return False
+        return len({len(re.findall(r"\d{1,4}", one.cells[self.key])) for one in (row, data)}) == 1
 
     def _former_names(self, delimiter: str, rows: Sequence[Row]) -> tuple[str, ...]:
         """Return the names in the first row. Equal names are extended if one row below them tells them apart."""

@@ -18,8 +18,6 @@ from dsdbd.model.columns import Bools
 _SUSPICIOUS_RATIO = 50
 """How many times larger or smaller than the stored values a column must be to suggest another scale."""
 _SIMILAR_RATIO = 10
-_MIN_HISTORY = 20
-"""The number of distinct values with which a field shows its scale."""
 
 
 class NumberReview:
@@ -79,41 +77,26 @@ class NumberReview:
 
     def suggests(self, factor: float) -> bool:
         """Return whether the stored values look as if they had been multiplied by ``factor``."""
-        if not self.stored or not self._largest:
+        if not (self.stored and self._medians):
             return False
-        low, high = self.stored[0], self.stored[-1]
+        low, high, scale = self.stored[0], self.stored[-1], self._column.scale
         if factor > 1:
             is_far, is_apart = self._largest * _SUSPICIOUS_RATIO < high, self._largest < low
         else:
             is_far, is_apart = self._largest > high * _SUSPICIOUS_RATIO, self._smallest > high
-        gap = low / self._largest if factor > 1 else self._smallest / high
-        is_far = is_far or (gap > _SIMILAR_RATIO and bool(self._column.scale.units))
         # A column with several units spans a wide range, which may overlap the stored values at any scale.
-        return (is_far and (is_apart or self._column.scale.converts)) or self._shifts_median(factor)
+        shifts = self._distance(1) > math.log(_SUSPICIOUS_RATIO) and self._distance(factor) < math.log(_SIMILAR_RATIO)
+        return (is_far and (is_apart or scale.converts)) or (shifts and bool(scale.rivals()))
 
-    def _shifts_median(self, factor: float) -> bool:
-        """Return whether mixed units typically differ from the stored values by ``factor``, despite outliers."""
-        has_several_units = len(self._column.scale.conversions.keys() - {""}) > 1
-        if not (has_several_units and self._medians and self.stored):
-            return False
-        shift = math.log(np.median(self.stored)) - math.log(np.median(self._medians))
-        return abs(shift) > math.log(_SUSPICIOUS_RATIO) and abs(shift - math.log(factor)) < math.log(_SIMILAR_RATIO)
-
-    def matches_history(self, factor: float) -> bool:
-        """Return whether a field has many values, and the numbers resemble them after division by ``factor``."""
-        if len(set(self.stored)) < _MIN_HISTORY:
-            return False
-        low, high, largest = self.stored[0], self.stored[-1], self._largest / factor
-        overlaps = self._smallest / factor <= high and low <= largest
-        return not largest or (overlaps and high / _SIMILAR_RATIO < largest < high * _SIMILAR_RATIO)
+    def _distance(self, factor: float) -> float:
+        """Return the logarithmic distance from a typical stored value to a typical number times ``factor``."""
+        return abs(math.log(np.median(self.stored)) - math.log(np.median(self._medians)) - math.log(factor))
 
     def likely_unit(self) -> str:
         """Return the unit that brings the numbers closest to the stored values."""
         scale = self._column.scale
-        for unit, factor in scale.rivals().items():
-            if self._shifts_median(factor):
-                return unit
-        return scale.closest_unit(self._largest, self.stored[-1]) if self.stored and self._largest else scale.units[0]
+        factors = {scale.units[0]: 1.0} | scale.rivals()
+        return min(factors, key=lambda unit: self._distance(factors[unit]) if self.stored and self._medians else 0)
 
 
 def rounding_remark(cell: str, number: str) -> str:

@@ -59,14 +59,25 @@ class TimeDoubts:
                 self._zone_cells.setdefault(key, set()).update(zones.to_pylist())
 
     def reject_unread_part(self, block: Block, plan: HeaderPlan, existing: ExistingFields) -> None:
-        """Raise SourceError for a new field such as the week of a year, because later files would overwrite the row."""
+        """Raise SourceError for a column such as the week of a year, if other rows could overwrite its rows."""
         if self._options.table.time or plan.is_influx or not any(map(is_named_part, plan.fields)):
             return
         if are_undated(block, plan).mean() > 0.5:
             return  # -fill-down is needed first.
         measurement = self._options.measurement or self._reader.measurement
-        new = [at for key, at in plan.fields_of(measurement).items() if not existing.kind(measurement, key)]
-        if advice := Completion(plan.names, block.columns, plan.time, new).named_advice():
+        times, fields = plan.time.cells(block.columns).to_pylist(), plan.fields_of(measurement)
+
+        def may_be_part(key: str) -> bool:
+            cells = dense(block.columns[fields[key]])
+            is_one_time, is_quarter = len(set(times)) == 1, bool(matches(cells, "^Q[1-4]$").all())
+            if existing.kind(measurement, key):
+                return is_one_time and is_quarter and str(cells[0]) not in existing.strings(measurement, key)
+            # An annual table can have a column such as the week of each year's peak.
+            varies = len(set(zip(times, cells.to_pylist(), strict=True))) > len(set(times))
+            return varies or (is_one_time and not is_quarter)
+
+        doubtful = [at for key, at in fields.items() if not is_named_part(key) or may_be_part(key)]
+        if advice := Completion(plan.names, block.columns, plan.time, doubtful).named_advice():
             raise SourceError(
                 f"{self._reader.prefix}{block.lines[0]}: the time may be incomplete. {advice} Otherwise, use -time "
                 f"{flag_value(plan.time_names)}."

@@ -1,11 +1,10 @@
 """Recognizes the units and multipliers next to numbers, and chooses the scale at which a column is stored.
 
-The other cells of a column can make a scale ambiguous, but they never change it. See ADR 24.
+A column with one unit is stored as written, and a column with several in their base unit. See ADR 24.
 """
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Collection, Mapping, Sequence
 from fractions import Fraction
@@ -36,8 +35,6 @@ _SCALED["Wh"] |= _sizes("kwh,KWH=1e3")
 _SCALED["l"] |= {f"{prefix}L": size for prefix, size in _PREFIXES.items()}
 _SCALED["s"] |= _sizes("sec=1 min,mins=60 h,hour,hours=3600 day,days=86400")
 _SCALED |= {"€": _sizes("€,EUR=1 ct=.01"), "$": _sizes("$,US$,USD=1 ¢=.01")}
-_DEFAULTS = {"Wh": "kWh", "Pa": "hPa", "m": "mm", "g": "kg"}
-"""The default units that differ from their base unit."""
 _FIXED = {
     "°C": _sizes(f"{_CELSIUS},°K=1 {_FAHRENHEIT}=5/9"),
     "%": _sizes("%,%RH,%rH,%H=1 ‰=.1"),
@@ -55,7 +52,7 @@ _FIXED = {
     "€/kWh": _sizes("€/kWh,EUR/kWh=1 ct/kWh=.01 €/MWh,EUR/MWh=1e-3 ct/MWh=1e-5"),
     "$/kWh": _sizes("$/kWh=1 $/MWh=1e-3"),
 }
-"""The convertible units that a source keeps from one file to the next. Each is its own default."""
+"""The convertible units that a source keeps from one file to the next. Only -units converts them."""
 _ZEROS = _sizes(f"{_CELSIUS}=273.15 {_FAHRENHEIT}=45967/180")
 _OTHER = re.compile(rf"{CURRENCY}|°|deg|rpm|RPM|dBm?|dB\(?A\)?|[wW]/m2|gal|bpm|steps|(?:req|ops)/s")
 _OTHER_MEANINGS = {
@@ -64,13 +61,11 @@ _OTHER_MEANINGS = {
     "s": _sizes("m=60"),
     "%": _sizes("1=100"),
     "°C": _sizes("K=1"),
+    "T": _sizes("T=1"),
     "$": _sizes("ct=.01"),
 }
 """What a suffix means in a column that is known to have a given base unit."""
-_RIVALS = {"W": "kW", "kWh": "Wh", "hPa": "Pa", "s": "ms", "V": "mV", "A": "mA", "B": "kB", "kg": "g", "bar": "mbar"}
-"""For a default unit, the other unit that an existing field is most likely to have."""
 _TEMPERATURE_NAME = re.compile(r"temp|kelvin", re.IGNORECASE)
-_DURATION_NAME = re.compile(r"interval|duration|period|time|elapsed|window|resolution|dauer", re.IGNORECASE)
 _COUNT_NAME = re.compile(r"vol(?!t)|cap\b|umsatz", re.IGNORECASE)
 
 
@@ -125,24 +120,15 @@ class Scale(NamedTuple):
         return f"converted from {named or 'plain numbers'} to {', '.join(self.units)}"
 
     def rivals(self) -> dict[str, float]:
-        """Return other units that an existing field may have, each with the factor that converts values to it."""
-        if len(self.units) != 1 or (self.units == (PLAIN,) and not self.doubtful):
+        """Return the other units of a column that has several, each with the factor that converts values to it."""
+        if len(self.units) != 1 or not (self.doubtful or (len(self.conversions) > 2 and self.units != (PLAIN,))):
             return {}
         own = _unit(self.units[0])
-        names = [*self.conversions, _RIVALS.get(self.units[0], ""), *([own.base] if self.doubtful else [])]
         others = {
-            "milli" if (name, own.base) == ("m", PLAIN) else name: _unit(name, own.base) for name in names if name
+            "milli" if (name, own.base) == ("m", PLAIN) else name: _unit(name, own.base)
+            for name in filter(None, (*self.conversions, own.base))
         }
         return {name: float(own.size / one.size) for name, one in others.items() if one.base == own.base and one != own}
-
-    def closest_unit(self, size: float, stored: float) -> str:
-        """Return the unit in which a value of this scale with the given ``size`` is closest to a ``stored`` value."""
-        own, factors = _unit(self.units[0]), {self.units[0]: 1.0} | self.rivals()
-        prefixes = _BINARY if any("iB" in name for name in factors) else ("m", "k", "M", "G")
-        for name in ("ms", "min", "h") if own.base == "s" else (prefix + own.base for prefix in prefixes):
-            if name in _SCALED.get(own.base, ()):
-                factors.setdefault(name, float(own.size / _unit(name).size))
-        return min(factors, key=lambda name: abs(math.log(size) + math.log(factors[name]) - math.log(stored)))
 
 
 def is_unit(text: str, *, is_declared: bool = False) -> bool:
@@ -182,69 +168,52 @@ def declared_scale(suffixes: Collection[str], units: Sequence[str]) -> Scale:
     return Scale(tuple(units), conversions)
 
 
-def default_scale(examples: Mapping[str, str], column: str, *, has_bare: bool) -> Scale:
+def default_scale(examples: Mapping[str, str], column: str, *, has_bare: bool, is_typed: bool) -> Scale:
     """Return the scale of a column that -units does not list.
 
-    ``examples`` has a cell for each suffix. ``has_bare`` says whether a nonzero number has no suffix.
+    ``examples`` has a cell for each suffix. ``has_bare`` says whether a nonzero number has no suffix, and ``is_typed``
+    whether -types lists the column.
     """
     groups: dict[str, list[str]] = {}
-    base = _base_of_letters(examples, column, has_bare=has_bare)
+    preferred = _base_of_letters(examples, column, has_bare=has_bare, is_typed=is_typed)
     for suffix in sorted(examples):
-        groups.setdefault(_unit(suffix, base).base, []).append(suffix)
-    choices = [
-        _default_multiplier({one: examples[one] for one in suffixes}, column, has_bare=has_bare)
-        if base == PLAIN
-        else _default_unit(base, suffixes)
-        for base, suffixes in groups.items()
-    ]
-    conversions = {"": Conversion()}
-    for suffixes, (unit, _) in zip(groups.values(), choices, strict=True):
-        conversions |= declared_scale(suffixes, [unit]).conversions
-    return Scale(tuple(unit for unit, _ in choices), conversions, max((suffix for _, suffix in choices), default=""))
+        groups.setdefault(_unit(suffix, preferred).base, []).append(suffix)
+    units, conversions, doubtful = [], {"": Conversion()}, ""
+    for base, suffixes in groups.items():
+        is_uniform = len({_unit(suffix, base) for suffix in suffixes}) == 1
+        if base == PLAIN:
+            doubtful = doubtful or _doubtful_multiplier(suffixes, examples, column, has_bare=has_bare)
+        elif not is_uniform and not _SCALED.get(base, {}).keys() >= set(suffixes):
+            doubtful = suffixes[-1]
+        units.append(suffixes[0] if base != PLAIN and (is_uniform or doubtful in suffixes) else base)
+        conversions |= declared_scale(suffixes, units[-1:]).conversions
+    return Scale(tuple(units), conversions, doubtful)
 
 
-def _base_of_letters(examples: Mapping[str, str], column: str, *, has_bare: bool) -> str:
+def _base_of_letters(examples: Mapping[str, str], column: str, *, has_bare: bool, is_typed: bool) -> str:
     """Return the base unit that explains suffixes with several meanings, such as K, B and m, or an empty string."""
     if "K" in examples and _TEMPERATURE_NAME.search(column):
         return "°C"
     if not all(map(is_multiplier, examples)):
         return ""
-    is_bytes = list(examples) == ["B"] and _is_spaced(examples["B"]) and not has_bare
-    return "B" if is_bytes and not _COUNT_NAME.search(column) else PLAIN
+    if list(examples) == ["m"] and (_is_spaced(examples["m"]) or not has_bare):
+        return "m"
+    if len(examples) > 1 or has_bare or _COUNT_NAME.search(column):
+        return PLAIN
+    return {"B": "B", "T": "T", "K": "°C" if is_typed else PLAIN}.get(min(examples), PLAIN)
 
 
-def _default_multiplier(examples: Mapping[str, str], column: str, *, has_bare: bool) -> tuple[str, str]:
-    """Return the unit for multipliers, and any suffix that may instead mean meters, bytes, kelvin or tesla."""
-    is_alone = len(examples) == 1
-    if "m" in examples:
-        if is_alone and _DURATION_NAME.search(column):
-            return "min", "m"
-        is_length = is_alone and "cpu" not in column.lower() and (_is_spaced(examples["m"]) or not has_bare)
-        return "m" if is_length else PLAIN, "m"
-    if _COUNT_NAME.search(column):
-        return PLAIN, ""
-    suffix = min(examples)
-    is_spaced = _is_spaced(examples[suffix])
-    if (suffix == "B" and (is_alone or is_spaced)) or (suffix in ("K", "T") and is_alone and not has_bare):
-        return suffix if is_alone and is_spaced else PLAIN, suffix
-    return PLAIN, ""
+def _doubtful_multiplier(suffixes: list[str], examples: Mapping[str, str], column: str, *, has_bare: bool) -> str:
+    """Return a multiplier that may instead mean meters, bytes or kelvin, or an empty string."""
+    if "m" in suffixes or _COUNT_NAME.search(column):
+        return "m" if "m" in suffixes else ""
+    if suffixes == ["B"] or ("B" in suffixes and _is_spaced(examples["B"])):
+        return "B"
+    return "K" if suffixes == ["K"] and not has_bare else ""
 
 
 def _is_spaced(cell: str) -> bool:
     return cell.split()[-1].isalpha()
-
-
-def _default_unit(base: str, suffixes: Sequence[str]) -> tuple[str, str]:
-    """Return the unit for the suffixes of one quantity, and a suffix that makes this choice ambiguous, if any."""
-    is_uniform = len({_unit(suffix, base) for suffix in suffixes}) == 1
-    if not all(suffix in _SCALED.get(base, ()) for suffix in suffixes):
-        return suffixes[0], "" if is_uniform else suffixes[-1]
-    default = _DEFAULTS.get(base, base)
-    other = next((suffix for suffix in suffixes if _unit(suffix) != _unit(default)), "")
-    # Version 0.3.0 stored one unit as it was written, and several in their base unit. Neither may change unnoticed.
-    if not is_uniform and default == base:
-        return default, ""
-    return (other if other and is_uniform and default != base else default), other
 
 
 def _unit(name: str, base: str = "") -> _Unit:

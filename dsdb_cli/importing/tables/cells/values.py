@@ -260,7 +260,7 @@ class ColumnValues:
         if self.declared_units:
             self.scale = declared_scale(cells, self.declared_units)
         elif cells:
-            self.scale = default_scale(cells, self._name, has_bare="bare" in self.examples)
+            self.scale = default_scale(cells, self._name, has_bare="bare" in self.examples, is_typed=bool(self.wanted))
             # A letter after a few numbers is more likely a quality flag than a unit.
             are_flags = all(map(_FLAGGED.fullmatch, cells.values())) and not all(map(is_multiplier, cells))
             are_few = 2 * self._units[""] > self._units.total()
@@ -287,6 +287,8 @@ class ColumnValues:
             return "because it has both decimal points and decimal commas"
         if len(self.scale.units) > 1:
             return f"because of unrelated units ({', '.join(filter(None, self.scale.conversions))})"
+        if self.scale.doubtful not in ("", "m", "B"):
+            return f'because the unit of "{examples[f"unit {self.scale.doubtful}"]}" is ambiguous without -units'
         if numbers and are_faults(self._words):
             return ""
         is_mostly_numbers = 2 * numbers > values or len(self._numbers) > len(self._words)

@@ -130,7 +130,7 @@ class ParquetColumns:
         if found is None:
             raise NoTimeSeries(f"{self.path} has no timestamp column. Select one with -time: {', '.join(names)}.")
         parts = tuple((index, role) for index, (_, role) in enumerate(found.parts))
-        return TimeColumns(parts, found.doubt), [names[position] for position in found.positions]
+        return TimeColumns(parts), [names[position] for position in found.positions]
 
     def _assign_roles(self, partition_tags: Collection[str]) -> None:
         names, tags = [*self._types, *partition_tags], [*self._options.tags, *self._existing_tags]

@@ -34,7 +34,6 @@ _PART_RANGES = {
     "second": (0, 60), "quarter": (1, 4),
 }  # fmt: skip
 _DATE_ROLES = ("year", "month", "day", "day_of_year", "quarter")
-_DIRECTIVES = {"zone": " %Z", "half": " %p"}
 _SEARCHED_COLUMNS = 30
 _MINUTE_NS = 60 * 10**9
 _DAY_NS = 86_400 * 10**9
@@ -102,7 +101,7 @@ class TimeColumnFinder:
                 parts.append((position, next(following)))
             else:
                 parts.append((position, self._numeric_clock(position, dict(parts), is_given=True) or "clock"))
-        return self._with_doubt(parts)
+        return TimeColumns(tuple(parts))
 
     def find(self, *, has_format: bool = False) -> TimeColumns | None:
         """Return the columns that make up the timestamp, or None. ``has_format`` means that flags describe it."""
@@ -131,29 +130,11 @@ class TimeColumnFinder:
             clock = self._clock_parts(dict(parts))
             parts = parts + clock if clock else self._finer_column(parts) or parts
         parts += self._clock_details(parts)
-        return self._with_doubt([*parts, *self._zone_part(parts)])
-
-    def _with_doubt(self, parts: list[tuple[int, str]]) -> TimeColumns:
-        """Return time columns that reject an ambiguous time of day, which may come after the sample."""
-        positions = [position for position, _ in parts]
-        for index, (position, role) in enumerate(parts):
-            if role == "hhmmss" and not self._names_seconds(position):
-                rest = "".join(_DIRECTIVES.get(later, "") for _, later in parts[index + 1 :])
-                form = f"{self._date_format(positions[:index])} %H%M%S{rest}"
-                return TimeColumns(
-                    tuple(parts),
-                    f"{self._place}: the column {self._names[position]} has times with seconds, but also numbers with "
-                    "three or four digits, which by themselves would be hours and minutes. Use "
-                    f"{self._time_flag(positions)} -time-format '{form}' if 1500 is 00:15:00.",
-                )
-        return TimeColumns(tuple(parts))
+        return TimeColumns((*parts, *self._zone_part(parts)))
 
     def _date_format(self, positions: Iterable[int]) -> str:
         cells = TimeColumns.as_text(positions).cells(self._columns)
         return patterns.date_format(str(cells[0]), examined(cells).order)
-
-    def _names_seconds(self, position: int) -> bool:
-        return "hhmmss" in self._names[position].lower()
 
     def with_format(self, time_format: str) -> TimeColumns | None:
         """Return the first column that matches the directives of -time-format, or None."""
@@ -386,7 +367,7 @@ class TimeColumnFinder:
         """Return ``hhmm`` or ``hhmmss`` if the lengths of a column's numbers show that format, or an empty string."""
         if self._share(position, _CLOCK_NUMBER) <= 0.99:
             return ""
-        if self._names_seconds(position):
+        if "hhmmss" in self._names[position].lower():
             return "hhmmss"
         if self._share(position, r"^\d{5,6}") > 0:
             is_mixed = self._share(position, r"^\d{4}$") > 0 and self._share(position, r"^\d{5}(?:\.|$)") == 0

@@ -8,7 +8,6 @@ from typing import Any
 
 import pyarrow.compute as pc
 
-from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import matches, to_ascii
 from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.column_names import (
@@ -18,7 +17,6 @@ from dsdb_cli.importing.tables.times.patterns import HOUR_RANGE
 
 MIDNIGHT = r"[T ]0?0:00(?::00(?:\.0+)?)?$"
 ZONED_MIDNIGHT = r"^(\d{4}-\d\d-\d\d)[T ]00:00(?::00(?:\.0+)?)?(Z|[+-]\d\d:?\d\d)$"
-_LIKE_HHMM = r"^(?:1?\d|2[0-3])[0-5]\d$|^2400$"
 _DIGITS = {"hhmm": 4, "hhmmss": 6, "day_of_year": 3, "hour": 2, "minute": 2, "second": 2, "millisecond": 3}
 _SEPARATORS = {
     "month": "-",
@@ -38,12 +36,9 @@ class TimeColumns:
     The roles are ``date`` (with or without a time of day), ``clock``, ``hhmm`` and ``hhmmss`` (a time of day as a
     number), ``millisecond``, ``half`` (AM or PM), ``zone``, the keys of ``PART_NAMES``, ``zoned_date`` (midnight
     with a UTC offset), and ``text`` for a column that -time-format describes.
-
-    ``doubt`` is the error message for an ``hhmmss`` cell such as 1500, which by itself would be read as ``hhmm``.
     """
 
     parts: tuple[tuple[int, str], ...]
-    doubt: str = ""
 
     @classmethod
     def as_text(cls, positions: Iterable[int]) -> TimeColumns:
@@ -56,15 +51,13 @@ class TimeColumns:
         return [position for position, _ in self.parts]
 
     def cells(self, columns: Sequence[Any]) -> Any:
-        """Return the time of each row as one string. Raises SourceError with ``doubt``."""
+        """Return the time of each row as one string."""
         if len(self.parts) == 1 and self.parts[0][1] in ("date", "text"):
             return dense(columns[self.parts[0][0]])
         roles = {role for _, role in self.parts}
         joined = None
         for position, role in self.parts:
             cells = to_ascii(dense(columns[position]))
-            if role == "hhmmss" and self.doubt and matches(cells, _LIKE_HHMM).any():
-                raise SourceError(self.doubt)
             if role in PART_NAMES:
                 cells = pc.replace_substring_regex(cells, r"\.0+$", "")
             if role == "hour":  # A letter marks the hour that repeats when the clocks go back.

@@ -243,9 +243,10 @@ def test_a_killed_import_leaves_no_temporary_files(tmp_path):
 
 
 def test_excluding_a_time_series_is_not_suggested(tmp_path):
-    path = folder(tmp_path, {"a.csv": day(1, 1), "b.csv": "site,owner\neast,Ann\n", "c.csv": day(1, "1.2 kW")})
+    unclear = "time,v\n2026-01-01,250m\n2026-01-02,2\n"
+    path = folder(tmp_path, {"a.csv": day(1, 1), "b.csv": "site,owner\neast,Ann\n", "c.csv": unclear})
     assert "-exclude" not in error_of(path)
-    assert "-exclude b.csv." in error_of(path, "-units", "v=W")
+    assert "-exclude b.csv." in error_of(path, "-units", "v=1")
 
 
 @pytest.mark.parametrize("cut", range(2, 6))

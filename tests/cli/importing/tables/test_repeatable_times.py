@@ -155,7 +155,8 @@ def random_dates(generator):
 
 def random_clocks(generator):
     form, minutes = generator.choice([("%H", 60), *product(["%H%M", "%H%M%S"], [5, 15, 60, 360])])
-    width, first = generator.choice([0, len(form)]), generator.randrange(-12, 3)
+    # By itself, 1500 is 15:00 and not 00:15:00, so times with seconds keep their leading zeros.
+    width, first = generator.choice([6 if "%S" in form else 0, len(form)]), generator.randrange(-12, 3)
     moments = [datetime(2025, 1, 19) + timedelta(minutes=minutes * (first + row)) for row in range(30)]
     return "Date;Time", [f"{one:%F};{str(int(f'{one:{form}}')).zfill(width)}" for one in moments]
 
@@ -195,7 +196,7 @@ def test_dates_with_dots_need_no_flag(tmp_path, cell, expected):
 def test_a_time_of_day_without_leading_zeros(tmp_path):
     cells = ["2025-01-19;93000;CET"] * 2_001 + ["2025-01-20;1500;CET"]
     expected = [datetime(2025, 1, 19, 8, 30, tzinfo=UTC)] * 2_001 + [datetime(2025, 1, 19, 23, 15, tzinfo=UTC)]
-    assert needs_flag(tmp_path, "Date;Time;tz", cells, expected)
+    assert read_times(tmp_path, "Date;Time;tz", cells) == expected
     assert read_times(tmp_path, "Date;HHMMSS;tz", cells[-1:]) == expected[-1:]
 
 

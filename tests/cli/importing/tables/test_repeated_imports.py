@@ -104,6 +104,16 @@ def cells_of(cells):
         (HISTORY, "0 kW", "0"),
         (HISTORY, "2 ms", "2"),
         (HISTORY, "2 m", "2"),
+        ([], "1.2 kW", "1.2"),
+        ([], "250m|300m", "250i 300i"),
+        ([], "512B", "512i"),
+        ([], "1 hour|2 hours", "1i 2i"),
+        ([], "900 Wh|3.2 kWh", "900 3200"),
+        ([], "300 K|0", '"300 K" "0"'),
+        ([], "21 °C|70 °F", '"21 °C" "70 °F"'),
+        ([5, 10, 45], "10 min|20 min", "10i 20i"),
+        ([2, 3], "900 W", "900i"),
+        ([900], "2 ms", "2i"),
         ([1009], "1013 hPa", "1013i"),
         ([0.1], "0|0|25 mm", "0 0 25"),
         ([41.5, 0.1], "0.2 kWh", "0.2"),
@@ -131,35 +141,20 @@ def test_a_column_continues_its_field(tmp_path, stored, cells, expected):
 @pytest.mark.parametrize(
     ("stored", "cells", "flags", "advice", "expected"),
     [
-        ([], "1.2 kW", "", "-units v=W", "1200"),
-        ([*HISTORY, 900.0], "1.2 kW", "", "-units v=W", "1200"),
-        (HISTORY, "900 ms", "", "-units v=s", "0.9"),
-        (HISTORY, "900 W", "", "-units v=kW", "0.9"),
         ([20.5, 30.5, 40.5], "25 ms|1.2 s|30 ms", "", "-units v=ms", "25 1200 30"),
         (["Not Available"], "1.5", "", "-types v=string", '"1.5"'),
-        ([900], "1.2 kW", "", "-units v=W", "1200i"),
-        ([1.4], "1.2 kW", "", "-units v=kW", "1.2"),
-        ([1.4], "900 W", "", "-units v=kW", "0.9"),
         ([1.4], "1 W|1.2 kW", "", "-units v=kW", "0.001 1.2"),
-        ([900.0, 3100.0], "3.2 kWh", "", "-units v=Wh", "3200"),
         ([3.1], "900 Wh|3.2 kWh", "", "-units v=kWh", "0.9 3.2"),
         ([], "250m|2", "", "-units v=1", "0.25 2"),
         ([], "250m|2|1|3", "-types v=float", "-units v=1", "0.25 2 1 3"),
         ([500], "250m|2", "", "-units v=milli", "250i 2000i"),
-        ([], "120 m", "", "-units v=m", "120"),
         ([], "512Mi", "-types v=float", "-units v=1", "536870912"),
-        ([], "1.2K", "", "-units v=1", "1200"),
-        ([], "300 K|0", "", "-units v=K", "300 0"),
-        ([], "3B", "", "-units v=1", "3000000000"),
-        ([], "1.5 min", "", "-units v=s", "90"),
-        ([1.5], "30 ct", "", "-units 'v=€'", "0.3"),
+        ([950], "1.2K", "", "-units v=1", "1200i"),
+        ([3600], "1 hour|2 hours", "", "-units v=s", "3600i 7200i"),
+        ([], "3B|5", "", "-units v=1", "3000000000 5"),
         ([], "21 °C|212 °F", "-types v=float", "-units 'v=°C'", "21 100"),
-        ([], "1.2 kW|45 %", "-types v=float", "-units v=%,v=W", "1200 45"),
         ([4], "5 €|6 $", "", "-units 'v=$'", 'v_text="5 €" 6i'),
         ([987.5], "1.234", "", "-decimal point", "1.234"),
-        ([900], "1.2 GB", "", "-units v=MB", "1200i"),
-        ([1.5, 2.0], "45 min", "", "-units v=h", "0.75"),
-        ([1.2, 1.5], "20 W|30 W", "", "-units v=W", "20 30"),
         (["T"], "0.5|1.5", "", "-types v=string", '"0.5" "1.5"'),
         ([1.1], "1.10.2|1.11.0", "", "-types v=float", 'v_text="1.10.2" v_text="1.11.0"'),
         ([True], "1|0", "", "-types v=boolean", "true false"),
@@ -181,6 +176,11 @@ def test_an_ambiguous_column_imports_with_the_suggested_flag(tmp_path, stored, c
     ("first", "second", "advice", "expected"),
     [
         ([f"{size} W" for size in HISTORY], "1.2 kW", "-units v=W", "1200"),
+        ("900 W|1.2 kW", "1.2 kW", "-units v=W", "1200"),
+        ("512B", "1.2M", "-units v=B", "1200000i"),
+        ("1.2 kW", "900 W", "-units v=kW", "0.9"),
+        ("1.5 min", "90 s", "-units v=min", "1.5"),
+        ("900 Wh|3.2 kWh", "3.2 kWh", "-units v=Wh", "3200"),
         ("21.5 °C", "68 °F", "-units 'v=°C'", "20"),
         ("12.5 km/h", "10 m/s", "-units v=km/h", "36"),
         ("5.5 €", "6 $", "-units 'v=€'", 'v_text="6 $"'),
@@ -195,6 +195,26 @@ def test_a_file_that_contradicts_an_earlier_import_needs_a_flag(tmp_path, first,
     with pytest.raises(SourceError, match=rf"(?s)t\.csv:2: .*earlier table.*{re.escape(advice)}"):
         store.load([second])
     assert store.load([second], *shlex.split(advice)) == expected
+
+
+@pytest.mark.parametrize(
+    ("cells", "unit", "expected"),
+    [
+        ("1.5 min", "s", "90"),
+        ("30 ct", "€", "0.3"),
+        ("1.2 GB", "MB", "1200"),
+        ("300 K", "K", "300"),
+        ("3B", "1", "3000000000"),
+    ],
+)
+def test_a_single_unit_is_converted_on_request(tmp_path, cells, unit, expected):
+    assert Store(tmp_path).load([cells], "-units", f"v={unit}") == expected
+
+
+def test_the_report_names_the_unit_that_is_assumed_for_a_field_without_a_record(tmp_path):
+    store = Store(tmp_path, [900.0])
+    assert store.load(["1.2 kW"]) == "1.2"
+    assert "assuming that the field is in kW" in store.notes
 
 
 def test_a_new_field_of_zeros_gets_advice_about_fractions(tmp_path):
@@ -289,8 +309,12 @@ def test_parts_give_the_same_points_as_the_whole_file_or_an_error(tmp_path, unit
         cuts = [0, *sorted(generator.sample(range(1, 5), generator.randint(1, 4))), 5]
         whole, parts = Store(tmp_path), Store(tmp_path)
         try:
-            whole.load(cells, *flags)
-            for start, stop in pairwise(cuts):
+            # The first part chooses the unit of the field, and can be ambiguous enough to remain text.
+            if parts.load(cells[: cuts[1]], *flags).startswith('"') and unit:
+                continue
+            first = parts.saved["v"].unit
+            whole.load(cells, *(flags or (("-units", f"v={first}") if first else ())))
+            for start, stop in pairwise(cuts[1:]):
                 parts.load(cells[start:stop], *flags)
         except SourceError:
             assert not flags, cells

@@ -9,7 +9,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from dsdb_cli.importing.source import SourceError
-from tests.cli.importing.tables.reading import read_text
+from tests.cli.importing.tables.reading import read, read_text
+from tests.cli.importing.tables.test_repeated_imports import Store
 
 START = datetime(2020, 1, 27, tzinfo=UTC)
 FLAG = r"-[a-z-]+ (?:'[^']*'|\S*[^\s.,])"
@@ -63,7 +64,6 @@ def error_of(directory, text, *flags):
         ("date,a", "%F,%Hh-23h", every(48, hours=1)),
         ("date,time_code", "%F,{p}", every(100, minutes=30)),
         ("date,Settlement Period", "%F,{p}", every(9, minutes=30)[8:]),
-        ("year,quarter", "%Y,Q{q}", MONTHS[6:7]),
         ("year,week", "%G,%-V", [START]),
         ("year,a,b", "%Y,%-m,%-d", sorted(random.Random(1).sample(every(700, days=1), 90), reverse=True)),
         ("date,a,b", "%F,%-H,%-M", sorted(random.Random(1).sample(every(4_000, minutes=1), 90))),
@@ -110,6 +110,30 @@ def test_a_rare_remark_is_not_suggested_as_a_tag(tmp_path):
 def test_a_listed_quarter_is_not_a_month(tmp_path):
     text = table("year,quarter", "%Y,{q}", MONTHS[::3])
     assert times(read_text(tmp_path, text, "-time", "year,quarter")[0]) == MONTHS[::3]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Year,Quarter,v\n2026,Q1,1\n",
+        "Year,Quarter,v\n2025,Q4,1\n2026,Q1,2\n",
+        "Year,Week,v\n2025,23,1\n2026,31,2\n",
+        "Date,Settlement Period,v\n2026-03-01,36,1\n2026-03-02,35,2\n",
+    ],
+)
+def test_a_period_that_does_not_distinguish_rows_is_a_field(tmp_path, text):
+    lines, problems, _ = read_text(tmp_path, text)
+    assert (len(lines), problems) == (text.count("\n") - 1, [])
+
+
+def test_the_next_quarter_does_not_overwrite_the_previous_one(tmp_path):
+    store, path = Store(tmp_path), tmp_path / "t.csv"
+    store.points, store.readings = {("Quarter", 0): "Q1"}, store.saved
+    path.write_text("Year,Quarter,v\n2026,Q1,1\n")
+    assert read(path, target=store)[0]
+    path.write_text("Year,Quarter,v\n2026,Q2,1\n")
+    with pytest.raises(SourceError, match="use -time Year,Quarter"):
+        read(path, target=store)
 
 
 def test_decimal_years(tmp_path):
