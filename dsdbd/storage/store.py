@@ -15,7 +15,7 @@ from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.model.columns import Batch, Bools, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import count_rows
-from dsdbd.storage.background.compactor import Compactor
+from dsdbd.storage.background.compactor import Compactor, separate_before_shutdown
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.manifests import ManifestUpdater
 from dsdbd.storage.background.returned_files import ReturnedFiles
@@ -304,6 +304,7 @@ class Store:
         if self._is_recovered and flush_s > 0 and not self._commits.failed:
             deadline_s = time.monotonic() + flush_s
             self._flush_until(deadline_s)
+            separate_before_shutdown(list(self._shards.values()), deadline_s)
             self._manifests.finish(deadline_s)
         self._log.close()
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from dsdbd.errors import DSDBError
 from dsdbd.limits import PURGE_AFTER_NS
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space, throttle_wait_s
 from dsdbd.storage.settings import StoreSettings
@@ -26,6 +28,24 @@ _EXISTING_SHARDS_PER_ROUND = 50
 """The number of shards from before startup that each round examines, so that its cost does not grow with history."""
 _POSTPONED_ROUNDS = 10
 """The number of rounds after which a compaction that lacked disk space or memory is attempted again."""
+_MIN_QUIET_S, _MAX_QUIET_S = 5.0, 150.0
+"""Bounds on the time without writes after which a shard's large measurements leave the shared segments.
+
+The maximum exceeds the usual scrape intervals, because a separation writes one file for each large measurement.
+"""
+_QUIET_AFTER_STARTUP_S = 10.0
+"""The time after startup in which running agents are expected to resend their writes."""
+_SHUTDOWN_SEPARATION_S = 2.0
+
+
+def separate_before_shutdown(shards: Iterable[Shard], deadline_s: float) -> None:
+    """Complete the dedicated segments for external readers. What does not finish in time is done after startup."""
+    deadline_s = min(deadline_s, time.monotonic() + _SHUTDOWN_SEPARATION_S)
+    throttle = Throttle(lambda _: None, lambda: time.monotonic() >= deadline_s)
+    for shard in shards:
+        if shard.state.loaded and not throttle.is_stopped() and shard.state.directory.separation_due_s() < math.inf:
+            with contextlib.suppress(CompactionStopped, DSDBError, OSError):
+                shard.separate(throttle)
 
 
 class Compactor:
@@ -58,6 +78,10 @@ class Compactor:
         self._deadlines_s: dict[int, float] = {}
         """The Unix time at which to examine a shard again, for the shards that have a compaction ahead of them."""
         self._postponed: set[int] = set()
+        self._quiet_checks_s: dict[int, float] = {}
+        """The monotonic time at which to check whether a shard's writes have stopped."""
+        self._quiet_s: dict[int, float] = {}
+        """The time without writes that a shard needs after an earlier separation."""
         self._settings = settings
         self._is_short = is_short
         self._due: dict[int, Shard] = {}
@@ -76,6 +100,8 @@ class Compactor:
     def add_existing(self, shard_ids: Iterable[int]) -> None:
         """Schedule one examination of each shard that was found at startup, newest first."""
         self._existing = sorted(shard_ids)
+        newest = self._existing[-_EXISTING_SHARDS_PER_ROUND:]
+        self._quiet_checks_s = dict.fromkeys(newest, time.monotonic() + _QUIET_AFTER_STARTUP_S)
 
     def wake(self, shard: Shard) -> None:
         """Schedule compaction of a shard that has a new segment."""
@@ -87,6 +113,7 @@ class Compactor:
         """Discard the pending compaction and the recorded error of a removed shard."""
         with self._work:
             self._due.pop(shard_id, None)
+            self._quiet_s.pop(shard_id, None)
             self.failures.pop(shard_id, None)
 
     def _next(self, timeout_s: float) -> Shard | None:
@@ -100,7 +127,8 @@ class Compactor:
         idle_round_s = time.monotonic() + _IDLE_ROUND_S
         while not self._closing.is_set():
             # Hold no reference to a shard while waiting, which would keep a removed shard's series in memory.
-            self._merge_next(max(0.0, idle_round_s - time.monotonic()))
+            self._merge_next(max(0.0, min([idle_round_s, *self._quiet_checks_s.values()]) - time.monotonic()))
+            self._check_quiet_shards()
             if time.monotonic() >= idle_round_s:
                 idle_round_s = time.monotonic() + _IDLE_ROUND_S
                 self._idle_round()
@@ -109,6 +137,25 @@ class Compactor:
         shard = self._next(timeout_s)
         if shard is not None:
             self._run(shard, shard.merge)
+            self._quiet_checks_s.setdefault(shard.shard_id, 0.0)
+
+    def _check_quiet_shards(self) -> None:
+        now_s = time.monotonic()
+        for shard_id in [shard_id for shard_id, at_s in self._quiet_checks_s.items() if at_s <= now_s]:
+            del self._quiet_checks_s[shard_id]
+            if (shard := self._find(shard_id)) is not None and shard.state.directory.separation_due_s() < math.inf:
+                self._run_idle(shard, partial(self._separate_if_quiet, shard))
+
+    def _separate_if_quiet(self, shard: Shard, throttle: Throttle) -> int:
+        """Complete the dedicated segments for external readers if writes have stopped, or else schedule a check."""
+        quiet_s = min(self._quiet_s.get(shard.shard_id, max(self._settings.flush_age_s, _MIN_QUIET_S)), _MAX_QUIET_S)
+        if (at_s := shard.written_s + quiet_s) > time.monotonic():
+            self._quiet_checks_s[shard.shard_id] = at_s
+            return 0
+        # If the flush age is shorter than the scrape interval, only the first few pauses cause a separation.
+        self._quiet_s[shard.shard_id] = 2 * quiet_s
+        shard.state.directory.advance_separation()
+        return shard.merge(throttle)
 
     def _idle_round(self) -> None:
         existing, now_s = self._existing[-_EXISTING_SHARDS_PER_ROUND:], time.time()
@@ -121,6 +168,7 @@ class Compactor:
             if (shard := self._find(shard_id)) is not None:
                 self._run_idle(shard, partial(self._compact_if_due, shard))
                 if shard_id in existing:
+                    self._quiet_checks_s.setdefault(shard_id, 0.0)
                     shard.state.announce()  # Its manifest, from which statistics are read, may have been rebuilt.
         for shard in self._with_tombstones():
             self._run_idle(shard, partial(self._purge, shard))

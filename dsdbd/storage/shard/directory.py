@@ -6,6 +6,7 @@ import contextlib
 import errno
 import math
 import os
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Protocol, TypeVar
@@ -408,6 +409,12 @@ class ShardDirectory:
             durable_files.write_atomic(path, b"")
         if since_s is not None:
             os.utime(path, (since_s, since_s))
+
+    def advance_separation(self) -> None:
+        """Make a pending separation due now. Raises OSError."""
+        since_s = time.time() - SEPARATION_DELAY_S - 1
+        with contextlib.suppress(FileNotFoundError):
+            os.utime(self.path / _SEPARATION_FILE, (since_s, since_s))
 
     def cancel_separation(self) -> None:
         """Record that no shared segment holds rows of a large measurement. Raises OSError."""

@@ -41,6 +41,8 @@ from dsdbd.storage.shard.generations import Generations
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.merge import SegmentMerger
 from dsdbd.storage.shard.schema import ShardSchema
+from dsdbd.storage.shard.separation import Separator
+from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.shard.tombstones import FileRows
 from dsdbd.storage.shard.upkeep import removes_file, stored_rows
@@ -404,6 +406,15 @@ class Shard:
         with self._changing_files(self.state.merge_lock) as state:
             is_due = full or not self.was_moved or state.directory.separation_due_s() <= time.time()
             return SegmentMerger(state).merge(throttle, full=full) if self._load_if(is_due) else 0
+
+    def separate(self, throttle: Throttle) -> None:
+        """Move all large measurements out of the shared segments, if the shard is loaded and that is quick.
+
+        Raises OSError or CompactionStopped.
+        """
+        with self._changing_files(self.state.merge_lock) as state:
+            if state.loaded and SharedFlusher(state).is_small:
+                Separator(state, throttle).run(full=True)
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
         """Rewrite segments without deleted rows; see ``SegmentMerger.purge``."""
