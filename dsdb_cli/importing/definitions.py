@@ -18,6 +18,7 @@ from dsdb_cli.terminal import shown_lines
 
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _OWN_OPTION = r'(?:(?:READ\s+)?CONSISTENCY|PARTITION(?:\s+BY)?|SHARDS)\s+(?:\w+|"(?:\\.|[^"\\])+")'
+_NEWER_OPTION = re.compile(rf'("(?:\\.|[^"\\])*")| (?!CONSISTENCY){_OWN_OPTION}')
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
     rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+{_OWN_OPTION}){{0,4}})\s+NAME\s+{_NAME}\s*+;?\s*",
@@ -48,6 +49,10 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
         added += (f" REPLICATION {replicas}" if replicas else "") + (f" SHARD DURATION {shards}" if shards else "")
         error = run(client, _with_replication(client, added + own_options))
+    if has_cause(error, Cause.UNKNOWN_STATEMENT) and (older := _without_newer_options(statement)) != statement:
+        return define(client, older) or Note(
+            f"Not copied: READ CONSISTENCY, PARTITION and SHARDS, which need DSDB 0.4.0 or later, in: {statement}"
+        )
     if not error:
         return None
     shown = without_password(statement)
@@ -58,6 +63,11 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
         # fail.
         return Note(f"Skipped because it requires admin privileges: {shown}")
     return InputProblem(shown, error)
+
+
+def _without_newer_options(statement: str) -> str:
+    """Remove the clauses of a retention policy that DSDB 0.3.0 does not know. Quoted names are left as they are."""
+    return _NEWER_OPTION.sub(r"\1", statement) if statement.startswith(("CREATE DATABASE", "CREATE RET")) else statement
 
 
 def _check_option_is_off(client: Client, database: str, clause: str) -> Note | None:
