@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.exporting.catalog import Policy, read_catalog
+from dsdb_cli.exporting.catalog import as_classic_histograms, read_catalog
 from dsdb_cli.exporting.csv_files import CsvFiles
 from dsdb_cli.exporting.exporter import Exporter
 from dsdb_cli.exporting.line_file import LineFile
@@ -41,6 +41,7 @@ EXPORT_FLAGS: Mapping[str, Kind] = {
     "allow-stale": Kind.SWITCH,
     "consistency": Kind.TEXT,
     "no-escape": Kind.SWITCH,
+    "histograms": Kind.TEXT,
 }
 FORMATS = ("lines", "csv", "parquet")
 USAGE = """\
@@ -60,6 +61,9 @@ Exports all or some of the cluster's points to TARGET. The output is renamed to 
                               2026-01-31T12:00:00Z, or 30d for 30 days ago
   -overwrite                  replace an existing file
   -no-escape                  in CSV, do not put an apostrophe before strings that a spreadsheet would evaluate
+  -histograms 'native'        export histograms only as they are stored, without the buckets that queries derive
+                              (the default for line protocol)
+  -histograms 'classic'       export each bucket as an ordinary series, and omit the native histograms
   -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
   -consistency 'one|quorum'   read consistency level (default: the READ CONSISTENCY of each retention policy)
   -host, -port, -username, -password, -ssl, -unsafeSsl
@@ -86,6 +90,7 @@ class ExportOptions:
     allow_stale: bool
     consistency: str
     escape_formulas: bool
+    histograms: str
     show_help: bool
 
 
@@ -111,6 +116,8 @@ def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptio
         raise UsageError(f'invalid value "{consistency}" for flag -consistency: must be one or quorum')
     if consistency == "quorum" and parsed.switch("allow-stale"):
         raise UsageError("-allow-stale contradicts -consistency quorum: remove one of them")
+    if (histograms := parsed.text("histograms")) not in ("", "native", "classic"):
+        raise UsageError(f'invalid value "{histograms}" for flag -histograms: must be native or classic')
     now_ns = time.time_ns()
     first, last = parsed.text("from"), parsed.text("to")
     return ExportOptions(
@@ -127,6 +134,7 @@ def parse_export(args: Sequence[str], environ: Mapping[str, str]) -> ExportOptio
         allow_stale=parsed.switch("allow-stale"),
         consistency=consistency,
         escape_formulas=not parsed.switch("no-escape"),
+        histograms=histograms,
         show_help=show_help,
     )
 
@@ -157,18 +165,24 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
     with _target(options) as target:
         watch = RewriteWatch(client, *options.whole, _REWRITTEN).started(options.database, options.policy)
         catalog = read_catalog(client, options.database, options.policy, stale)
+        if options.histograms == "classic":
+            catalog = as_classic_histograms(catalog)
         database_options = read_options(client)
         watch.check(options.database, options.policy)
         points = Exporter(client.copy, target, report, stale, watch).export(catalog, database_options, options.whole)
-    measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
+    measurements = [one for policies in catalog.values() for policy in policies for one in policy.measurements]
     skipped = target.skipped if isinstance(target, LineFile) else Counter()
-    written = (
-        f"{counted(points, 'point')} from {counted(measurements, 'measurement')} {('was' if points == 1 else 'were')}"
-    )
-    report.say(f"{options.target}: {written} written.")
+    written = f"{counted(points, 'point')} from {counted(len(measurements), 'measurement')}"
+    report.say(f"{options.target}: {written} {'was' if points == 1 else 'were'} written.")
+    if isinstance(target, LineFile) and not options.histograms and any(one.has_bucket_series for one in measurements):
+        report.say(
+            "Native histograms were exported in a form that only DSDB can read. To read their buckets in another "
+            "program, add -histograms=classic, or use -format csv or parquet."
+        )
     if not watch.marker:
         report.say("The export was not checked for concurrent rewrites and drops, which needs DSDB 0.4.0 on all nodes.")
-    if any(bound % one for one in _intervals(catalog) for bound in options.whole if MIN_TIME_NS < bound <= MAX_TIME_NS):
+    intervals = intervals_in({key for one in measurements for key, _ in one.fields})
+    if any(bound % one for one in intervals for bound in options.whole if MIN_TIME_NS < bound <= MAX_TIME_NS):
         report.say(
             "Warning: -from or -to is inside a downsampling interval. A summary cannot be divided, so it was exported "
             "only if its last point is in the time range."
@@ -183,12 +197,6 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
             "-format parquet to read them in other programs."
         )
     return 1 if skipped else 0
-
-
-def _intervals(catalog: Mapping[str, Sequence[Policy]]) -> list[int]:
-    """Return the downsampling intervals of the exported measurements."""
-    measurements = (one for policies in catalog.values() for policy in policies for one in policy.measurements)
-    return intervals_in({key for one in measurements for key, _ in one.fields})
 
 
 @contextlib.contextmanager
@@ -206,7 +214,7 @@ def _target(options: ExportOptions) -> Iterator[Target]:
     else:
         with new_directory(options.target) as directory:
             yield (
-                ParquetFiles(directory)
+                ParquetFiles(directory, adds_buckets=not options.histograms)
                 if options.output_format == "parquet"
-                else CsvFiles(directory, escaped=options.escape_formulas)
+                else CsvFiles(directory, escaped=options.escape_formulas, adds_buckets=not options.histograms)
             )

@@ -3,6 +3,6 @@
 ``catalog`` queries the databases, retention policies, shard groups and columns. ``ranges`` splits a measurement into
 time ranges of one request each, and ``point_reader`` reads them as Arrow record batches. A target (``line_file``,
 ``parquet_files``, ``csv_files``) writes the batches, and ``exporter`` processes several ranges concurrently. The output
-is written under a temporary name and renamed on completion (``target_path``). ``dsdb_cli.importing.exports`` reads
-Parquet and CSV exports.
+is written under a temporary name and renamed on completion (``target_path``). ``histograms`` adds derived buckets to
+Parquet and CSV exports, and ``dsdb_cli.importing.exports`` reads these exports.
 """

@@ -17,7 +17,7 @@ from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
-from dsdbd.model.metric_storage import NATIVE
+from dsdbd.model.metric_storage import BOUND_TAG, HISTOGRAM, NATIVE, VALUE, is_bound_field
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse_time
 
@@ -26,7 +26,7 @@ _SHOW_GROUPS = "SHOW SHARD GROUPS"
 _OPTIONAL_CLAUSES = ("CONSISTENCY", "", "", "READ CONSISTENCY", "PARTITION", "SHARDS")
 """The clause for each optional column of SHOW RETENTION POLICIES. The downsampling rule is not exported."""
 _NUMBERS = frozenset({"float", "integer"})
-_ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
+ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +51,17 @@ class Measurement:
     def types_differ(self) -> bool:
         """True if any field of the measurement has more than one type."""
         return any(len(types) > 1 for _, types in self.fields)
+
+    @property
+    def has_bucket_series(self) -> bool:
+        """True if queries may derive the series of finite bounds from native histograms."""
+        return BOUND_TAG in self.tags and {(NATIVE, "string"), (VALUE, "float")} <= set(self.typed_fields)
+
+    @property
+    def bucket_fields(self) -> list[str]:
+        """The fields of OpenTelemetry histograms that queries may complete."""
+        floats = [key for key, kind in self.typed_fields if kind == "float"]
+        return list(filter(is_bound_field, floats)) if HISTOGRAM in floats else []
 
     def parts(self, max_fields: int) -> Iterator[Measurement]:
         """Yield copies of the measurement that each contain at most ``max_fields`` of its fields."""
@@ -121,6 +132,20 @@ def read_catalog(client: Client, database: str, policy: str, stale: StaleResults
     return catalog
 
 
+def as_classic_histograms(catalog: Catalog) -> Catalog:
+    """Remove the field ``NATIVE``. A query that does not name it returns each bucket as an ordinary series."""
+
+    def classic(one: Measurement) -> Measurement:
+        return replace(one, fields=tuple(field for field in one.fields if field[0] != NATIVE))
+
+    return {
+        database: [
+            replace(one, measurements=[new for new in map(classic, one.measurements) if new.fields]) for one in policies
+        ]
+        for database, policies in catalog.items()
+    }
+
+
 def _policies(client: Client, database: str) -> list[Policy]:
     """Return the retention policies of a database, with the default first.
 
@@ -153,7 +178,7 @@ def _literal(duration: str) -> str:
 def _with_contents(
     client: Client, policy: Policy, groups: Mapping[tuple[str, str], list[TimeRange]] | None, stale: StaleResults
 ) -> Policy:
-    own = [_ALL_TIME] if groups is None else groups.get((policy.database, policy.name), [])
+    own = [ALL_TIME] if groups is None else groups.get((policy.database, policy.name), [])
     # Ask even if there are no shard groups, because the response reports whether that list may be outdated.
     listed = list(_measurements(client, policy.database, policy.name, stale))
     return replace(policy, groups=own, measurements=listed if own else [])

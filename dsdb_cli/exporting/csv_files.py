@@ -30,8 +30,8 @@ class CsvFiles(MeasurementFiles):
     suffix = ".csv"
     reserved_columns = ("time",)
 
-    def __init__(self, directory: Path, *, escaped: bool) -> None:
-        super().__init__(directory)
+    def __init__(self, directory: Path, *, escaped: bool, adds_buckets: bool = True) -> None:
+        super().__init__(directory, adds_buckets=adds_buckets)
         self.escaped = escaped
         self._range_offsets: dict[Path, tuple[TimeRange, int]] = {}
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import closing
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from dsdb_cli.errors import ShellError
@@ -48,6 +48,7 @@ class Exporter:
         self._open_client = open_client
         self._target = target
         self._report = report
+        self._warn_once = cache(report.say)
         self._thread_local = threading.local()
         self._clients: list[Client] = []
         self._stopped = threading.Event()
@@ -114,7 +115,7 @@ class Exporter:
 
     def _write_range(self, policy: Policy, group: Sequence[Measurement], span: TimeRange) -> int:
         def batches() -> Iterator[Any]:
-            for batch in read_points(self._thread_local.client, policy, group, span, self._stale):
+            for batch in read_points(self._thread_local.client, policy, group, span, self._stale, self._warn_once):
                 if self._stopped.is_set():
                     raise ShellError("The export was stopped.")
                 yield batch

@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal
 
@@ -12,10 +13,18 @@ import msgspec
 
 from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.columns import columns_of
+from dsdb_cli.exporting.histograms import with_buckets
 from dsdb_cli.exporting.names import distinct, file_name
 from dsdb_cli.exporting.point_reader import by_name
 from dsdb_cli.exporting.ranges import TimeRange
-from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedColumn, ExportedMeasurement, ExportedPolicy, Manifest
+from dsdb_cli.importing.exports.manifest import (
+    DERIVED,
+    FILE_NAME,
+    ExportedColumn,
+    ExportedMeasurement,
+    ExportedPolicy,
+    Manifest,
+)
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 
 
@@ -23,7 +32,8 @@ class MeasurementFiles(ABC):
     """An export target that writes separate files for each measurement into a directory.
 
     ``paths`` maps (database, retention policy, measurement) to the measurement's file or directory, whose name ends
-    with ``suffix``. Tag and field columns cannot use the names in ``reserved_columns``.
+    with ``suffix``. Tag and field columns cannot use the names in ``reserved_columns``. If ``adds_buckets`` is
+    true, the files also have the buckets that queries derive from histograms.
     """
 
     in_sequence: bool
@@ -33,9 +43,10 @@ class MeasurementFiles(ABC):
     takes_parts = False
     escaped = False
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, adds_buckets: bool = True) -> None:
         self.paths: dict[tuple[str, str, str], Path] = {}
         self._directory = directory
+        self._adds_buckets = adds_buckets
         self._catalog: Catalog = {}
         self._options: Mapping[str, DatabaseOptions] = {}
         self._databases: dict[str, Path] = {}
@@ -62,7 +73,8 @@ class MeasurementFiles(ABC):
         written = 0
         for name, own in by_name(batches):
             points = self._points[policy.database, policy.name, name]
-            self.write_one(policy, alike[name], span, _counted(own, points, span))
+            rows = with_buckets(alike[name], own) if self._derives(alike[name]) else own
+            self.write_one(policy, alike[name], span, _counted(rows, points, span))
             written += points[span]
         return written
 
@@ -72,7 +84,12 @@ class MeasurementFiles(ABC):
 
     def columns(self, measurement: Measurement) -> list[ExportedColumn]:
         """Return the tag and field columns of a measurement."""
+        if self._derives(measurement):
+            measurement = replace(measurement, fields=(*measurement.fields, (DERIVED, ("string",))))
         return columns_of(measurement, self.reserved_columns)
+
+    def _derives(self, measurement: Measurement) -> bool:
+        return self._adds_buckets and (measurement.has_bucket_series or bool(measurement.bucket_fields))
 
     def finish(self) -> None:
         """Write each exported database's manifest, the file that lists its retention policies and column types."""

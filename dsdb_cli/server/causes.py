@@ -24,6 +24,7 @@ class Cause(enum.Enum):
     ALREADY_EXISTS = "already exists$"
     UNKNOWN_STATEMENT = "^error parsing query"
     NO_EXACT_CASTS = "found exact_[a-z]+, expected|^exact casts are not available"
+    OMITTED_TYPES = "field has several types: the result omits"
     NEEDS_ADMIN = "requires admin privilege"
     ACCESS_DENIED = "authoriz|authentic"
     TOO_MANY_QUERIES = "max-concurrent-queries limit exceeded"

@@ -37,7 +37,7 @@ _dsdb_describe() {
     'dsdb export')
         operands='<path>'
         switches='-ssl -unsafeSsl -h -help -overwrite -allow-stale -no-escape'
-        values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='lines parquet csv' [-database]='' [-policy]='' [-from]='' [-to]='' [-consistency]='one quorum')
+        values=([-host]='' [-port]='' [-username]='' [-password]='' [-format]='lines parquet csv' [-database]='' [-policy]='' [-from]='' [-to]='' [-consistency]='one quorum' [-histograms]='native classic')
         ;;
     'dsdb demo')
         operands=''

@@ -18,6 +18,8 @@ FILE_NAME = "_dsdb_export.json"
 
 The name starts with ``_``, so that tools that read Parquet directories ignore the file.
 """
+DERIVED = "__derived__"
+"""The key of a histogram's last column. It lists the fields of a row that are not stored, separated by spaces."""
 ARROW_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
 POLICY_OPTIONS = (
     r"DURATION \w+ REPLICATION \d+ SHARD DURATION ([\w.]+)(?: CONSISTENCY \w+)?(?: READ CONSISTENCY \w+)?"

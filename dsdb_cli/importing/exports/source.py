@@ -156,7 +156,10 @@ class ExportSource:
             selected, outside = self._selected(batch, policy, shard_duration_ns)
             if outside:
                 yield Skipped(OUTSIDE_TIME_RANGE, outside)
-            lines = self._lines(file, measurement, selected)
+            stored = file.without_derived(selected)
+            if derived := len(selected[0]) - len(stored[0]):
+                yield Skipped("with buckets that queries derive from native histograms", derived)
+            lines = self._lines(file, measurement, stored)
             for cause, count in lines.skipped.items():
                 yield InputProblem(str(file.path), cause, count)
             if lines.points:
@@ -188,7 +191,7 @@ class ExportSource:
     def _lines(self, file: ExportedFile, measurement: str, batch: Batch) -> ExactLines:
         times, arrays = batch
         tags, fields = {}, []
-        for column, array in zip(file.columns, arrays, strict=True):
+        for column, array in zip(file.stored_columns, arrays, strict=True):
             if column.role == "tag":
                 tags[column.key] = array
             elif column.name in self._options.tags:
@@ -201,7 +204,7 @@ class ExportSource:
 def _mixed_fields(file: ExportedFile) -> dict[str, list[FieldType]]:
     """Return the types of each field that has several columns."""
     types: dict[str, list[FieldType]] = {}
-    for column in file.columns:
+    for column in file.stored_columns:
         if column.role == "field":
             types.setdefault(column.key, []).append(FieldType(column.type))
     return {key: kinds for key, kinds in types.items() if len(kinds) > 1}

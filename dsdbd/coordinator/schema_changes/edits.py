@@ -280,7 +280,8 @@ def _native_histograms(points: Points) -> list[str]:
 def _needed_by_histograms(what: str, points: Points) -> RequestError:
     return RequestError(
         f'nothing was renamed: {what} is part of the native histograms in "{points.measurement}"; copy their buckets '
-        "to ordinary series with SELECT value INTO ... GROUP BY *, and rename it in the copy"
+        "to ordinary series with SELECT value INTO ... GROUP BY *, and rename it in the copy, or add "
+        "histograms=classic to the remote write URL to store the buckets of future histograms separately"
     )
 
 

@@ -41,7 +41,8 @@ def check_whole_histograms(plan: SelectPlan, readers: Sequence[ShardReader], can
                 raise RequestError(
                     "nothing was deleted: the condition selects only some buckets of the native histogram in "
                     f'"{measurement.name}" at time {chunk.time_ns[split[0]]}, but its buckets are stored together; '
-                    "select histograms by time and by tags other than le"
+                    "select histograms by time and by tags other than le, or add histograms=classic to the remote "
+                    "write URL to store the buckets of future histograms separately"
                 )
 
 

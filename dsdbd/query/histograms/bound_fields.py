@@ -8,6 +8,7 @@ they are, because their sender chose the bounds and their rows are not added up 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -16,6 +17,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.model.columns import Bools, Column
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.histograms.completion import completed_fields
 from dsdbd.model.metric_storage import FIXED_BOUNDS, HISTOGRAM, is_bound_field
 from dsdbd.model.scan import ScanChunk, ScanRequest
 from dsdbd.query.shard_reader import ShardReader
@@ -59,21 +61,10 @@ def _edge_rows(reader: ShardReader, request: ScanRequest, wide: ScanRequest) -> 
 def _completed(chunk: ScanChunk, request: ScanRequest, summed: Collection[str]) -> tuple[ScanChunk, Bools]:
     """Return the requested fields, and a mask of the rows that the request selects."""
     fields = {name: chunk.fields[name] for name in request.fields if name in chunk.fields}
-    names = sorted(filter(is_bound_field, {*chunk.fields, *request.fields}), key=float)
-    count, least, most = (_floats(chunk, name) for name in ("count", "min", "max"))
-    is_completed = _is_completed(chunk) & ~np.isnan(count)
-    above, nearest = dict.fromkeys(request.fields, count), count
-    for name in reversed(names):
-        nearest = np.fmin(nearest, _floats(chunk, name))
-        if name in above:
-            above[name] = nearest
-    below = np.zeros(len(chunk))
-    for name in names:
-        below = np.fmax(below, own := _floats(chunk, name))
-        if name not in above or (name in fields and fields[name].type is not FieldType.FLOAT):
-            continue
-        known = np.select([below == above[name], most <= float(name), least > float(name)], [below, count, 0], np.nan)
-        values = np.where(is_completed & np.isnan(own), known, own)
+    bounds = list(filter(is_bound_field, {*chunk.fields, *request.fields}))
+    wanted = {name for name in request.fields if name not in fields or fields[name].type is FieldType.FLOAT}
+    is_completed = _is_completed(chunk) & ~np.isnan(_floats(chunk, "count"))
+    for name, values in completed_fields(bounds, wanted, partial(_floats, chunk), is_completed):
         is_missing = np.isnan(values)
         if name in summed and is_missing.any():
             _reject_coarse(chunk, name, is_missing & is_completed)

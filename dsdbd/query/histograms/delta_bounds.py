@@ -10,12 +10,11 @@ import numpy as np
 from dsdbd.errors import RequestError
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.histograms.classic import bound_text
+from dsdbd.model.histograms.completion import POWERS_OF_TWO, counts_at
 from dsdbd.model.metric_storage import BOUND_TAG, VALUE, is_bound_field
 from dsdbd.model.predicate import TagPredicate, required_values
 from dsdbd.query.histograms.bucket_series import Batch
 from dsdbd.query.histograms.decoding import Buckets
-
-_POWERS_OF_TWO = [bound_text(2.0**power) for power in range(-20, 41)]
 
 
 def with_common_bounds(batch: Batch, predicate: TagPredicate, *, is_summed: bool) -> Batch:
@@ -24,22 +23,20 @@ def with_common_bounds(batch: Batch, predicate: TagPredicate, *, is_summed: bool
     totals = batch.chunk.fields.get(VALUE)
     if not is_delta.any() or totals is None or totals.type is not FieldType.FLOAT:
         return batch
-    texts = _POWERS_OF_TWO if (required := required_values(predicate, BOUND_TAG)) is None else required
+    texts = POWERS_OF_TWO if (required := required_values(predicate, BOUND_TAG)) is None else required
     named = sorted({text for text in texts if is_bound_field(text) and bound_text(float(text)) == text})
-    bounds, decoded = list(map(float, named)), []
+    decoded = []
     for one in batch.decoded:
         rows = one.rows[chosen := is_delta[one.rows]]
-        counts = np.column_stack([np.zeros(len(rows)), one.counts[chosen], totals.values[batch.rows[rows]]])
-        own = np.array(list(map(float, one.bounds)))
-        below = counts[:, own.searchsorted(bounds, "right")]
-        is_known = below == counts[:, own.searchsorted(bounds) + 1]
+        counts = counts_at(named, one.bounds, one.counts[chosen], totals.values[batch.rows[rows]])
+        is_known = ~np.isnan(counts)
         if is_summed and not is_known.all():
             raise RequestError(
                 f'the buckets of the delta histogram "{batch.series[0].measurement}" cannot be added up, because the '
                 f"bound {named[is_known.all(axis=0).argmin()]} lies inside a bucket; name bounds at which its buckets "
                 "end, as in WHERE le = '1' OR le = '4', or use PromQL"
             )
-        decoded.append(Buckets(rows, named, np.where(is_known, below, np.nan)))
+        decoded.append(Buckets(rows, named, counts))
         if not chosen.all():
             decoded.append(Buckets(one.rows[~chosen], one.bounds, one.counts[~chosen]))
     return batch._replace(decoded=decoded)

@@ -93,14 +93,38 @@ def test_every_part_of_a_wide_measurement_has_the_stored_rows(node: Node, tmp_pa
     assert (tmp_path / "out").read_text().count("\nwide ") == 2
 
 
-def test_export_fails_until_all_nodes_are_upgraded(
-    cluster: InProcessCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def older_node(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> Node:
     for module in ("startup.member", "cluster.membership.detection.failure_detector"):
         monkeypatch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 10)
     (node,) = cluster.grow(1)
-    node.rows("CREATE DATABASE d")
-    write_values(node, "d")
+    node.rows("CREATE DATABASE d WITH SHARD DURATION 1h")
+    return node
+
+
+@FORMATS
+def test_types_in_different_shard_groups_need_no_upgrade(
+    older_node: Node, cluster: InProcessCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output_format: str
+) -> None:
+    monkeypatch.setattr("dsdb_cli.exporting.ranges.MAX_READS", 1)
+    monkeypatch.setattr("dsdb_cli.exporting.exporter.MAX_MEASUREMENTS_PER_QUERY", 2)
+    kinds = {"integer": 2**62 + 1, "string": "open", "float": 0.5, "boolean": True}
+    values = {
+        (name, "a", hour * HOUR_NS, field, *value)
+        for name in "abcd"
+        for hour, kind in enumerate(kinds.items())
+        for field, value in (("state", kind), ("n", ("integer", hour)))
+    }
+    write_values(older_node, "d", values)
+    export(older_node, tmp_path / "out", output_format)
+    monkeypatch.undo()
+    (target,) = cluster.grow(1)
+    assert run_cli("import", "-host", target.address, tmp_path / "out").returncode == 0
+    assert stored_values(target, "d") == values
+
+
+def test_types_in_one_shard_group_fail_until_all_nodes_are_upgraded(older_node: Node, tmp_path: Path) -> None:
+    write_values(node := older_node, "d")
     done = run_cli("export", "-host", node.address, tmp_path / "out")
     assert (done.returncode, "needs DSDB 0.5.0 or later on every node" in done.stderr) == (1, True)
     assert not (tmp_path / "out").exists()
