@@ -17,9 +17,11 @@ from types import SimpleNamespace
 import dsdb
 import pyarrow as pa
 import pytest
+from pyarrow import csv, parquet
 
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
+from dsdbd.model.histograms.classic import bound_text
 from dsdbd.model.histograms.packing import pack, validated
 from tests.helpers.spark import spark_module
 from tests.inprocess.programs import run_cli
@@ -111,6 +113,19 @@ def as_floats(values):
 # --- copies in another cluster
 
 
+def exported_buckets(directory):
+    tables = [*map(csv.read_csv, directory.rglob("delay_bucket.csv"))]
+    tables += [parquet.ParquetFile(path).read() for path in directory.rglob("delay_bucket/*/*.parquet")]
+    found = []
+    for row in (row for table in tables for row in table.to_pylist()):
+        tags = {key: row[key] for key in ("__name__", "host")} | {
+            "le": bound_text(float(row["le"])).replace("inf", "+Inf")
+        }
+        found += point("delay_bucket", tags, int(row["time"].timestamp()) * 10**9, value=float(row["value"])).items()
+    assert len(dict(found)) == len(found), "a bucket was exported twice"
+    return dict(found)
+
+
 def export_and_import(form, source, target):
     directory = source.directory / form
     directory.mkdir()
@@ -118,6 +133,8 @@ def export_and_import(form, source, target):
     assert not done.returncode or not list(directory.iterdir()), "a failed export left a file"
     succeed(done)
     check_paths(directory)
+    if form != "lines" and source.derived:
+        check_equal(exported_buckets(directory), {k: v for k, v in source.visible().items() if "le" in dict(k.tags)})
     done = run_cli("import", "-host", target.address, directory / "export")
     assert done.returncode == 0, done.stderr
     check_database(source, [target], "db")
@@ -295,26 +312,26 @@ def spark(source, _):
 
 
 def duckdb_query(source, _):
-    """The manual's query reads one field from the files of one node. It is used for measurements with the tag host."""
+    """The manual's query reads one field from the files of one node. The result shows only the tag host."""
     import duckdb
 
     source.flush()
     page = (Path(__file__).parents[3] / "docs/format/segment.md").read_text()
     query = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)[0].replace("usage_idle", "value")
-    values, found = source.visible(), {}
-    others = {key.measurement for key in values if dict(key.tags).keys() != {"host"}}
-    expected = {key: value for key, value in values.items() if key.measurement not in others}
-    for node in source.nodes:
-        for name in sorted({key.measurement for key in expected}):
+    expected = source.visible()
+    for name in sorted({key.measurement for key in expected}):
+        found = []
+        for node in source.nodes:
             text = query.replace("cpu", name).replace("'data/", f"'{node.root}/data/")
             with contextlib.closing(duckdb.connect()) as connection:
                 try:
-                    rows = connection.sql(text).fetchall()
+                    found.append(Counter(connection.sql(text).fetchall()))
                 except duckdb.Error as error:
                     raise Failed(str(error)) from error
-            for host, _, time_ns, value in rows:
-                found |= point(name, {"host": host}, time_ns, value=value)
-    check_equal(found, expected)
+        keys = (key for key in expected if key.measurement == name)
+        rows = Counter((dict(key.tags).get("host"), None, key.time_ns, expected[key]) for key in keys)
+        assert all(count <= rows[row] for own in found for row, count in own.items()), f"{name} has additional rows"
+        assert rows <= sum(found, Counter()), f"rows of {name} are missing"
 
 
 COPIERS = {

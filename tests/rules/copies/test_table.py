@@ -21,7 +21,7 @@ TABLE = """
                                lines csv parquet url dirs into backfill read shards spark at backup duckdb undrop merge
 ordinary_points                  =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 mixed_types                      =    =     =     =   =    =      =      =     =      =   =    =      !      =     =
-native_histograms                =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
+native_histograms                =    =     =     =   =    =      =      =     =      =   =    =      !      =     =
 database_options                 =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 names_that_differ_in_case        =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
 overwrites                       =    =     =     =   =    =      =      =     =      =   =    =      =      =     =
@@ -37,6 +37,7 @@ EQUAL, ESTIMATED, FAILS = VERDICTS = "=~!"
 REASONS = {
     "mixed_types": "several types",
     "type_change_at_an_early_end": "several types",
+    "native_histograms": "histograms=classic",
     "deletes": "deleted rows",
     "summaries": "downsampled",
 }
