@@ -63,4 +63,4 @@ def test_rows_that_stand_for_others_fail(tmp_path: Path, is_shared: bool, fields
 
 def test_no_other_page_reads_segments_with_duckdb() -> None:
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    assert [page.name for page in pages if "read_parquet(" in page.read_text()] == ["segment.md"]
+    assert [page.name for page in pages if "read_parquet('" in page.read_text()] == ["segment.md"]

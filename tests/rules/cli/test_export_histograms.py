@@ -88,7 +88,7 @@ def exported(target: Path, name, columns):
 def test_export_has_the_buckets_and_import_stores_none(node, tmp_path, monkeypatch, output_format):
     monkeypatch.setattr(histograms, "_SLICE_CHARS", 100)
     target, stored = tmp_path / "out", stored_values([node], "d")
-    report = export(node, target, "-format", output_format)
+    report = export(node, target, "-format", output_format, *["-no-escape"] * (output_format == "csv"))
     for name in ("wait_bucket", "latency"):
         columns, rows = queried(node, name)
         assert exported(target, name, columns) == rows

@@ -118,7 +118,7 @@ def test_types_in_different_shard_groups_need_no_upgrade(
     write_values(older_node, "d", values)
     export(older_node, tmp_path / "out", output_format)
     monkeypatch.undo()
-    (target,) = cluster.grow(1)
+    target = cluster.add().start()
     assert run_cli("import", "-host", target.address, tmp_path / "out").returncode == 0
     assert stored_values(target, "d") == values
 

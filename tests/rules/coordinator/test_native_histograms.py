@@ -231,7 +231,7 @@ def test_changes_to_some_buckets_are_rejected(node, pair):
         "ALTER MEASUREMENT h_bucket RENAME TAG le VALUE '+Inf' TO 'inf'",
         "ALTER MEASUREMENT h_bucket RENAME FIELD value TO v",
     ):
-        assert "native histogram" in str(node.query(statement, db=pair[0])), statement
+        assert "histograms=classic" in str(node.query(statement, db=pair[0])), statement
     assert result(node, pair[0], "SELECT * FROM /.*/") == result(node, pair[1], "SELECT * FROM /.*/")
 
 

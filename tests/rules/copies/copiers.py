@@ -21,7 +21,6 @@ from pyarrow import csv, parquet
 
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
-from dsdbd.model.histograms.classic import bound_text
 from dsdbd.model.histograms.packing import pack, validated
 from tests.helpers.spark import spark_module
 from tests.inprocess.programs import run_cli
@@ -118,9 +117,7 @@ def exported_buckets(directory):
     tables += [parquet.ParquetFile(path).read() for path in directory.rglob("delay_bucket/*/*.parquet")]
     found = []
     for row in (row for table in tables for row in table.to_pylist()):
-        tags = {key: row[key] for key in ("__name__", "host")} | {
-            "le": bound_text(float(row["le"])).replace("inf", "+Inf")
-        }
+        tags = {key: row[key] for key in ("__name__", "host")} | {"le": row["le"].removeprefix("'")}
         found += point("delay_bucket", tags, int(row["time"].timestamp()) * 10**9, value=float(row["value"])).items()
     assert len(dict(found)) == len(found), "a bucket was exported twice"
     return dict(found)
