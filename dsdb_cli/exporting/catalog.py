@@ -11,6 +11,7 @@ from itertools import islice
 from dsdb_cli.errors import ShellError
 from dsdb_cli.exporting.ranges import TimeRange, periods_of
 from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.importing.definitions import policy_clauses
 from dsdb_cli.importing.exports.manifest import Period, create_statement
 from dsdb_cli.output.results import Response, Series
 from dsdb_cli.server.causes import Cause, has_cause
@@ -23,8 +24,6 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
-_OPTIONAL_CLAUSES = ("CONSISTENCY", "", "", "READ CONSISTENCY", "PARTITION", "SHARDS")
-"""The clause for each optional column of SHOW RETENTION POLICIES. The downsampling rule is not exported."""
 _NUMBERS = frozenset({"float", "integer"})
 ALL_TIME = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
@@ -114,7 +113,7 @@ def read_catalog(client: Client, database: str, policy: str, stale: StaleResults
 
     Raises ShellError if a query fails or a name does not exist.
     """
-    databases = [row[0] for row in _rows(client, "SHOW DATABASES")]
+    databases = _query(client, "SHOW DATABASES").first_column()
     if database and database not in databases:
         raise ShellError(f'Database "{database}" does not exist. Run SHOW DATABASES to list the databases.')
     groups = _shard_groups(client)
@@ -151,17 +150,15 @@ def _policies(client: Client, database: str) -> list[Policy]:
 
     If the database has no default retention policy, the first policy is treated as the default.
     """
-    rows = sorted(_rows(client, f"SHOW RETENTION POLICIES ON {quote_identifier(database)}"), key=lambda row: not row[4])
+    rows = _query(client, f"SHOW RETENTION POLICIES ON {quote_identifier(database)}").records()
     found: list[Policy] = []
-    for name, duration, shard_duration, replicas, _, *optional in rows:
+    for row in sorted(rows, key=lambda row: not row["default"]):
+        duration, shard_duration = row["duration"], row["shardGroupDuration"]
         options = (
-            f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {replicas} "
-            f"SHARD DURATION {_literal(shard_duration)}"
+            f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {row['replicaN']} "
+            f"SHARD DURATION {_literal(shard_duration)}{policy_clauses(row)}"
         )
-        for clause, value in zip(_OPTIONAL_CLAUSES, optional, strict=False):
-            if clause and str(value) not in ("", "0"):
-                options += f" {clause} {value}"
-        found.append(Policy(database, name, options, not found, _nanoseconds(shard_duration)))
+        found.append(Policy(database, row["name"], options, not found, _nanoseconds(shard_duration)))
     return found
 
 
@@ -202,7 +199,7 @@ def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | No
     if has_cause(response.first_error() or "", Cause.NEEDS_ADMIN):
         return None
     groups: dict[tuple[str, str], list[TimeRange]] = {}
-    for _, owner, name, start, stop, *_ in _rows(client, _SHOW_GROUPS):
+    for _, owner, name, start, stop, *_ in _query(client, _SHOW_GROUPS).rows():
         groups.setdefault((owner, name), []).append(TimeRange(parse_time(start), parse_time(stop)))
     return groups
 
@@ -223,11 +220,6 @@ def _keys(client: Client, kind: str, database: str, policy: str, stale: StaleRes
     for warning in response.warnings():
         stale.check(warning)
     return response
-
-
-def _rows(client: Client, statement: str) -> Iterator[list[str]]:
-    for one in _series(_query(client, statement)):
-        yield from one.values
 
 
 def _query(client: Client, statement: str, consistency: str = "", *, allow_stale: bool = False) -> Response:

@@ -9,13 +9,12 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
-from dsdb_cli.errors import ShellError
+from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.readings import Reading, SavedReadings
 from dsdb_cli.importing.running_server.catalog import duration_ns
 from dsdb_cli.importing.saved_position import state_directory
 from dsdb_cli.importing.schema import YEAR_ONE_NS
-from dsdb_cli.importing.stored_points import stored_points
 from dsdb_cli.server.arrow_query import query_batches
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
@@ -36,10 +35,9 @@ def policy_duration_ns(client: Client, options: SourceOptions, column: str) -> i
 
 def _policy(client: Client, options: SourceOptions) -> dict[str, Any]:
     response = client.query(f"SHOW RETENTION POLICIES ON {quote_identifier(options.database)}")
-    for series in (series for result in response.results for series in result.series):
-        for row in (dict(zip(series.columns, values, strict=True)) for values in series.values):
-            if row["name"] == options.retention_policy or (row["default"] and not options.retention_policy):
-                return row
+    for row in response.records():
+        if row["name"] == options.retention_policy or (row["default"] and not options.retention_policy):
+            return row
     return {}
 
 
@@ -113,8 +111,16 @@ class ClusterTarget:
 
     def points(self, measurement: str, first_ns: int, last_ns: int) -> Iterable[Any] | None:
         """See ``Target``."""
-        client = self._connect()
-        return stored_points(client, self._source(measurement), first_ns, last_ns) if client else ()
+        client, times = self._connect(), f"time >= {first_ns} AND time <= {last_ns}"
+        statement = f"SELECT * FROM {self._source(measurement)} WHERE {times} GROUP BY *"  # noqa: S608 - names are quoted
+        try:
+            return query_batches(client, statement)[1] if client else ()
+        except RequestRejected as error:
+            if has_cause(error.message, Cause.NO_DATABASE, Cause.NO_POLICY):
+                return ()
+            if error.status == 403:
+                return None
+            raise
 
     def reading(self, measurement: str, key: str) -> Reading:
         """See ``Target``. The saved reading of a field that has been dropped is ignored."""
@@ -166,7 +172,7 @@ class ClusterTarget:
         for message in filter(None, (response.error, *(result.error for result in response.results))):
             if not has_cause(message, Cause.NO_DATABASE, Cause.NO_POLICY):
                 self._fail(message)
-        return [row for result in response.results for series in result.series for row in series.values]
+        return response.rows()
 
     def _fail(self, reason: str) -> None:
         if not self._has_failed:

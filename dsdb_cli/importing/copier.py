@@ -9,7 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from dsdb_cli.errors import ConnectionFailed, RequestRejected, ShellError
-from dsdb_cli.importing.database_options import ALTER_DATABASE, copy_options
+from dsdb_cli.importing.database_options import ALTER_DATABASE, copy_options, options_left_on
 from dsdb_cli.importing.definitions import check_default_policy, define, run
 from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.metrics.writer import write_metrics
@@ -155,7 +155,8 @@ class Copier:
         else:
             result = (copy_options if ALTER_DATABASE.match(item.statement) else define)(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None
-            for remark in (result, warning):
+            left_on = options_left_on(self._client, *item.source_options) if item.source_options else ()
+            for remark in (result, warning, *left_on):
                 if remark is not None:
                     self._handle_item(remark)
 

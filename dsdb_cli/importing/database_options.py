@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.definitions import run
@@ -11,7 +13,7 @@ from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
-from dsdbd.model.database_options import DatabaseOptions
+from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 
 ALTER_DATABASE = re.compile(r'ALTER DATABASE ("(?:\\.|[^"\\])+") (?:REPLICA LABEL "|OTLP TRANSLATION PROMETHEUS\Z)')
 """The statements of ``alter_database``. Other forms come from a user, and are run as they are."""
@@ -23,11 +25,23 @@ def read_options(client: Client) -> dict[str, DatabaseOptions]:
     # InfluxDB and DSDB 0.3.0 have no such statement.
     if (error := response.first_error()) and not has_cause(error, Cause.UNKNOWN_STATEMENT):
         raise ShellError(f"SHOW OPTIONS: {error}")
-    rows = (row for result in response.results for series in result.series for row in series.values)
-    found = {
-        name: DatabaseOptions(label or None, translation != "off" or None) for name, label, translation, *_ in rows
-    }
-    return {name: options for name, options in found.items() if options}
+    return {row["name"]: options for row in response.records() if (options := options_in(row))}
+
+
+def options_in(row: Mapping[str, Any]) -> DatabaseOptions:
+    """Convert a row of SHOW OPTIONS."""
+    return DatabaseOptions(row["replicaLabel"] or None, row["otlpTranslation"] != "off" or None)
+
+
+def options_left_on(client: Client, database: str, source: DatabaseOptions) -> Iterator[Note]:
+    """Name the options that only the target has."""
+    own, name = read_options(client).get(database, NO_OPTIONS), quote_identifier(database)
+    for key, clause in (("replica_label", "REPLICA LABEL"), ("translates_otlp", "OTLP TRANSLATION")):
+        if getattr(own, key) and not getattr(source, key):
+            yield Note(
+                f"Not copied: the options of {name}, which has one that is off in the source. To turn it off, run: "
+                f"ALTER DATABASE {name} {clause} OFF"
+            )
 
 
 def alter_database(database: str, options: DatabaseOptions) -> str:
@@ -45,7 +59,7 @@ def copy_options(client: Client, statement: str) -> Note | InputProblem | None:
     parts = ALTER_DATABASE.match(statement)
     assert parts is not None
     listed = retry(lambda: client.query(f"SHOW MEASUREMENTS ON {parts[1]} LIMIT 1"))
-    if any(result.series for result in listed.results):
+    if listed.rows():
         return Note(
             f"Not copied: the options of {parts[1]}, because it already has points. To set them, run: {statement}"
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from dsdb_cli.errors import ShellError
@@ -16,9 +16,16 @@ from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.shell.history import holds_secret
 from dsdb_cli.terminal import shown_lines
 
+_CLAUSES = {
+    "consistency": "CONSISTENCY",
+    "readConsistency": "READ CONSISTENCY",
+    "partition": "PARTITION",
+    "shards": "SHARDS",
+}
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _OWN_OPTION = r'(?:(?:READ\s+)?CONSISTENCY|PARTITION(?:\s+BY)?|SHARDS)\s+(?:\w+|"(?:\\.|[^"\\])+")'
 _NEWER_OPTION = re.compile(rf'("(?:\\.|[^"\\])*")| (?!CONSISTENCY){_OWN_OPTION}')
+"""Matches a quoted name, which is kept, or a clause that DSDB 0.3.0 does not know."""
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
     rf"(?:\s+SHARD\s+DURATION\s+(\w+))?((?:\s+{_OWN_OPTION}){{0,4}})\s+NAME\s+{_NAME}\s*+;?\s*",
@@ -27,7 +34,6 @@ _WITH_POLICY = re.compile(
 _POLICY = re.compile(
     rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)((?: SHARD DURATION \w+)?(?: {_OWN_OPTION})*)"
 )
-_OPTION_OFF = re.compile(rf"CREATE DATABASE {_NAME} WITH ((?:REPLICA LABEL|OTLP TRANSLATION) OFF)")
 _ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
 _USER = re.compile(rf"\s*CREATE\s+USER\s+{_NAME}(?=\s+WITH\s+PASSWORD\s)", re.IGNORECASE)
 
@@ -39,8 +45,6 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     retention policy is added to it. If a retention policy's database does not exist, the database is created. A
     retention policy without a REPLICATION clause inherits the replication factor of the default retention policy.
     """
-    if option := _OPTION_OFF.fullmatch(statement):
-        return _check_option_is_off(client, option[1], option[2])
     error = run(client, _with_replication(client, statement))
     if has_cause(error, Cause.NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
         error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_replication(client, statement))
@@ -49,7 +53,7 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
         added += (f" REPLICATION {replicas}" if replicas else "") + (f" SHARD DURATION {shards}" if shards else "")
         error = run(client, _with_replication(client, added + own_options))
-    if has_cause(error, Cause.UNKNOWN_STATEMENT) and (older := _without_newer_options(statement)) != statement:
+    if has_cause(error, Cause.UNKNOWN_POLICY_OPTION) and (older := _NEWER_OPTION.sub(r"\1", statement)) != statement:
         return define(client, older) or Note(
             f"Not copied: READ CONSISTENCY, PARTITION and SHARDS, which need DSDB 0.4.0 or later, in: {statement}"
         )
@@ -65,26 +69,10 @@ def define(client: Client, statement: str) -> Note | InputProblem | None:
     return InputProblem(shown, error)
 
 
-def _without_newer_options(statement: str) -> str:
-    """Remove the clauses of a retention policy that DSDB 0.3.0 does not know. Quoted names are left as they are."""
-    return _NEWER_OPTION.sub(r"\1", statement) if statement.startswith(("CREATE DATABASE", "CREATE RET")) else statement
-
-
-def _check_option_is_off(client: Client, database: str, clause: str) -> Note | None:
-    """Name an option that only the target has. The statement is not run, because older releases reject it."""
-    own = next((row for row in _rows(client, "SHOW OPTIONS") if quote_identifier(row["name"]) == database), {})
-    if clause not in clauses_turned_off(own):
-        return Note(
-            f"Not copied: the options of {database}, which has one that is off in the source. To turn it off, run: "
-            f"ALTER DATABASE {database} {clause}"
-        )
-    return None
-
-
-def clauses_turned_off(options: Mapping[str, Any]) -> list[str]:
-    """Return a clause for each option that is off in a row of SHOW OPTIONS."""
-    label = [] if options.get("replicaLabel") else ["REPLICA LABEL OFF"]
-    return label + (["OTLP TRANSLATION OFF"] if options.get("otlpTranslation", "off") == "off" else [])
+def policy_clauses(row: Mapping[str, Any]) -> str:
+    """Return the clauses for the optional columns in a row of SHOW RETENTION POLICIES, except for downsampling."""
+    values = {clause: str(row.get(column, "")) for column, clause in _CLAUSES.items()}
+    return "".join(f" {clause} {value}" for clause, value in values.items() if value not in ("", "0"))
 
 
 def without_password(statement: str) -> str:
@@ -135,11 +123,5 @@ def _with_replication(client: Client, statement: str) -> str:
 
 def _default_policy(client: Client, database: str) -> dict[str, Any]:
     """Return the SHOW RETENTION POLICIES row of a database's default retention policy, or {} if there is none."""
-    rows = _rows(client, f"SHOW RETENTION POLICIES ON {database}")
+    rows = retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {database}")).records()
     return next((row for row in rows if row.get("default") is True), {})
-
-
-def _rows(client: Client, statement: str) -> Iterator[dict[str, Any]]:
-    for result in retry(lambda: client.query(statement)).results:
-        for series in result.series:
-            yield from (dict(zip(series.columns, row, strict=True)) for row in series.values)

@@ -8,9 +8,11 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import NamedTuple
 
+from dsdb_cli.importing.database_options import alter_database
 from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.source import Definition, Note
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.database_options import DatabaseOptions
 
 _SECOND_NS = 1_000_000_000
 _DAY_NS = 86_400 * _SECOND_NS
@@ -38,6 +40,7 @@ class Policy:
     """A retention policy of the source. A duration of 0 means infinite retention. ``groups`` is sorted by ID.
 
     ``alias`` is set for a bucket of a running InfluxDB 2.x. It is the database and retention policy of a DBRP mapping.
+    ``clauses`` and ``downsampling`` are the options that only DSDB has.
     """
 
     name: str
@@ -47,6 +50,8 @@ class Policy:
     groups: tuple[ShardGroup, ...] = ()
     subscriptions: tuple[str, ...] = ()
     alias: tuple[str, str] | None = None
+    clauses: str = ""
+    downsampling: str = ""
 
     def queried_as(self, database: str) -> tuple[str, str]:
         """Return the database and retention policy to specify in queries to the source."""
@@ -86,6 +91,7 @@ class Database:
     default_policy: str = ""
     policies: tuple[Policy, ...] = ()
     continuous_queries: tuple[str, ...] = ()
+    options: DatabaseOptions | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,16 +117,15 @@ def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
     for database in databases:
         name = quote_identifier(database.name)
         default = next((policy for policy in database.policies if policy.name == database.default_policy), None)
-        options = (
-            f" WITH {_duration_clause(default)}{_shard_duration_clause(default)} NAME {quote_identifier(default.name)}"
-            if default
-            else ""
-        )
-        yield Definition(f"CREATE DATABASE {name}{options}", names_default=True)
+        clauses = f" WITH {_clauses(default)} NAME {quote_identifier(default.name)}" if default else ""
+        options = None if database.options is None else (database.name, database.options)
+        yield Definition(f"CREATE DATABASE {name}{clauses}", names_default=True, source_options=options)
         for policy in database.policies:
             if policy is not default:
                 prefix = f"CREATE RETENTION POLICY {quote_identifier(policy.name)} ON {name}"
-                yield Definition(f"{prefix} {_duration_clause(policy)}{_shard_duration_clause(policy)}")
+                yield Definition(f"{prefix} {_clauses(policy)}")
+        if database.options:
+            yield Definition(alter_database(database.name, database.options))
 
 
 def define_queries_and_users(databases: Iterable[Database], users: Iterable[User]) -> Iterator[Definition | Note]:
@@ -159,8 +164,15 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
     else:
         for name in filter(_NOT_COPIED.__contains__, all_names):
             yield Note(f"Not copied: the database {name}, which contains the source server's internal metrics.")
-    policies = {f"{database.name}.{policy.name}": policy for database in copied for policy in database.policies}
-    for name, policy in policies.items():
+    policies = {}
+    for database, policy in ((one.name, own) for one in copied for own in one.policies):
+        policies[name := f"{database}.{policy.name}"] = policy
+        if policy.downsampling:  # Its summaries would reject the points of a later import.
+            yield Note(
+                f"Not copied: the downsampling rule of {name}. To replace old points with summaries, run this after "
+                f"the last import: ALTER RETENTION POLICY {quote_identifier(policy.name)} ON "
+                f"{quote_identifier(database)} {policy.downsampling}"
+            )
         for subscription in policy.subscriptions:
             yield Note(
                 f"Not copied: the subscription {quote_identifier(subscription)} on {name}. Create it with CREATE "
@@ -232,9 +244,7 @@ def earlier_durations(policy: Policy) -> dict[int, int]:
     return {number: min(duration_ns, policy.duration_ns or duration_ns) for number, duration_ns in found.items()}
 
 
-def _duration_clause(policy: Policy) -> str:
-    return f"DURATION {policy.duration_ns // _SECOND_NS}s" if policy.duration_ns else "DURATION INF"
-
-
-def _shard_duration_clause(policy: Policy) -> str:
-    return f" SHARD DURATION {policy.shard_duration_ns // _SECOND_NS}s" if policy.shard_duration_ns else ""
+def _clauses(policy: Policy) -> str:
+    duration = f"{policy.duration_ns // _SECOND_NS}s" if policy.duration_ns else "INF"
+    shard_duration = f" SHARD DURATION {policy.shard_duration_ns // _SECOND_NS}s" if policy.shard_duration_ns else ""
+    return f"DURATION {duration}{shard_duration}{policy.clauses}"

@@ -11,6 +11,7 @@ from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.lines import parse_body
 from dsdbd.model.columns import Int64s
 from dsdbd.model.columns import Points as Columns
+from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.field_type import FieldType, MixedTypes
 
 
@@ -19,10 +20,12 @@ class Definition:
     """A statement that creates a database, a retention policy, a user or a continuous query.
 
     ``names_default`` is true if the retention policy of ``CREATE DATABASE … WITH`` is known to be the source's default.
+    ``source_options`` are the name and the options of that database, if the source lists them.
     """
 
     statement: str
     names_default: bool = field(default=False, compare=False)
+    source_options: tuple[str, DatabaseOptions] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,9 +47,18 @@ class Response:
     document: Mapping[str, Any] | None = None
     status: int | None = None
 
+    def rows(self) -> list[list[Cell]]:
+        """Return the rows of all series."""
+        return [row for result in self.results for series in result.series for row in series.values]
+
+    def records(self) -> list[dict[str, Cell]]:
+        """Return the rows of all series, each with its values by column name."""
+        every = (series for result in self.results for series in result.series)
+        return [dict(zip(series.columns, row, strict=True)) for series in every for row in series.values]
+
     def first_column(self) -> list[str]:
         """Return the first value of every row, such as the names that a SHOW statement lists."""
-        return [str(row[0]) for result in self.results for series in result.series for row in series.values if row]
+        return [str(row[0]) for row in self.rows() if row]
 
     def warnings(self) -> list[str]:
         """Return the distinct warnings of all results."""

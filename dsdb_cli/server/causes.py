@@ -23,6 +23,7 @@ class Cause(enum.Enum):
     POLICY_CONFLICT = "^retention policy conflicts with an existing policy$"
     ALREADY_EXISTS = "already exists$"
     UNKNOWN_STATEMENT = "^error parsing query"
+    UNKNOWN_POLICY_OPTION = "^error parsing query: found (READ|PARTITION|SHARDS), expected"
     NO_EXACT_CASTS = "found exact_[a-z]+, expected|^exact casts are not available"
     OMITTED_TYPES = "field has several types: the result omits"
     NEEDS_ADMIN = "requires admin privilege"

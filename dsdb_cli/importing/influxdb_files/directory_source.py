@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
@@ -28,6 +28,7 @@ from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.lines import TOO_LARGE
 from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.running_server.counts import Counted
 from dsdb_cli.importing.schema import (
     Database,
     Policy,
@@ -51,18 +52,11 @@ _TYPES = {
 }
 
 
-@dataclass(slots=True)
-class _Measured:
-    fields: Counter[str] = field(default_factory=Counter)
-    sum: float = 0.0
-    types: set[tuple[str, FieldType]] = field(default_factory=set)
-
-
 class Tally:
     """Accumulates the value counts and sums of each imported measurement, for verifying the import."""
 
     def __init__(self) -> None:
-        self._measured: dict[tuple[str, str, str], _Measured] = {}
+        self._measured: dict[tuple[str, str, str], Counted] = defaultdict(Counted)
         self._spans: dict[tuple[str, str], tuple[int, int]] = {}
 
     def add(self, database: str, policy: str, totals: Totals) -> None:
@@ -72,8 +66,7 @@ class Tally:
         first_ns, end_ns = self._spans.get((database, policy), (LAST_NS, FIRST_NS))
         self._spans[database, policy] = min(first_ns, totals.first_ns), max(end_ns, totals.last_ns + 1)
         for measurement, name, kind, count, total in totals.keys:
-            if (found := self._measured.get((database, policy, measurement))) is None:
-                found = self._measured[database, policy, measurement] = _Measured()
+            found = self._measured[database, policy, measurement]
             found.fields[name] += count
             found.sum += total
             found.types.add((name, _TYPES[kind]))

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, read_varint
+from dsdb_cli.importing.metrics.wire import fields
 from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.importing.source import InputProblem
 
@@ -14,7 +14,6 @@ Message: TypeAlias = "dict[int, list[int | bytes]]"
 """A decoded protobuf message: the values of each field, by field number."""
 
 _BACKUP_HEADER = (0x59590101).to_bytes(8)
-_NUMBER, _EIGHT_BYTES, _BYTES, _FOUR_BYTES = 0, 1, 2, 5
 _PRIVILEGES = {1: "READ", 2: "WRITE", 3: "ALL"}
 
 # Field numbers from InfluxDB's meta.proto. In every message that has a name, the name is field 1.
@@ -57,7 +56,7 @@ def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata 
         return InputProblem(str(directory), f"the metadata is missing, so {unknown}")
     try:
         return read_metadata(file.read_bytes())
-    except (CorruptBlock, OSError) as error:
+    except (ValueError, OSError) as error:
         return InputProblem(str(file), f"the metadata cannot be read, so {unknown}: {error}")
 
 
@@ -68,7 +67,7 @@ def is_backup_of_metadata(path: Path) -> bool:
 
 
 def read_metadata(data: bytes) -> Metadata:
-    """Decode the protobuf metadata of InfluxDB. Raise CorruptBlock if it is invalid."""
+    """Decode the protobuf metadata of InfluxDB. Raise ValueError if it is invalid."""
     # Without -portable, `influxd backup` writes the message length next, followed by the message.
     if data.startswith(_BACKUP_HEADER):
         data = data[16 : 16 + int.from_bytes(data[8:16])]
@@ -77,7 +76,7 @@ def read_metadata(data: bytes) -> Metadata:
     if message.get(1) and isinstance(message[1][0], bytes):
         message = _read(message[1][0])
     if _CLUSTER_ID not in message:
-        raise CorruptBlock("it is not InfluxDB 1.x metadata")
+        raise ValueError("it is not InfluxDB 1.x metadata")
     return Metadata(
         [_database(found) for found in _messages(message, _DATABASES)],
         [_user(found) for found in _messages(message, _USERS)],
@@ -123,24 +122,8 @@ def _user(message: Message) -> User:
 
 def _read(data: bytes) -> Message:
     message: Message = {}
-    offset = 0
-    while offset < len(data):
-        tag, offset = read_varint(data, offset)
-        kind = tag & 7
-        if kind == _NUMBER:
-            value, offset = read_varint(data, offset)
-            message.setdefault(tag >> 3, []).append(value)
-            continue
-        if kind == _BYTES:
-            length, offset = read_varint(data, offset)
-        elif kind in (_EIGHT_BYTES, _FOUR_BYTES):
-            length = 8 if kind == _EIGHT_BYTES else 4
-        else:
-            raise CorruptBlock("it is not InfluxDB 1.x metadata")
-        if offset + length > len(data):
-            raise CorruptBlock("it is truncated")
-        message.setdefault(tag >> 3, []).append(data[offset : offset + length])
-        offset += length
+    for number, value in fields(data):
+        message.setdefault(number, []).append(value)
     return message
 
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
+
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 
 def varint(number: int) -> bytes:
@@ -30,16 +33,9 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
     return number | byte << shift, at + 1
 
 
-def fields(message: bytes) -> Iterator[tuple[int, Any]]:
-    """Yield the number and the value of each varint, string or nested field. Raises ValueError or IndexError."""
-    at = 0
-    while at < len(message):
-        tag = message[at]
-        number, at = read_varint(message, at + 1)
-        if tag & 0x87 == 0:
-            yield tag >> 3, number
-        elif tag & 0x87 == 2 and at + number <= len(message):
-            yield tag >> 3, message[at : at + number]
-            at += number
-        else:
-            raise ValueError("invalid protobuf message")
+def fields(message: bytes) -> list[tuple[int, Any]]:
+    """Return the number and the value of each field: an unsigned number, or bytes. Raises ValueError."""
+    try:
+        return [(one.field_number, one.data) for one in UnknownFieldSet(Empty.FromString(message))]
+    except DecodeError as error:
+        raise ValueError("invalid protobuf message") from error

@@ -4,14 +4,12 @@
 
     detection, v2                   identify the version of InfluxDB; list the buckets of 2.x
     source                          reads databases and retention policies in turn
-    inventory                       lists and counts the server's data again, for the final verification
     plan, parallel                  split a retention policy into requests of bounded size, and run them
     overlaps                        reads every type of a field if shard groups overlap
     reader, rows                    run the statements of a request and convert their rows to line protocol
     catalog, counts                 run SHOW statements; count and sum the values of measurements
-    options                         copies the options of the databases and retention policies of DSDB
     selects                         splits a SELECT that exceeds a server limit
-    connection, answers, old_text   send queries and decode their chunked responses
+    connection, responses           send queries and decode their chunked responses
 """
 
 from __future__ import annotations

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TypeVar
+from typing import Any, TypeVar
 
+from dsdb_cli.importing.database_options import options_in
+from dsdb_cli.importing.definitions import policy_clauses
 from dsdb_cli.importing.names import Recoded
 from dsdb_cli.importing.running_server.connection import Server
 from dsdb_cli.importing.running_server.plan import Measurement
@@ -21,6 +23,7 @@ def read_databases(server: Server) -> list[Database]:
     """Return the databases with their retention policies, shard groups, subscriptions and continuous queries."""
     queries = server.show("SHOW CONTINUOUS QUERIES")
     subscriptions = server.show("SHOW SUBSCRIPTIONS")
+    options = {row["name"]: options_in(row) for _, row in server.show_if_supported("SHOW OPTIONS")}
     groups: dict[tuple[str, str], set[ShardGroup]] = {}
     for _, row in server.show("SHOW SHARDS"):
         end_ns = parse_time(row["end_time"])
@@ -39,12 +42,21 @@ def read_databases(server: Server) -> list[Database]:
                 row["replicaN"],
                 tuple(sorted(groups.get((name, row["name"]), ()))),
                 tuple(one["name"] for of, one in subscriptions if (of, one["retention_policy"]) == (name, row["name"])),
+                clauses=policy_clauses(row),
+                downsampling=_downsampling_clause(row),
             )
             for row in rows
         )
         default = next((row["name"] for row in rows if row["default"]), "")
-        databases.append(Database(name, default, policies, tuple(row["query"] for of, row in queries if of == name)))
+        own_queries = tuple(row["query"] for of, row in queries if of == name)
+        databases.append(Database(name, default, policies, own_queries, options.get(name)))
     return databases
+
+
+def _downsampling_clause(row: dict[str, Any]) -> str:
+    exempt = f" EXCEPT {row['downsampleExcept']}" if row.get("downsampleExcept") else ""
+    interval = row.get("downsampleTo")
+    return f"DOWNSAMPLE TO {interval} AFTER {row['downsampleAfter']}{exempt}" if interval else ""
 
 
 def read_users(server: Server) -> list[User]:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import closing
 
-from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.metrics.servers.connection import Connection
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.connection import Server
@@ -49,10 +48,7 @@ def connect_source(location: str, options: SourceOptions) -> RunningServer:
 
 def reject_version_3(connection: Connection) -> None:
     """Raise SourceError if a server that refused the ping is InfluxDB 3, which requires a token for every route."""
-    text = b""
-    with suppress(ShellError), connection.send("query", {"query": "1"}, PING_TIMEOUT_S) as (_, body):
-        text = body.read(1 << 10)
-    if b'"the request was not authenticated"' in text:
+    if b'"the request was not authenticated"' in connection.probe(PING_TIMEOUT_S)[1]:
         raise SourceError(_VERSION_3.format(connection.url))
 
 

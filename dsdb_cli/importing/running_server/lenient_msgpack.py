@@ -2,81 +2,37 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable
 from typing import Any
 
-from dsdb_cli.importing.names import Recoded, text_of
+import msgspec
 
-_NUMBERS = {
-    0xCA: ">f",
-    0xCB: ">d",
-    0xCC: ">B",
-    0xCD: ">H",
-    0xCE: ">I",
-    0xCF: ">Q",
-    0xD0: ">b",
-    0xD1: ">h",
-    0xD2: ">i",
-    0xD3: ">q",
-}
-_CONSTANTS = {0xC0: None, 0xC2: False, 0xC3: True}
-_SIZES = {
-    0xC4: ("text", ">B"),
-    0xC5: ("text", ">H"),
-    0xC6: ("text", ">I"),
-    0xD9: ("text", ">B"),
-    0xDA: ("text", ">H"),
-    0xDB: ("text", ">I"),
-    0xDC: ("list", ">H"),
-    0xDD: ("list", ">I"),
-    0xDE: ("map", ">H"),
-    0xDF: ("map", ">I"),
-}
+from dsdb_cli.importing.names import text_of
+from dsdbd.decoding import decode_msgpack
+
+_LENGTH_BYTES = {0xD9: 1, 0xDA: 2, 0xDB: 4, 0xDE: 2, 0xDF: 4}
+"""The size of the length that follows the first byte of a long string or map."""
+_ARRAY_32 = b"\xdd"
 
 
 def decode(document: bytes, on_recoded: Callable[[str], None] = lambda _: None) -> Any:
     """Decode one MessagePack document, and pass each string that is not valid UTF-8 to ``on_recoded``.
 
-    Raises ValueError if the document is truncated or contains a type that query responses never use.
+    Raises ValueError if the document is malformed or truncated.
     """
-    recoded: list[str] = []
     try:
-        value = _value(document, 0, recoded)[0]
-    except (struct.error, IndexError) as error:
-        raise ValueError("the document is truncated") from error
-    for text in recoded:
-        on_recoded(text)
-    return value
-
-
-def _value(document: bytes, at: int, recoded: list[str]) -> tuple[Any, int]:
-    """Decode the MessagePack value at offset ``at``, and return it with its end offset."""
-    first = document[at]
-    at += 1
-    if first < 0x80 or first >= 0xE0:
-        return (first if first < 0x80 else first - 256), at
-    if first in _CONSTANTS:
-        return _CONSTANTS[first], at
-    if form := _NUMBERS.get(first):
-        return struct.unpack_from(form, document, at)[0], at + struct.calcsize(form)
-    if first < 0xC0:
-        kind, size = (
-            ("map", first & 15) if first < 0x90 else ("list", first & 15) if first < 0xA0 else ("text", first & 31)
-        )
-    elif first in _SIZES:
-        kind, form = _SIZES[first]
-        size = struct.unpack_from(form, document, at)[0]
-        at += struct.calcsize(form)
-    else:
-        raise ValueError(f"unexpected type {first:#x} in the response")
-    if kind == "text":
-        text = text_of(document[at : at + size])
-        if isinstance(text, Recoded):
-            recoded.append(text)
-        return text, at + size
-    values = []
-    for _ in range(size * (2 if kind == "map" else 1)):
-        value, at = _value(document, at, recoded)
-        values.append(value)
-    return (dict(zip(values[::2], values[1::2], strict=True)) if kind == "map" else values), at
+        return msgspec.msgpack.decode(document)
+    except (UnicodeDecodeError, msgspec.DecodeError) as error:  # the second type since msgspec 0.23
+        if "utf-8" not in str(error).lower():
+            raise
+    first = document[0]
+    start = 1 + _LENGTH_BYTES.get(first, 0)
+    if first >> 5 == 0b101 or first in (0xD9, 0xDA, 0xDB):
+        on_recoded(text := text_of(document[start:]))
+        return text
+    if is_map := first >> 4 == 0b1000 or first in (0xDE, 0xDF):
+        # A key can be invalid too, so the map is read as an array of alternating keys and values.
+        pairs = int.from_bytes(document[1:start]) if start > 1 else first & 0b1111
+        document = _ARRAY_32 + min(2 * pairs, len(document)).to_bytes(4) + document[start:]
+    values = [decode(bytes(one), on_recoded) for one in decode_msgpack(document, list[msgspec.Raw])]
+    return dict(zip(values[::2], values[1::2], strict=True)) if is_map else values

@@ -30,7 +30,7 @@ def documents(
     for part in _split_msgpack(chunks):
         held += part
         try:
-            document = _decode_msgpack(held, on_recoded)
+            document = lenient_msgpack.decode(held, on_recoded)
         except ValueError:
             # The bytes that start a document can also occur inside a string. In that case, the rest of the document
             # follows.
@@ -40,16 +40,7 @@ def documents(
         yield document
         held = b""
     if held:
-        _decode_msgpack(held, on_recoded)
-
-
-def _decode_msgpack(document: bytes, on_recoded: Callable[[str], None]) -> Any:
-    try:
-        return msgspec.msgpack.decode(document)
-    except (UnicodeDecodeError, msgspec.DecodeError) as error:  # the second type since msgspec 0.23
-        if "utf-8" not in str(error).lower():
-            raise
-        return lenient_msgpack.decode(document, on_recoded)
+        lenient_msgpack.decode(held, on_recoded)
 
 
 def _split_msgpack(chunks: Iterable[bytes]) -> Iterator[bytes]:

@@ -23,7 +23,6 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
 from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, QueryFailed, Server
 from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
-from dsdb_cli.importing.running_server.options import define_with_options
 from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import CopyProgress, Measurement, Request, Span, Stage, plan, stages
 from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
@@ -32,6 +31,7 @@ from dsdb_cli.importing.schema import (
     Database,
     Policy,
     ShardDurations,
+    define_databases,
     define_queries_and_users,
     describe_omissions,
     is_copied,
@@ -212,7 +212,7 @@ class RunningServer:
         listed = self._databases()
         self._watch.check(*self._selection)
         databases = self._selected(listed)
-        yield from self._definitions(databases)
+        yield from define_databases(databases)
         yield Note(f"Counting the values on {self._server.url} …")
         contents = [self._measure(database, policy) for database, policy in self._policies(databases)]
         total = sum(content.values for content in contents)
@@ -232,9 +232,6 @@ class RunningServer:
 
     def _databases(self) -> list[Database]:
         return read_databases(self._server)
-
-    def _definitions(self, databases: Sequence[Database]) -> Iterator[Item]:
-        return define_with_options(self._server, databases)
 
     def _policies(self, databases: Sequence[Database]) -> list[tuple[str, Policy]]:
         """Return the retention policies to query, in the order in which they are copied."""

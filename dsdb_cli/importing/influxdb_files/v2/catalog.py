@@ -10,7 +10,6 @@ from typing import NamedTuple
 from dsdb_cli.importing.buckets import AUTOGEN, Bucket, Dbrp, Organization, Placement
 from dsdb_cli.importing.influxdb_files.archives import ARCHIVE_ERRORS, open_decompressed
 from dsdb_cli.importing.influxdb_files.metadata import read_metadata
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.shard_files import Remark
 from dsdb_cli.importing.influxdb_files.v2.bolt import read_tables
 from dsdb_cli.importing.schema import Policy
@@ -32,7 +31,7 @@ def load_catalog(file: Path) -> Catalog | str:
         with open_decompressed(file) as stream:
             data = stream.read(_MAX_BYTES + 1)
         return "it is larger than 1 GiB" if len(data) > _MAX_BYTES else _catalog(read_tables(data, _TABLES))
-    except (*ARCHIVE_ERRORS, CorruptBlock, ValueError) as error:
+    except (*ARCHIVE_ERRORS, ValueError) as error:
         return str(error)
     except (LookupError, TypeError):
         return "it does not contain valid InfluxDB 2 metadata"

@@ -6,7 +6,7 @@ import io
 import json
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPResponse
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
@@ -24,7 +24,7 @@ MAX_DOCUMENT_BYTES = 16 << 20
 """The size limit of a response that cannot be decoded as a stream."""
 ERROR_BYTES = 1 << 20
 """How much of an error is read. Servers repeat the selector before they state the cause."""
-_TIMEOUT_S = 600.0
+_TIMEOUT_S, _PROBE_TIMEOUT_S = 600.0, 30.0
 _ENDPOINT = re.compile(r"(/api/v1(/read|/export|/query)?|/graph|/vmui)?/*\Z")
 _COMPLETE_RAW_DATA = {
     "partial_response": "false",
@@ -109,6 +109,12 @@ class Connection:
                 yield opened
             except (ValueError, LookupError, TypeError, AttributeError, OverflowError) as error:
                 raise BadResponse(f"{self.url}/api/v1/{route} returned an invalid response: {error}") from error
+
+    def probe(self, timeout_s: float = _PROBE_TIMEOUT_S) -> tuple[bool, bytes]:
+        """Send a trivial query. Return whether DSDB has responded, and the start of the body, which may be empty."""
+        with suppress(ShellError), self.send("query", {"query": "1"}, timeout_s) as (response, body):
+            return "X-DSDB-Version" in response.headers, body.read(1 << 10)
+        return False, b""
 
     def data(self, route: str, parameters: Mapping[str, str]) -> Any:
         """Return the ``data`` of a JSON response. Raises ShellError, also if the result may be incomplete."""

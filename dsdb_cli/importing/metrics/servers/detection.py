@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dsdb_cli.errors import BadResponse, RequestRejected, ShellError
+from dsdb_cli.errors import BadResponse, RequestRejected
 from dsdb_cli.importing.metrics.selectors import Matcher
 from dsdb_cli.importing.metrics.series import MS
 from dsdb_cli.importing.metrics.servers.api import Window
@@ -15,31 +15,19 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 
 _NO_SERIES = (Matcher("__name__", "=", "dsdb_import_probe"),)
-_PROBE_TIMEOUT_S = 30.0
 
 
 def answers_promql(connection: Connection) -> bool:
     """Return True if a server that responds to InfluxDB's ping only imitates it, as VictoriaMetrics does."""
-    try:
-        with connection.send("query", {"query": "1"}, _PROBE_TIMEOUT_S) as (response, body):
-            return "X-DSDB-Version" not in response.headers and b'"resultType"' in body.read(1 << 10)
-    except ShellError:
-        return False
-
-
-def _is_dsdb(connection: Connection) -> bool:
-    try:
-        with connection.send("query", {"query": "1"}, _PROBE_TIMEOUT_S) as (response, body):
-            return bool(body.read(1 << 10)) and "X-DSDB-Version" in response.headers
-    except ShellError:
-        return False
+    is_dsdb, text = connection.probe()
+    return not is_dsdb and b'"resultType"' in text
 
 
 def open_server(connection: Connection, options: SourceOptions) -> MetricServer:
     """Return a source that uses the most faithful protocol that the server supports. Raises ShellError."""
     options.buckets.reject_for(connection.url)
     root, prefix, _ = connection.url.rpartition("/prometheus/")
-    if prefix and _is_dsdb(connection):
+    if prefix and connection.probe()[0]:
         raise SourceError(
             f"{connection.url} is the Prometheus API of a DSDB server, which does not return all points as they are "
             f"stored. Import from {root} instead."

@@ -18,7 +18,7 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.connection import V2_LOGIN_ADVICE, Server
 from dsdb_cli.importing.running_server.source import RunningServer
 from dsdb_cli.importing.running_server.v2.api import list_buckets
-from dsdb_cli.importing.schema import Database, Policy, define_databases
+from dsdb_cli.importing.schema import Database, Policy
 from dsdb_cli.importing.source import InputProblem, Item, Note, SourceError
 from dsdb_cli.server.client import Client, Credentials
 
@@ -79,9 +79,6 @@ class BucketServer(RunningServer):
                 f'its buckets ({", ".join(names)}) are not copied, because this token can query only "{own.name}". '
                 f"{_ONE_AT_A_TIME}. If bucket names are equal, keep them apart with -database-prefix",
             )
-
-    def _definitions(self, databases: Sequence[Database]) -> Iterator[Item]:
-        return define_databases(databases)
 
     def _policies(self, databases: Sequence[Database]) -> list[tuple[str, Policy]]:
         return [(database, policy) for database, policy in super()._policies(databases) if policy.alias]

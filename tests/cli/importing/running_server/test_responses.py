@@ -50,6 +50,19 @@ def test_windows_1252_string_is_decoded() -> None:
     assert list(documents([packed], MSGPACK)) == [{"results": [{"a": "Küche"}]}]
 
 
+@pytest.mark.parametrize("size", [1, 15, 16, 40, 300, 70_000])
+def test_invalid_strings_and_keys_of_every_length_are_decoded(size: int) -> None:
+    def document(text: str) -> object:
+        return [{**dict.fromkeys("abcdefghijklmnopqrst"[: size - 1], 1.5), text: [None, text, "\xe9"]}]
+
+    found: list[str] = []
+    packed = msgspec.msgpack.encode(document("~" * size))
+    assert decode(packed.replace(b"~" * size, b"\xfc" * size), found.append) == document("ü" * size)
+    assert found == ["ü" * size] * 2
+    with pytest.raises(ValueError, match="truncated"):
+        decode(packed.replace(b"~" * size, b"\xfc" * size)[:-1])
+
+
 def test_truncated_response_is_rejected() -> None:
     packed = msgspec.msgpack.encode({"results": [1, 2, 3]})
     for content_type in (MSGPACK, "application/json"):
