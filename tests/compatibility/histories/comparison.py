@@ -22,7 +22,7 @@ def differences(step: Step, released: Outcome, found: Outcome, *, has_released_f
         return [f"fails: {found.error}"]
     is_exact = {"same": True, "stored": has_released_files, "estimate": not released.has_warning}[step.rule]
     if is_exact:
-        lines = list(_compare(released.value, found.value, ""))
+        lines = list(_compare(released.value, found.value, "result"))
     else:
         lines = ["returns no values"] if _has_values(released.value) and not _has_values(found.value) else []
     if step.readings is not None:

@@ -140,13 +140,14 @@ def _metrics(rng: random.Random) -> Iterator[tuple[Any, Any]]:
 
 
 def _reads(rng: random.Random, release: str, readings: Readings) -> Iterator[Step]:
-    """Yield every form of query once. Version 0.3.0 had no estimates, so its results are those of an option."""
+    """Yield every form of query once. Version 0.3.0 estimated only in PromQL; an option selects its other results."""
     for step in _queries(rng, readings):
         may_fail, plain = step.text.startswith("?"), replace(step, text=step.text.removeprefix("?"))
         if release != "0.3.0":
             yield plain
             continue
-        yield replace(plain, params=step.params | {"downsampled": "stored"}, rule="stored")
+        if step.kind != "promql":
+            yield replace(plain, params=step.params | {"downsampled": "stored"}, rule="stored")
         if not may_fail:
             yield replace(plain, rule="estimate")
 

@@ -14,8 +14,9 @@ from tests.compatibility.histories import themes
 from tests.compatibility.histories.comparison import differences, is_match, shown
 from tests.compatibility.histories.downsampled import downsampled
 from tests.compatibility.histories.player import SETTINGS, Player
+from tests.compatibility.histories.steps import is_at_least
 from tests.live.daemons import Daemon, wait_until
-from tests.live.released import RELEASES, released_environ
+from tests.live.released import released_environ
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -46,8 +47,7 @@ class Report:
 def history_of(seed: int, release: str) -> list[Step]:
     """Return the steps of a seed, or none if the release lacks the features of its theme."""
     theme, since = THEMES[seed % len(THEMES)]
-    is_supported = list(RELEASES).index(release) >= list(RELEASES).index(since)
-    return list(theme(random.Random(seed), release)) if is_supported else []
+    return list(theme(random.Random(seed), release)) if is_at_least(release, since) else []
 
 
 def run(steps: list[Step], release: str, root: Path, host: str = "127.0.0.1") -> Report:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from tests.live.released import RELEASES
+
 
 @dataclass(frozen=True)
 class Step:
@@ -42,6 +44,10 @@ class Outcome:
     value: Any = None
     error: str = ""
     has_warning: bool = False
+
+
+def is_at_least(release: str, first: str) -> bool:
+    return list(RELEASES).index(release) >= list(RELEASES).index(first)
 
 
 def write(lines: list[str] | tuple[str, ...], **params: str) -> Step:

@@ -9,7 +9,7 @@ import json
 import random
 from collections.abc import Iterator
 
-from tests.compatibility.histories.steps import Step, write
+from tests.compatibility.histories.steps import Step, is_at_least, write
 from tests.reference.histories import history as household_history
 from tests.reference.histories.questions import COPIES
 from tests.reference.promql import dataset as metrics
@@ -57,8 +57,8 @@ _INTERVAL_STATEMENTS = (
         " WHERE time > TIMESTAMPTZ '2021-04-01' - INTERVAL '24 hours' GROUP BY 1"
     ),
     (
-        "SELECT w::VARCHAR, (SELECT count(*) FROM cpu WHERE time > TIMESTAMPTZ '2021-12-01' - w) AS n"
-        " FROM (VALUES (INTERVAL '1 day'), (INTERVAL '24 hours'), (INTERVAL '30 days')) windows (w)"
+        "SELECT w::VARCHAR, (SELECT count(*) FROM cpu WHERE time > TIMESTAMPTZ '2021-04-28' - w) AS n"
+        " FROM (VALUES (INTERVAL '1 month'), (INTERVAL '30 days')) windows (w)"
     ),
 )
 
@@ -122,7 +122,8 @@ def _change(generator: Generator) -> Iterator[Step]:
 def household(rng: random.Random, release: str) -> Iterator[Step]:
     """Many small measurements over many weeks, with deletes, copies and fields that change their type."""
     seed, is_typed = rng.randrange(2**32), rng.random() < 0.5
-    history = household_history.History(seed, is_typed=is_typed and release != "0.1.0", items=20, weeks=5)
+    is_typed &= is_at_least(release, "0.3.0")  # Earlier releases rejected or omitted the values of other types.
+    history = household_history.History(seed, is_typed=is_typed, items=20, weeks=5)
     yield CREATE
     yield Step("change", f"CREATE RETENTION POLICY {COPIES} ON d DURATION INF REPLICATION 1")
     steps = list(history.steps(8))
@@ -183,7 +184,8 @@ def prometheus(rng: random.Random, release: str) -> Iterator[Step]:
     for text in (*texts, *_HISTOGRAM_QUERIES):
         start, step = rng.randint(metrics.START_S, metrics.END_S), rng.choice((7, 15, 60, 97, 400))
         times = rng.choice(({"time": start}, {"start": start, "end": start + 20 * step, "step": step}))
-        yield Step("promql", text, {name: str(value) for name, value in times.items()})
+        if is_at_least(release, "0.3.0"):
+            yield Step("promql", text, {name: str(value) for name, value in times.items()})
     for name in ("level", "odd", "ops_total|owner", "latency_bucket", "rpc_bucket", "rpc_(count|sum)", "rpc"):
         yield Step("remote_read", f"{name} {rng.randint(metrics.START_S, middle_s)} {metrics.END_S}")
     yield from (Step("influxql", statement) for statement in _HISTOGRAM_STATEMENTS)
