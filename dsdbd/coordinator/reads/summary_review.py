@@ -14,7 +14,7 @@ from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import ESTIMATED_POINTS, NeedsRawPoints, ShardUnavailable
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.meta.state import lookups
-from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.model.summary_fields import LEVELS_WITHOUT_ESTIMATES, may_have_summaries
 from dsdbd.query.execution.shard_runner import ESTIMATE
 from dsdbd.query.summaries.influxql import is_copy
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.cluster_reader import ClusterReader
+    from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import NestedPlan, SelectPlan
@@ -35,6 +36,14 @@ STORED_NEEDS_UPGRADE = (
     "that supports it; finish the upgrade, and check the nodes with `dsdb status`"
 )
 EXACT_ADVICE = "the read option downsampled=exact needs raw points; to accept such a result, use downsampled=estimates"
+
+
+def reads_stored(state: MetaState, options: ReadOptions) -> bool:
+    """Return True if a statement must not read estimated points.
+
+    An owner that runs version 0.3.0 cannot estimate them, and the parts of one result must follow the same rule.
+    """
+    return options.summaries is SummaryUse.STORED or state.feature_level in LEVELS_WITHOUT_ESTIMATES
 
 
 def is_downsampling(state: MetaState, database: str, policy_name: str) -> bool:

@@ -18,6 +18,9 @@ from dsdbd.query.summaries.checks import check_requirements
 from dsdbd.query.summaries.field import FieldSummaries
 from dsdbd.query.summaries.points import estimate_points
 
+_ASSUMED_WINDOW_MS = 300_000
+"""The window that gets peaks if the coordinator has not sent its length. Longer windows then have peaks too."""
+
 
 def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
     """Yield the samples of a field in the selected time range. Raises EvaluationError."""
@@ -31,7 +34,10 @@ def estimate_samples(chunk: ScanChunk, field: str, selection: Selection) -> Iter
 
 
 def _estimate(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[ScanChunk]:
-    demands = selection.demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
+    range_ms = selection.max_ms - selection.min_ms + 1
+    if selection.function in ("min_over_time", "max_over_time"):
+        range_ms = min(range_ms, _ASSUMED_WINDOW_MS)
+    demands = selection.demands or function_demands(selection.function, range_ms)
     if demands.reads_stored and selection.function in ("", "last_over_time") and not demands.combines_rows:
         is_inside = chunk.time_ns <= selection.times_ns()[1]
         return iter([chunk.where(is_inside)] if is_inside.any() else [])

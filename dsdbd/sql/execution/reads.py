@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.schemas import has_only_raw_points
-from dsdbd.coordinator.reads.read_options import ReadOptions, SummaryUse
-from dsdbd.coordinator.reads.summary_review import is_downsampling
+from dsdbd.coordinator.reads.read_options import ReadOptions
+from dsdbd.coordinator.reads.summary_review import is_downsampling, reads_stored
 from dsdbd.errors import Forbidden, NeedsRawPoints
 from dsdbd.meta.state import lookups
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals
@@ -174,7 +174,7 @@ class Reads:
         return "\n  ".join([f"Shards of {table}:", *(lines or ["none"])])
 
     def _with_options(self, plan: SelectPlan) -> SelectPlan:
-        if plan.demands is None or self._options.summaries is not SummaryUse.STORED:
+        if plan.demands is None or not reads_stored(self._rows.metadata.state, self._options):
             return plan
         return replace(plan, demands=replace(plan.demands, reads_stored=True))
 

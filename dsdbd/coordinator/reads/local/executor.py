@@ -11,6 +11,7 @@ from operator import attrgetter, methodcaller
 from typing import TYPE_CHECKING, Any, cast
 
 import structlog
+from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
@@ -25,6 +26,7 @@ from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.model.metric_storage import NATIVE_LEVEL
 from dsdbd.model.patterns import pattern_of
+from dsdbd.model.summary_fields import LEVELS_WITHOUT_ESTIMATES
 from dsdbd.promql.reading.listing import ListRequest, list_labels
 from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.runs import FoundSamples
@@ -35,7 +37,7 @@ from dsdbd.query.execution.histogram_deletes import check_whole_histograms
 from dsdbd.query.execution.shard_runner import review_summaries
 from dsdbd.query.histograms.classic_points import classic_point_times, native_time_range
 from dsdbd.query.histograms.view import with_histograms
-from dsdbd.query.logical_plan import predicate_from_wire
+from dsdbd.query.logical_plan import Demands, predicate_from_wire
 from dsdbd.query.paging.pager import may_be_paged
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
@@ -180,6 +182,9 @@ class LocalExecutor:
                 return query.read_batches(plan, source, limited, cancelled, request.most_rows)
             run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
             with_summaries = any(map(methodcaller("may_have_summaries", names), readers))
+            level = self._node.metadata.state.feature_level
+            if with_summaries and plan.demands is None and level in LEVELS_WITHOUT_ESTIMATES:
+                plan = _as_in_0_3_0(request, plan, readers, cancelled)
             return run(plan, source, limited, cancelled, request.most_rows, with_summaries=with_summaries)
         except query.TooManyRows:
             return NoResult.DECLINED
@@ -292,6 +297,18 @@ class _CompletenessCheck:
                     f"points may be missing: shard {place.shard.id} has a lost or corrupt file on data node "
                     f"{self._node.data_id}, and its rows have not been restored from an intact replica"
                 )
+
+
+def _as_in_0_3_0(
+    request: ReadRequest, plan: SelectPlan, readers: Sequence[StoredReader], cancelled: Cancellation
+) -> SelectPlan:
+    """Make a 0.3.0 coordinator's plan count summaries as a whole, as the other owners do. Raises NeedsRawPoints."""
+    if not plan.calls and request.kind != "aggregates":
+        return plan
+    plan = replace(plan, demands=Demands(reads_stored=True))
+    kind = "aggregates" if request.kind == "aggregates" else "select"
+    review_summaries(plan, (request.database, request.policy), readers, cancelled, kind)
+    return plan
 
 
 def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
