@@ -36,6 +36,7 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 def fields(message: bytes) -> list[tuple[int, Any]]:
     """Return the number and the value of each field: an unsigned number, or bytes. Raises ValueError."""
     try:
-        return [(one.field_number, one.data) for one in UnknownFieldSet(Empty.FromString(message))]
+        found: Any = UnknownFieldSet(Empty.FromString(message))
     except DecodeError as error:
-        raise ValueError("invalid protobuf message") from error
+        raise ValueError("it is truncated, or is not a protobuf message") from error
+    return [(one.field_number, one.data) for one in found]
