@@ -12,7 +12,7 @@ from pathlib import Path
 from dsdb_cli.errors import BadResponse, RequestRejected, ShellError, UsageError
 from dsdb_cli.importing.cluster_target import ClusterTarget, policy_duration_ns
 from dsdb_cli.importing.copier import Copier, CopyOptions
-from dsdb_cli.importing.kinds import open_source
+from dsdb_cli.importing.kinds import open_source, reject_deep_folders
 from dsdb_cli.importing.options import BucketOptions, MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.outcome import Outcome, summary
@@ -43,6 +43,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
         raise UsageError(
             f"{name} is the destination cluster itself: use -host to specify the cluster that receives the points"
         )
+    reject_deep_folders(location)
     saved = SavedPosition(state_directory(), _key(client, name, options))
     start = saved.load()
     target = ClusterTarget(lambda: client, options)

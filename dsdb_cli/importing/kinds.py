@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import zlib
 from collections.abc import Callable
@@ -19,6 +20,7 @@ from dsdbd.text.import_command import import_command
 from dsdbd.text.typed_text import TextError
 
 HEAD_BYTES = 64 << 10
+MAX_FOLDER_DEPTH = 64
 _ARCHIVE = re.compile(rb"PK\x03\x04|PK\x05\x06|\xfd7zXZ\0|BZh[1-9]1AY&SY|.{257}ustar(  )?\0", re.DOTALL)
 
 
@@ -60,6 +62,7 @@ KINDS = (
 
 def open_source(location: str, options: SourceOptions) -> Source:
     """Open the source for one SOURCE argument. Raise SourceError if its format is not recognised."""
+    reject_deep_folders(location)
     found = examine(location)
     is_folder = found.path is not None and found.path.is_dir()
     if options.excluded and not is_folder and not found.is_archive:
@@ -104,6 +107,19 @@ def open_single(found: Input, options: SourceOptions) -> Source | None:
         opener = import_module(_CSV).open_source
         return opener(found, options)
     return None
+
+
+def reject_deep_folders(location: str) -> None:
+    """Raise SourceError for a folder that is too deep for the recursive searches of its files."""
+    root = Path(location).expanduser()
+    for folder, _, _ in os.walk(root):
+        check_depth(root, Path(folder))
+
+
+def check_depth(root: Path, folder: Path) -> None:
+    """Raise SourceError if a folder is too far below a source or an unpacked archive."""
+    if len(folder.parts) - len(root.parts) > MAX_FOLDER_DEPTH:
+        raise SourceError(f"{root} exceeds the limit of {MAX_FOLDER_DEPTH} nested folders. Move its files further up.")
 
 
 def _reject_storage(found: Input) -> None:

@@ -21,6 +21,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import IO, Any
 
+from dsdb_cli.importing.kinds import check_depth
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.scratch import scratch_directory
 
@@ -184,7 +185,9 @@ def _add_folder(target: Path, name: str) -> None:
 
 
 def _inside(target: Path, name: str) -> Path:
-    return target.joinpath(*(part for part in name.split("/") if part != ".."))
+    path = target.joinpath(*(part for part in name.split("/") if part != ".."))
+    check_depth(target, path.parent)
+    return path
 
 
 def _member_path(target: Path, name: str, *, is_file: bool) -> Path:
