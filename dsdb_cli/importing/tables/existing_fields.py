@@ -17,6 +17,7 @@ from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.columns import Int64s
 
 _HOUR_NS = 3_600 * 10**9
 _QUERY_ORDER = ("float", "integer", "string", "boolean")
@@ -151,15 +152,20 @@ class ExistingFields:
     @cached_property
     def _hours_ns(self) -> Mapping[str, set[int]]:
         """The start of each hour in which a measurement gets points."""
-        table, options = self._table, self._options
-        local_times = LocalTimes(table.zone, lambda: table.rows(with_fields=False), options.table)
-        found: dict[str, set[int]] = defaultdict(set)
-        for rows in table.rows(with_fields=False):
-            if isinstance(rows, Rows):
-                times = local_times.to_utc(rows).times
-                hours = np.unique(times[(times >= options.since_ns) & (times <= options.to_ns)] // _HOUR_NS)
-                found[rows.measurement].update(hour * _HOUR_NS for hour in hours.tolist())
-        return found
+        found = utc_times(self._table, self._options, _HOUR_NS)
+        return defaultdict(set, {measurement: set(times.tolist()) for measurement, times in found.items()})
+
+
+def utc_times(table: Table, options: SourceOptions, step_ns: int = 1) -> dict[str, Int64s]:
+    """Return the distinct times at which each measurement gets points, rounded down to multiples of ``step_ns``."""
+    local_times = LocalTimes(table.zone, lambda: table.rows(with_fields=False), options.table)
+    found = defaultdict(list)
+    for rows in table.rows(with_fields=False):
+        if isinstance(rows, Rows):
+            times = local_times.to_utc(rows).times
+            times = times[(times >= options.since_ns) & (times <= options.to_ns)]
+            found[rows.measurement].append(np.unique(times // step_ns * step_ns))
+    return {measurement: np.unique(np.concatenate(parts)) for measurement, parts in found.items()}
 
 
 def _first(order: tuple[str, ...], kinds: Collection[str]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, time, timedelta
@@ -10,18 +9,20 @@ from typing import Any
 
 from python_calamine import CellError
 
+from dsdb_cli.importing.tables.workbook.drift import ODS_DURATION
 from dsdb_cli.importing.tables.workbook.sheets import DATE, NUMBER, TEXT, UNCALCULATED, SheetRow
 
 Merge = tuple[tuple[int, int], tuple[int, int]]
 _KINDS = {float: NUMBER, int: NUMBER, date: DATE, datetime: DATE}
 _DAY_ONE = ("1899-12-31", "1900-01-01", "1904-01-02")
 """The dates that the serial number 1 can stand for. Among times of day, it is 24:00."""
-_ODS_DURATION = re.compile(r"(-?)PT(\d\d+)H(\d\d)M(\d\d(?:\.\d+)?)S")
-"""calamine leaves the time cells of an ods file in this form if they are negative, or 24:00 or later."""
 
 
 def text_rows(
-    values: Iterable[list[Any]], merges: Iterable[Merge], uncalculated: Mapping[int, Sequence[int]]
+    values: Iterable[list[Any]],
+    numbers: Sequence[int],
+    merges: Iterable[Merge],
+    uncalculated: Mapping[int, Sequence[int]],
 ) -> Iterator[SheetRow]:
     """Yield the non-empty rows of a sheet whose ``values`` start at A1. A merged label applies to all of its rows."""
     starts = defaultdict(list)
@@ -41,14 +42,16 @@ def text_rows(
         cells, kinds = list(map(_text, row)), [_KINDS.get(type(value), TEXT) for value in row]
         for column in uncalculated.get(index, ()):
             cells[column], kinds[column] = "", UNCALCULATED
-        yield SheetRow(index + 1, cells, "".join(kinds))
+        yield SheetRow(numbers[index], cells, "".join(kinds))
 
 
-def with_day_ends(
-    values: Iterable[list[Any]], clocks: Sequence[int], rounded: set[tuple[int, int]]
+def corrected(
+    values: Iterable[list[Any]], times: Mapping[int, Any], clocks: Sequence[int], rounded: set[tuple[int, int]]
 ) -> Iterator[list[Any]]:
-    """Restore 24:00 in the columns ``clocks``, which contain times of day. The cells ``rounded`` are almost 1."""
+    """Insert the ``rounded_times``, and restore 24:00 in the columns ``clocks``. The cells ``rounded`` are almost 1."""
     for index, row in enumerate(values):
+        for column, value in times.get(index, {}).items():
+            row[column] = value.date() if type(value) is datetime and value.time() == time.min else value
         for column in clocks:
             has_wrapped = row[column] == time.min and (index, column) in rounded
             if has_wrapped or str(row[column]).removesuffix(" 00:00:00") in _DAY_ONE:
@@ -69,6 +72,6 @@ def _text(value: object) -> str:
     if isinstance(value, timedelta):
         hours, rest = divmod(abs(value), timedelta(hours=1))
         return f"{'-' if value.days < 0 else ''}{hours:02}{str(rest)[1:]}"
-    if isinstance(value, str) and (duration := _ODS_DURATION.fullmatch(value)):
+    if isinstance(value, str) and (duration := ODS_DURATION.fullmatch(value)):
         return duration.expand(r"\1\2:\3:\4")
     return "#N/A" if isinstance(value, CellError) else str(value).strip()

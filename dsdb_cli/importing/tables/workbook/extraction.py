@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.tables.workbook.limits import MAX_MEMORY_BYTES, SHRINK
+from dsdb_cli.importing.tables.workbook.limits import SHRINK
 from dsdb_cli.importing.tables.workbook.sheets import Sheet
 
 
@@ -23,7 +23,7 @@ def read_sheets(path: Path, wanted: str) -> list[Sheet]:
     if not done.returncode:
         result = msgspec.msgpack.decode(done.stdout, type=list[Sheet] | str)
     elif done.returncode < 0 or re.search("MemoryError|alloc|limit exceeded", log):
-        result = f"the cells exceed the limit of {MAX_MEMORY_BYTES >> 30} GiB of memory. {SHRINK}"
+        result = f"the cells exceed the limit of memory for a workbook of this size. {SHRINK}"
     else:
         cause = log.rpartition("\n")[2].partition(": ")[2]
         result = f"the file is truncated, corrupt or not a workbook ({cause}). Copy or save it again."

@@ -1,21 +1,50 @@
-"""Finds the cells of an xlsx file that calamine misreports: formulas without a result, and times just below 24:00."""
+"""Reads what calamine omits or misreports, such as formulas without a result, and what it would read slowly."""
 
 # ruff: noqa: S314 - Expat limits the expansion of entities, and the process has a memory limit.
 
 from __future__ import annotations
 
+import io
 import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import reduce
+from pathlib import Path
 from xml.etree import ElementTree as ET
 from zipfile import ZipFile
 
 _WORKBOOK = "xl/workbook.xml"
 _FORMULA_END = re.compile(rb"[/:]f>")
 _ALMOST_ONE = re.compile(rb">(?:0\.9{8}|9\.9{7})")
-_OVERLAP_BYTES = 16
+_MILLISECONDS = re.compile(rb'(?i)[:\[]ss?\]?\.00|:seconds[^>]*decimal-places="[2-9]')
+_ROW = re.compile(rb'<(?:\w+:)?row\b(?:[^>]*? r="(\d+))?')
+_REFERENCE = re.compile(rb'(<(?:\w+:)?(?:row|c|mergeCell)\b[^>]*? r(?:ef)?="[A-Z]*)(\d+)(?:(:[A-Z]+)(\d+))?')
+_MAX_EMPTY_ROWS = 10_000
+
+
+def shows_milliseconds(path: Path, archive: ZipFile | None) -> bool:
+    """Return whether a workbook in any file format has a number format with hundredths of a second, or finer."""
+    names = [name for name in archive.namelist() if re.search("(?i)styles|^content", name)] if archive else []
+    parts = map(archive.read, names) if archive else [path.read_bytes()]
+    return any(_MILLISECONDS.search(part.replace(b"\0", b"")) for part in parts)  # Binary formats use UTF-16.
+
+
+def without_empty_rows(archive: ZipFile, sheet: str) -> tuple[io.BytesIO, list[int]] | None:
+    """If a sheet of an xlsx file omits many rows, return a copy without them, and the former number of each row."""
+    member = found[1] if (found := _locate(archive, sheet)) else ""
+    content = archive.read(member) if member else b""
+    rows = _ROW.findall(content)
+    if not rows or not all(rows) or int(rows[-1]) < len(rows) + _MAX_EMPTY_ROWS:
+        return None
+    numbers = sorted({int(row) for one in _REFERENCE.finditer(content) for row in one.group(2, 4) if row})
+    ranks = {b"%d" % number: b"%d" % rank for rank, number in enumerate(numbers, 1)}
+    content = _REFERENCE.sub(lambda one: b"".join(ranks.get(part, part) for part in one.groups(b"")), content)
+    with ZipFile(file := io.BytesIO(), "w") as copy:
+        for name in archive.namelist():
+            copy.writestr(name, content if name == member else archive.read(name))
+    file.seek(0)
+    return file, numbers
 
 
 def uncalculated_cells(archive: ZipFile, sheet: str) -> dict[int, list[int]]:
@@ -26,7 +55,7 @@ def uncalculated_cells(archive: ZipFile, sheet: str) -> dict[int, list[int]]:
     empty, zeros = defaultdict(list), defaultdict(list)
     # XlsxWriter stores 0 as the result of every formula, and asks the application to calculate them.
     has_placeholders = any(one.get("fullCalcOnLoad") in ("1", "true") for one in book.iterfind("{*}calcPr"))
-    for row, column, cell in _cells(archive, member, "f") if _contains(archive, member, _FORMULA_END) else ():
+    for row, column, cell in _cells(archive, member, "f") if _FORMULA_END.search(archive.read(member)) else ():
         result = cell.findtext("{*}v", cell.findtext("{*}is"))
         if result is None or (not result and cell.get("t") not in ("str", "inlineStr")):
             empty[row].append(column)
@@ -40,7 +69,7 @@ def uncalculated_cells(archive: ZipFile, sheet: str) -> dict[int, list[int]]:
 def almost_whole_days(archive: ZipFile, sheet: str) -> set[tuple[int, int]]:
     """Return the row and column of each number just below 1. As a time of day, calamine may round it to 00:00."""
     found = _locate(archive, sheet)
-    if not found or not _contains(archive, found[1], _ALMOST_ONE):
+    if not found or not _ALMOST_ONE.search(archive.read(found[1])):
         return set()
     values = ((row, column, cell.findtext("{*}v", "")) for row, column, cell in _cells(archive, found[1], "v"))
     return {(row, column) for row, column, text in values if re.fullmatch(r"0\.9{8}\d*|9\.9{7}\d*[Ee]-0*1", text)}
@@ -56,16 +85,6 @@ def _locate(archive: ZipFile, sheet: str) -> tuple[ET.Element, str] | None:
     targets = {link.get("Id"): link.get("Target", "") for link in links}
     target = next(targets[value] for key, value in entry.items() if key.endswith("}id"))
     return book, members[posixpath.normpath(posixpath.join("/xl", target.removeprefix("xl/")))[1:].lower()]
-
-
-def _contains(archive: ZipFile, member: str, pattern: re.Pattern[bytes]) -> bool:
-    with archive.open(member) as file:
-        end = b""
-        while chunk := file.read(1 << 20):
-            if pattern.search(end + chunk):
-                return True
-            end = chunk[-_OVERLAP_BYTES:]
-    return False
 
 
 def _cells(archive: ZipFile, member: str, child: str) -> Iterator[tuple[int, int, ET.Element]]:

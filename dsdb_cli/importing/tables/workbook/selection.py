@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb_cli.importing.options import SourceOptions
@@ -15,6 +16,7 @@ from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, is_value
 from dsdb_cli.importing.tables.cells.plan import are_periods, unique_names
 from dsdb_cli.importing.tables.chain import ChainedTable
+from dsdb_cli.importing.tables.existing_fields import utc_times
 from dsdb_cli.importing.tables.names import find_columns, flag_value, no_grid, require_tags
 from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times.column_names import is_time_name
@@ -29,15 +31,18 @@ _NOTES = re.compile(
     re.IGNORECASE,
 )
 _MAX_NOTE_VALUES = 10
+_DRIFT = (
+    "times such as 23:59:59.998 are not rounded, because an earlier import stored them like this, or because that "
+    "cannot be checked without the READ privilege. To get rounded times, import into another -measurement."
+)
 _OpenGrid = Callable[[SourceOptions], SheetTable]
 
 
 class WorkbookTable(ChainedTable):
     """The data sheets of a workbook. The constructor raises SourceError if one of them cannot be read."""
 
-    def __init__(self, path: Path, options: SourceOptions) -> None:
-        self._path = path
-        sheets = _selected(path, options.table.sheet)
+    def __init__(self, path: Path, sheets: Sequence[Sheet], options: SourceOptions, warning: str = "") -> None:
+        self._path, self._warning = path, warning
         self._skipped = {sheet.name: "is hidden" for sheet in sheets if sheet.batches is None}
         readers, errors = self._readers([sheet for sheet in sheets if sheet.batches], options)
         has_grid = any(map(callable, readers.values()))
@@ -96,11 +101,34 @@ class WorkbookTable(ChainedTable):
     def notes(self) -> Iterator[str]:
         """Yield the descriptions of the imported sheets, and the reason for skipping each other sheet."""
         yield from super().notes()
+        if self._warning:
+            yield f"{self._path}: warning: {self._warning}"
         if len(self._parts) > 1 and not self._tag:
             yield f"{self._path}: the sheets are combined. If each is a series, such as a room, use -sheet-tag sheet."
         for name, reason in self._skipped.items():
             flag = f"-sheet {flag_value([name])}"
             yield f"{self._path}, sheet {name}: skipped, because it {reason} (select it with {flag})"
+
+
+def open_workbook(path: Path, options: SourceOptions) -> WorkbookTable:
+    """Return the table of a workbook. Its times keep their drift if the target may have them with it."""
+    sheets, target = _selected(path, options.table.sheet), options.table.target
+    table = WorkbookTable(path, sheets, options)
+    if not target or not any(sheet.unrounded for sheet in sheets):
+        return table
+    try:
+        former = WorkbookTable(path, [Sheet(one.name, one.unrounded or one.batches) for one in sheets], options, _DRIFT)
+    except SourceError:
+        return table
+    rounded = utc_times(table, options)
+    for measurement, times in utc_times(former, options).items():
+        if len(drifted := np.setdiff1d(times, rounded.get(measurement, ()))):
+            batches = target.points(measurement, int(drifted[0]), int(drifted[-1]))
+            if batches is None or any(
+                np.isin(np.asarray(one["time"]).view(np.int64), drifted).any() for one in batches
+            ):
+                return former
+    return table
 
 
 def _selected(path: Path, wanted: str) -> list[Sheet]:

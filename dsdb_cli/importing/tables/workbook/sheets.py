@@ -22,10 +22,14 @@ class SheetRow(msgspec.Struct, array_like=True):
 
 
 class Sheet(msgspec.Struct):
-    """A worksheet. All rows start in column A and have the same length. ``batches`` is None if it was not read."""
+    """A worksheet. All rows start in column A and have the same length. ``batches`` is None if it was not read.
+
+    If the drift of any time was removed, ``unrounded`` has the batches with the times as they are in the file.
+    """
 
     name: str
     batches: list[bytes] | None = None
+    unrounded: list[bytes] | None = None
 
     def rows(self) -> Iterator[SheetRow]:
         """Yield the non-empty rows."""

@@ -28,9 +28,9 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a workbook."""
-    from dsdb_cli.importing.tables.workbook.selection import WorkbookTable
+    from dsdb_cli.importing.tables.workbook.selection import open_workbook
 
     path = found.path
     assert path is not None
     options = sharing_types(options)
-    return TableSource(path, options, lambda: open_together(options, lambda: WorkbookTable(path, options)))
+    return TableSource(path, options, lambda: open_together(options, lambda: open_workbook(path, options)))

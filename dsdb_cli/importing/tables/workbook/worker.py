@@ -1,14 +1,14 @@
 """The process that parses a workbook: ``worker FILE SHEETS``. It writes the sheets, or an error, as MessagePack.
 
 calamine allocates the whole rectangle between the first and the last cell of a sheet, and aborts the process if it
-cannot. A separate process with a memory limit turns that into an error for every file format.
+cannot. A separate process with a memory limit turns that into a prompt error for every file format.
 """
 
 from __future__ import annotations
 
 import resource
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import nullcontext, suppress
 from datetime import time
 from itertools import chain, islice, repeat
@@ -19,9 +19,23 @@ from zipfile import ZipFile
 import msgspec
 import python_calamine as calamine
 
-from dsdb_cli.importing.tables.workbook.cell_text import text_rows, with_day_ends
-from dsdb_cli.importing.tables.workbook.formulas import almost_whole_days, uncalculated_cells
-from dsdb_cli.importing.tables.workbook.limits import MAX_CELLS, MAX_EXPANDED_BYTES, MAX_MEMORY_BYTES, SHRINK
+from dsdb_cli.importing.tables.workbook.cell_text import corrected, text_rows
+from dsdb_cli.importing.tables.workbook.drift import rounded_times
+from dsdb_cli.importing.tables.workbook.formulas import (
+    almost_whole_days,
+    shows_milliseconds,
+    uncalculated_cells,
+    without_empty_rows,
+)
+from dsdb_cli.importing.tables.workbook.limits import (
+    BASE_MEMORY_BYTES,
+    MAX_CELLS,
+    MAX_EMPTY_COLUMNS,
+    MAX_EXPANDED_BYTES,
+    MAX_MEMORY_BYTES,
+    MEMORY_RATIO,
+    SHRINK,
+)
 from dsdb_cli.importing.tables.workbook.sheets import Sheet, column_letters, is_listed, pack
 
 _SAMPLE_ROWS = 200
@@ -35,7 +49,12 @@ class _Refused(Exception):
 def _sheets(path: Path, wanted: str) -> Iterator[Sheet]:
     """Yield all worksheets. Only those that ``wanted`` lists, or else the visible ones, are read."""
     with path.open("rb") as file, ZipFile(path) if file.peek(2).startswith(b"PK") else nullcontext() as archive:
-        if archive and sum(member.file_size for member in archive.infolist()) > MAX_EXPANDED_BYTES:
+        size_bytes = sum(member.file_size for member in archive.infolist()) if archive else path.stat().st_size
+        with suppress(ValueError):  # The limit is already lower.
+            limit = min(BASE_MEMORY_BYTES + MEMORY_RATIO * size_bytes, MAX_MEMORY_BYTES)
+            resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))  # Unlike RLIMIT_AS, this omits mapped libraries.
+            resource.setrlimit(resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
+        if archive and size_bytes > MAX_EXPANDED_BYTES:
             raise _Refused(f"the workbook expands beyond the limit of {MAX_EXPANDED_BYTES >> 30} GiB. {SHRINK}")
         try:
             book = calamine.load_workbook(file)
@@ -48,23 +67,27 @@ def _sheets(path: Path, wanted: str) -> Iterator[Sheet]:
                 is_read = (
                     is_listed(entry.name, wanted) if wanted else entry.visible == calamine.SheetVisibleEnum.Visible
                 )
-                yield Sheet(entry.name, _batches(book, entry.name, archive) if is_read else None)
+                yield _sheet(path, book, entry.name, archive) if is_read else Sheet(entry.name)
 
 
-def _batches(book: calamine.CalamineWorkbook, name: str, archive: ZipFile | None) -> list[bytes]:
+def _sheet(path: Path, book: calamine.CalamineWorkbook, name: str, archive: ZipFile | None) -> Sheet:
     sys.stderr.write(f"sheet {name}\n")
+    numbers: Sequence[int] = range(1, sys.maxsize)
+    if archive and (compact := without_empty_rows(archive, name)):
+        file, numbers = compact
+        book, archive = calamine.load_workbook(file), ZipFile(file)
+    uncalculated = uncalculated_cells(archive, name) if archive else {}
     try:
         sheet = book.get_sheet_by_name(name, load_merged_cells=True)
         merges = sheet.merged_cell_ranges
     except calamine.MergedCellsNotSupported:
         sheet, merges = book.get_sheet_by_name(name, load_merged_cells=False), []
     if sheet.end is None:
-        return []
-    uncalculated = uncalculated_cells(archive, name) if archive else {}
+        return Sheet(name, [])
     bottom, right = sheet.end
     height, width = max([bottom, *uncalculated]) + 1, max([right, *map(max, uncalculated.values())]) + 1
     if height * width > MAX_CELLS:
-        corner = f"{column_letters(width - 1)}{height}"
+        corner = f"{column_letters(width - 1)}{numbers[height - 1]}"
         raise _Refused(f"the range A1:{corner} exceeds the limit of {MAX_CELLS:,} cells. {SHRINK}")
 
     def values() -> Iterator[list[Any]]:
@@ -73,17 +96,24 @@ def _batches(book: calamine.CalamineWorkbook, name: str, archive: ZipFile | None
         for row in islice(chain(rows, repeat([])), height):
             yield [*[""] * (right + 1 - len(row)), *row, *[""] * (width - right - 1)]
 
-    sample = zip(*islice(values(), _SAMPLE_ROWS), strict=True)
+    sample = list(zip(*islice(filter(any, values()), _SAMPLE_ROWS), strict=True))
+    if sum(cells.count("") == len(cells) for cells in sample) > MAX_EMPTY_COLUMNS:
+        last = column_letters(width - 1)
+        raise _Refused(f"the columns up to {last} exceed the limit of {MAX_EMPTY_COLUMNS:,} empty columns. {SHRINK}")
     clocks = [column for column, cells in enumerate(sample) if time in map(type, cells)]
     rounded = almost_whole_days(archive, name) if archive and clocks else set()
-    return pack(text_rows(with_day_ends(values(), clocks, rounded), merges, uncalculated))
+
+    def batches(times: dict[int, dict[int, Any]]) -> list[bytes]:
+        return pack(text_rows(corrected(values(), times, clocks, rounded), numbers, merges, uncalculated))
+
+    if (times := rounded_times(values())) and not shows_milliseconds(path, archive):
+        return Sheet(name, batches(times), batches({}))
+    return Sheet(name, batches({}))
 
 
 def main(path: str, wanted: str) -> None:
     """Write the result to standard output. Standard error gets the name of each sheet before it is read."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    with suppress(ValueError):  # The limit is already lower.
-        resource.setrlimit(resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
     result: list[Sheet] | str
     try:
         result = list(_sheets(Path(path), wanted))

@@ -196,11 +196,23 @@ def test_sheets_agree_on_the_type_of_a_field(load, points):
     assert load(workbook(A=TABLE[:2], B=[TABLE[0], [NEXT_DAY, 2]]))[0] == points(CSV.replace("2.5", "2"))
 
 
-def test_a_far_away_cell_is_refused(load):
+@pytest.mark.parametrize("cell", ["XFD1048576", "XFD2"])
+def test_a_far_away_cell_is_refused(load, cell):
     book = workbook(Data=TABLE)
-    book["Data"]["XFD1048576"] = 1
+    book["Data"][cell] = 1
     with pytest.raises(SourceError, match=r"sheet Data: .* limit .* stray cells"):
         load(book)
+
+
+def test_empty_rows_do_not_count_as_cells(load, points):
+    book = workbook(Data=[["time", "site", "level"], [DAY, "east", 1.5]])
+    for cell, value in {"A500000": NEXT_DAY, "B500000": "west", "C500000": 2.5, "A500001": DAY, "C500001": 3.5}.items():
+        book["Data"][cell] = value
+    book["Data"].merge_cells("B500000:B500002")
+    book["Data"]["CB1048576"] = 1
+    lines, (problem,), _ = load(book, "-tags", "site")
+    assert lines == points(f"time,site,level\n{DAY},east,1.5\n{NEXT_DAY},west,2.5\n{DAY},west,3.5", "-tags", "site")
+    assert "sheet Data, row 1048576: the row has no valid timestamp" in problem
 
 
 def test_a_workbook_that_expands_too_far_is_refused(tmp_path):
