@@ -121,7 +121,7 @@ class ColumnValues:
     def _add_values(self, cells: Any, counts: Any, numbers: Numbers, *, is_text: bool) -> None:
         digits = numbers.digits
         is_point = np.ones(len(cells), np.bool_) if numbers.units is None else matches(digits, NUMBER["."])
-        is_comma = matches(digits, NUMBER[","])
+        is_comma = matches(digits, NUMBER[","]) if is_text or numbers.units is not None else is_point
         is_number = is_point | is_comma
         self._counts["values"] += int(counts.sum())
         if is_text:
