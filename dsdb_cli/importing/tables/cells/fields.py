@@ -98,8 +98,8 @@ class Fields:
         for field, column in self._columns.items():
             if column.kind in NUMERIC:
                 has_guessed_scale = column.scale.rivals() and not (column.declared_units or self._earlier_unit(field))
-                compares = has_guessed_scale or self._has_guessed_separator(column)
-                stored = self._existing.sizes(*field) if compares else []
+                is_unclear = self._has_guessed_separator(column) and not self._existing.reading(*field).shown
+                stored = self._existing.sizes(*field) if has_guessed_scale or is_unclear else []
                 reviews[field] = NumberReview(column, self._separator(column), stored)
         pending = {field for field, review in reviews.items() if review.needs_cells}
         blocks = iter(self._reread())

@@ -217,6 +217,12 @@ def test_the_report_names_the_unit_that_is_assumed_for_a_field_without_a_record(
     assert "assuming that the field is in kW" in store.notes
 
 
+def test_a_known_separator_is_continued_whatever_the_size_of_the_values(tmp_path):
+    store = Store(tmp_path)
+    store.load(["987.5"])
+    assert store.load(["1.234"]) == "1.234"
+
+
 def test_a_new_field_of_zeros_gets_advice_about_fractions(tmp_path):
     store = Store(tmp_path)
     for is_new in True, False:
