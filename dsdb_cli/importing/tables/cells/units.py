@@ -175,45 +175,33 @@ def default_scale(examples: Mapping[str, str], column: str, *, has_bare: bool, i
     whether -types lists the column.
     """
     groups: dict[str, list[str]] = {}
-    preferred = _base_of_letters(examples, column, has_bare=has_bare, is_typed=is_typed)
+    preferred, doubtful = _meaning_of_letters(examples, column, has_bare=has_bare, is_typed=is_typed)
     for suffix in sorted(examples):
         groups.setdefault(_unit(suffix, preferred).base, []).append(suffix)
-    units, conversions, doubtful = [], {"": Conversion()}, ""
+    units, conversions = [], {"": Conversion()}
     for base, suffixes in groups.items():
         is_uniform = len({_unit(suffix, base) for suffix in suffixes}) == 1
-        if base == PLAIN:
-            doubtful = doubtful or _doubtful_multiplier(suffixes, examples, column, has_bare=has_bare)
-        elif not is_uniform and not _SCALED.get(base, {}).keys() >= set(suffixes):
+        if base != PLAIN and not is_uniform and not _SCALED.get(base, {}).keys() >= set(suffixes):
             doubtful = suffixes[-1]
         units.append(suffixes[0] if base != PLAIN and (is_uniform or doubtful in suffixes) else base)
         conversions |= declared_scale(suffixes, units[-1:]).conversions
     return Scale(tuple(units), conversions, doubtful)
 
 
-def _base_of_letters(examples: Mapping[str, str], column: str, *, has_bare: bool, is_typed: bool) -> str:
-    """Return the base unit that explains suffixes with several meanings, such as K, B and m, or an empty string."""
-    if "K" in examples and _TEMPERATURE_NAME.search(column):
-        return "°C"
-    if not all(map(is_multiplier, examples)):
-        return ""
-    if list(examples) == ["m"] and (_is_spaced(examples["m"]) or not has_bare):
-        return "m"
-    if len(examples) > 1 or has_bare or _COUNT_NAME.search(column):
-        return PLAIN
-    return {"B": "B", "T": "T", "K": "°C" if is_typed else PLAIN}.get(min(examples), PLAIN)
-
-
-def _doubtful_multiplier(suffixes: list[str], examples: Mapping[str, str], column: str, *, has_bare: bool) -> str:
-    """Return a multiplier that may instead mean meters, bytes or kelvin, or an empty string."""
-    if "m" in suffixes or _COUNT_NAME.search(column):
-        return "m" if "m" in suffixes else ""
-    if suffixes == ["B"] or ("B" in suffixes and _is_spaced(examples["B"])):
-        return "B"
-    return "K" if suffixes == ["K"] and not has_bare else ""
-
-
-def _is_spaced(cell: str) -> bool:
-    return cell.split()[-1].isalpha()
+def _meaning_of_letters(examples: Mapping[str, str], column: str, *, has_bare: bool, is_typed: bool) -> tuple[str, str]:
+    """Return the base unit that explains K, B, T and m, and a letter that could be a multiplier or a unit, if any."""
+    letters, is_count = sorted(filter(is_multiplier, examples)), bool(_COUNT_NAME.search(column))
+    spaced = [letter for letter in letters if examples[letter].split()[-1].isalpha()]
+    only = letters[0] if len(letters) == 1 and not (has_bare or is_count) else ""
+    if "K" in letters and (_TEMPERATURE_NAME.search(column) or (only and is_typed)):
+        return "°C", ""
+    if only == "K" or len(letters) < len(examples):
+        return "", "K" if only == "K" else ""
+    if "m" in letters:
+        return ("m", "") if letters == ["m"] and (spaced or not has_bare) else (PLAIN, "m")
+    if only in ("B", "T"):
+        return only, ""
+    return PLAIN, "B" if not is_count and (letters == ["B"] or "B" in spaced) else ""
 
 
 def _unit(name: str, base: str = "") -> _Unit:

@@ -132,10 +132,6 @@ class TimeColumnFinder:
         parts += self._clock_details(parts)
         return TimeColumns((*parts, *self._zone_part(parts)))
 
-    def _date_format(self, positions: Iterable[int]) -> str:
-        cells = TimeColumns.as_text(positions).cells(self._columns)
-        return patterns.date_format(str(cells[0]), examined(cells).order)
-
     def with_format(self, time_format: str) -> TimeColumns | None:
         """Return the first column that matches the directives of -time-format, or None."""
         for position in range(len(self._names)) if "%" in time_format else ():
@@ -388,7 +384,8 @@ class TimeColumnFinder:
         spans_day = numbers.max() >= 23 and numbers.min() <= 6
         if numbers.max() <= 24 and (is_hour or spans_day or (is_given and (numbers % 5).any())):
             return "hour"
-        form = self._date_format(date)
+        cells = TimeColumns.as_text(date).cells(self._columns)
+        form = patterns.date_format(str(cells[0]), examined(cells).order)
         clocks = (("hours", "%H", 24), ("hours and minutes", "%H%M", 2400), ("seconds as well", "%H%M%S", 240000))
         choices = {
             f"it has {name}": f"{self._time_flag([*date, position])} -time-format '{form} {clock}'"
