@@ -257,9 +257,12 @@ def remote_read(source, _):
     return check_rows(source, found, expected, response.headers.get("X-DSDB-Warning", ""))
 
 
-def read_tables(source, read):
+def read_tables(source, read, *, is_stored=False):
     """Compare the field ``value`` in the rows that ``read`` returns for each measurement and list of columns."""
     expected, found, warnings = as_floats(source.visible()), [], []
+    if is_stored:
+        kept = as_floats(source.summaries)
+        expected = {key: expected[key] for key in expected if key.time_ns >= source.raw_from_ns or key in kept}
     for name in sorted({key.measurement for key in expected}):
         keys = [key for key in expected if key.measurement == name]
         tags = sorted({tag for key in keys for tag, _ in key.tags})
@@ -272,19 +275,20 @@ def read_tables(source, read):
     return check_rows(source, found, expected, " ".join(warnings))
 
 
-def sql_by_shard(source, _):
+def sql_by_shard(source, _, downsampled="estimates"):
     shards = [row[0] for row in source.execute("SHOW SHARDS") if row[1] == "db"]
 
     def read(name, columns, warnings):
         statement = "SELECT " + ", ".join(f'"{column}"' for column in columns) + f' FROM "{name}"'
         for some in (shards[::2], shards[1::2]):
-            response = source.first.get("/sql", q=statement, db="db", shards=",".join(map(str, some)), timeout_s=120)
+            options = {"shards": ",".join(map(str, some)), "downsampled": downsampled}
+            response = source.first.get("/sql", q=statement, db="db", timeout_s=120, **options)
             if "error" in response.json:
                 raise Failed(response.json["error"])
             warnings.append(response.headers.get("X-DSDB-Warning", ""))
             yield from response.json["rows"]
 
-    return read_tables(source, read)
+    return read_tables(source, read, is_stored=downsampled == "stored")
 
 
 def spark(source, _):
@@ -341,6 +345,7 @@ COPIERS = {
     "backfill": backfill,
     "read": remote_read,
     "shards": sql_by_shard,
+    "real": partial(sql_by_shard, downsampled="stored"),
     "spark": spark,
     "at": restore_to_a_time,
     "backup": backup_and_restore,
