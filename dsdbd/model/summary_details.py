@@ -10,6 +10,7 @@
     The nanoseconds since the previous point as runs, if some points of a regular sequence are missing.
 ``area``
     The area under the points minus the area that they would have if evenly spaced, divided by their mean spacing.
+    For a constant value, 1 if the timestamps are irregular and there is no ``spacing``.
 ``swing``
     How far the values vary within a few consecutive points (see ``encode_swing``).
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TypeAlias
 
+from msgspec.structs import replace
+
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.memo import Memo, MemoLimit
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.syntax import tree
-from dsdbd.query.logical_plan import Demands, Expr, Lit, Op
+from dsdbd.query.logical_plan import Demands, Expr, Lit, Op, Shape
 from dsdbd.query.summaries.demands import DemandBuilder, Value
 
 SAMPLE = "sample"
@@ -18,6 +20,7 @@ COUNTERS = ("increase", "irate", "rate")
 _CHANGES = (*COUNTERS, "delta", "deriv", "idelta", "predict_linear")
 _AGGREGATES = {"avg": "mean", "stdvar": "stddev", "present": "count", "absent": "count"}
 _COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
+_SELECT_SAMPLES = ("min_over_time", "max_over_time", "first_over_time", "last_over_time")
 SelectorDemands: TypeAlias = dict[tuple[tuple[Matcher, ...], str], Demands]
 
 
@@ -25,12 +28,30 @@ def function_demands(function: str, range_ms: int) -> Demands:
     """Return the demands of a single function, for a coordinator that has not sent those of the whole expression."""
     builder = DemandBuilder()
     _over_time(builder, function, Value.of_field(SAMPLE), range_ms)
-    return builder.demands()
+    return _demands(builder, function, shows_samples=False)
+
+
+def _demands(builder: DemandBuilder, function: str, *, shows_samples: bool) -> Demands:
+    """Return the demands of a selector. Gaps would change any result that combines samples, so these keep estimates."""
+    demands = builder.demands()
+    shape, times = demands.shapes.get(SAMPLE, Shape()), "" if function or not shows_samples else "value"
+    return replace(demands, shapes={SAMPLE: replace(shape, states_ns=int(shows_samples), totals=False, times=times)})
+
+
+def _keeps_samples(node: tree.Node, operand: tree.Node) -> bool:
+    """Return True if each result of a node depends on a single sample of the operand."""
+    if isinstance(node, tree.Call):
+        is_range = isinstance(operand, tree.RangeSelector | tree.Subquery)
+        return node.name in _SELECT_SAMPLES if is_range else node.name not in ("absent", "scalar", "histogram_quantile")
+    if isinstance(node, tree.Binary):
+        return _constant(node.right if operand is node.left else node.left) is not None
+    return not isinstance(node, tree.Aggregation)
 
 
 def _selector_demands(expression: tree.Node) -> SelectorDemands:
     """Return the demands of the selectors, by their matchers and their ``Selection.function``."""
     builders: dict[tuple[tuple[Matcher, ...], str], DemandBuilder] = {}
+    combined = set()
     paths: list[tuple[tree.Node, ...]] = [(expression,)]
     while paths:
         node = (path := paths.pop())[0]
@@ -40,7 +61,9 @@ def _selector_demands(expression: tree.Node) -> SelectorDemands:
             builder, value = builders.setdefault((node.matchers, function), DemandBuilder()), Value.of_field(SAMPLE)
             for operand, parent in pairwise(path):
                 value = _apply(builder, parent, operand, value) if value.fields else value
-    return {key: builder.demands() for key, builder in builders.items()}
+                if not _keeps_samples(parent, operand):
+                    combined.add((node.matchers, function))
+    return {key: _demands(builder, key[1], shows_samples=key not in combined) for key, builder in builders.items()}
 
 
 selector_demands = Memo(
@@ -56,18 +79,14 @@ def _apply(builder: DemandBuilder, node: tree.Node, operand: tree.Node, value: V
     if isinstance(node, tree.Negation):
         return builder.operate("-", Value(expr=Lit(0)), value)
     if isinstance(node, tree.Aggregation):
-        if node.name in ("count_values", "stddev", "stdvar"):
+        if node.name == "count_values":
             builder.require("values", value, f"{node.name}()")
         if node.name in ("count", "count_values", "group"):
             return Value()
-        return value._replace(origin=value.origin or "series") if node.name == "sum" else value
+        return value._replace(origin=value.origin or "series") if node.name in ("sum", "stddev", "stdvar") else value
     if not isinstance(node, tree.Binary) or node.operator in ("and", "or", "unless", *tree.TRIMS):
         return value
     if (other := _constant(node.right if operand is node.left else node.left)) is None:
-        # Owners read each selector separately, so one factor of a product must be steady by itself.
-        is_factor = node.operator == "*" and operand is (node.left if node.many == "right" else node.right)
-        if (is_factor or (node.operator == "/" and operand is node.right)) and value.origin not in ("change", "series"):
-            builder.require("steady", value, "multiplying or dividing by a series that varies widely")
         return value._replace(origin=value.origin or "series")
     operands = (value, Value(expr=other))[:: 1 if operand is node.left else -1]
     result = builder.operate("=" if node.operator == "==" else node.operator, *operands)
@@ -89,18 +108,16 @@ def _call(builder: DemandBuilder, node: tree.Call, operand: tree.Node, value: Va
         return _over_time(builder, node.name, value, operand.range_ms)
     if node.name in ("timestamp", "absent"):
         return Value()
-    for limit in node.arguments[1:] if node.name.startswith("clamp") and value.origin != "series" else ():
-        if isinstance(limit, float):
-            operator = "<" if limit is node.arguments[1] and node.name != "clamp_max" else ">"
-            builder.select(builder.operate(operator, value, Value(expr=Lit(limit))), None, f"{node.name}()")
     return value if node.name.startswith(("label_", "sort", "clamp", "round")) else builder.operate(node.name, value)
 
 
 def _over_time(builder: DemandBuilder, function: str, value: Value, range_ms: int) -> Value:
     range_ns, name = min(range_ms * 10**6, MAX_TIME_NS), function.removesuffix("_over_time") or "last"
     if function in _CHANGES:
-        return builder.change(value)._replace(bucket_ns=range_ns)
+        # A counter rises at a steady rate, whatever its resets, so a condition applies to that rate.
+        return builder.change(value)._replace(bucket_ns=range_ns, origin="series" if function in COUNTERS else "change")
     if function == "resets":
         builder.require("direction", value, "resets() of values that both rise and fall")
         return Value()
+    builder.forget_arithmetic()
     return builder.aggregate(_AGGREGATES.get(name, name), value, range_ns, f"{function}()")

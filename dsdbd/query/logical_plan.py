@@ -205,6 +205,12 @@ class Shape(msgspec.Struct, frozen=True):
         variance: They also have their typical variance, and a whole summary has its true variance.
         area: The area is true instead of the sum.
         increase: The state, ``fall`` or ``reset``, from which the increase of a counter is preserved instead.
+        real: Estimated values are omitted.
+        states_ns: They are also omitted from summaries of at least this length that hide a state. 0 never omits them.
+        totals: The query needs every value, so it fails if ``states_ns`` applies.
+        times: ``value`` omits a state at an estimated time. ``row`` omits only whole rows, because NULL would change
+            the result of a condition.
+        ends_ns: In shorter summaries, the point next to a time bound has the value of the nearest real point.
     """
 
     peaks: bool = False
@@ -212,6 +218,11 @@ class Shape(msgspec.Struct, frozen=True):
     area: bool = False
     increase: str = ""
     bucket_ns: int = 0
+    real: bool = False
+    states_ns: int = 0
+    totals: bool = False
+    times: str = ""
+    ends_ns: int = 0
 
 
 class Requirement(msgspec.Struct, frozen=True):
@@ -221,8 +232,7 @@ class Requirement(msgspec.Struct, frozen=True):
         kind: ``values`` (every value), ``times`` (every timestamp), ``pairs`` (which values of the fields belong
             together), ``product`` (the mean of their product), ``steady`` (that they vary little), ``direction`` (where
             they rise and fall), ``order`` (which is in the middle), ``decided`` (the result of ``condition``),
-            ``uniform`` (the values that satisfy it), ``reading`` (any single value, approximately) or ``rows`` (that
-            the fields have the same points).
+            ``uniform`` (the values that satisfy it) or ``rows`` (that the fields have the same points).
         subject: The part of the query that an error names.
         selected: The fields whose values the condition selects, or None for all fields.
     """
@@ -245,6 +255,10 @@ class Demands(msgspec.Struct, frozen=True):
         zones: The time zones in which SQL combines the plan's buckets into multiples of ``bucket_ns``.
         used_series: A tag predicate. The query discards the rows of all other series.
         reads_stored: True if no points may be estimated. Nodes below feature level 11 ignore it.
+        reads_points: True if the query only selects first or last rows, so that it needs no estimated points.
+        reads_real: True if calls read only real points of states, and for ``first`` and ``last``. 0.4.0 omits it.
+        derived: The fields whose first, last or mean value of each bucket is the input of another function.
+        bounds_ns: The inclusive time range of the whole read, of which a plan may be one page.
     """
 
     requirements: list[Requirement] = []
@@ -255,6 +269,10 @@ class Demands(msgspec.Struct, frozen=True):
     zones: list[str] = []
     used_series: list[Any] = []
     reads_stored: bool = False
+    reads_points: bool = False
+    reads_real: bool = False
+    derived: list[str] = []
+    bounds_ns: tuple[int, int] | None = None
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]

@@ -132,6 +132,7 @@ async def review(
     is_aggregate = (
         kind == "aggregates" or plan.demands.combines_rows or any(one.function != "raw" for one in plan.calls)
     )
+    is_aggregate = is_aggregate or plan.demands.reads_points or plan.demands.reads_last_points
     return f"{warning}; {ESTIMATED_POINTS}" if ESTIMATE in warning and not is_aggregate else warning
 
 

@@ -26,7 +26,14 @@ def summary_columns(
     if is_incomplete.any():
         is_incomplete &= (stretches.mean(gaps) < 2 * usual) & stretches.low(gaps % stretches.each(usual) == 0)
     spacing = {state_field("spacing", field, column.type): _runs(stretches, gaps, is_incomplete)}
-    return non_empty_columns(spacing) | _value_columns(field, column, time_ns, stretches, is_state)
+    columns = non_empty_columns(spacing) | _value_columns(field, column, time_ns, stretches, is_state)
+    is_marked = (usual < stretches.high(gaps)) & ~is_incomplete
+    if is_marked.any() and (is_marked := is_marked & ~stretches.high(stretches.changes(column.values))).any():
+        # Constant values have the same area at any spacing, so nothing else tells that their times are irregular.
+        area = columns.get(key := state_field("area", field, column.type))
+        values = np.where(is_marked, 1.0, 0.0 if area is None else area.values)
+        columns[key] = Column(FieldType.FLOAT, values, values != 0)
+    return columns
 
 
 def _value_columns(

@@ -24,6 +24,7 @@ from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.summaries.checks import needs_raw_points
 from dsdbd.query.summaries.conditions import undecided
+from dsdbd.query.summaries.demands import READINGS
 from dsdbd.query.summaries.field import ALL_STATES
 from dsdbd.query.summaries.influxql import is_copy
 from dsdbd.query.summaries.stored_rows import interval_end, row_ages, row_counts
@@ -150,7 +151,9 @@ def _transformed_points(chunk: ScanChunk, call: CallPlan, min_ns: int, *, ascend
 
 
 def scan_class(plan: SelectPlan) -> type[SummaryScan]:
-    """Return the scan that a plan needs. ``first()`` and ``last()`` read only stored points in either scan."""
+    """Return the scan that a plan needs."""
     if plan.demands is None or not plan.demands.reads_stored or is_copy(plan):
         return SummaryScan
-    return StoredScan
+    functions = {call.function for call in plan.calls}
+    # The first point of a summary can be outside the time range, in which case ``SummaryScan`` selects its last point.
+    return SummaryScan if "first" in functions and functions <= READINGS and not plan.interval_ns else StoredScan

@@ -18,16 +18,16 @@ from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_
 from dsdbd.query.execution.scan import ScannedRows, row_limit
 from dsdbd.query.execution.whole_summaries import EXACT_FUNCTIONS, Reduced, reduce_whole
 from dsdbd.query.functions.aggregates import returns_point
-from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, Requirement, SelectPlan, Shape, predicate_from_wire
+from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, SelectPlan, Shape, predicate_from_wire
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.plan.subquery_scope import read_range
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.summaries.checks import check_requirements, needs_raw_points
 from dsdbd.query.summaries.conditions import undecided
-from dsdbd.query.summaries.demands import shape_for
+from dsdbd.query.summaries.demands import AVERAGES, EXTREMES, READINGS, shape_for
 from dsdbd.query.summaries.field import ALL_STATES, FieldSummaries
-from dsdbd.query.summaries.influxql import bucket_length, demands_of, is_copy
-from dsdbd.query.summaries.points import estimate_points
+from dsdbd.query.summaries.influxql import bucket_length, demands_of, is_copy, selects_newest_row
+from dsdbd.query.summaries.points import AREA_PREFIX, RowRules, estimate_points
 from dsdbd.query.summaries.stored_rows import row_ages, row_counts, scan_overlapping, state_fields
 from dsdbd.query.tables.groups import group_series
 
@@ -55,8 +55,11 @@ class SummaryScan:
         called = {call.ref.name for call in plan.calls if call.ref.type not in ("tag", "unknown")}
         self._fields = listed | called | set(measurement.filter_fields)
         self._row_fields = self._fields | {name for name in stored if every_row and not is_marker(name)}
-        shapes = {} if plan.calls else self._demands.shapes
-        self._outputs = {name: (name, shapes.get(name, Shape())) for name in (*listed, *measurement.filter_fields)}
+        self._selects_rows = self._demands.reads_points and not self._is_aggregate
+        if plan.calls and returns_point(plan):
+            self._selects_rows = plan.calls[0].function in READINGS and self._is_real(plan.calls[0])
+        self._outputs = {name: (name, Shape(totals=True)) for name in measurement.filter_fields}
+        self._outputs |= {name: (name, self._column_shape(name)) for name in listed}
         self._estimating = replace(plan, calls=[self._with_output(call, called) for call in plan.calls])
         functions = {call.function for call in plan.calls}
         if self._is_aggregate:
@@ -64,31 +67,52 @@ class SummaryScan:
             self._uses_whole = is_plain and functions <= EXACT_FUNCTIONS.keys()
             self._is_exact = is_plain and functions <= {*EXACT_FUNCTIONS, "integral"}
         else:
-            is_newest = plan.limit + plan.offset == plan.limit == 1 and not plan.ascending
-            self._uses_whole = self._is_exact = is_newest or self._demands.reads_last_points
+            self._uses_whole = self._is_exact = selects_newest_row(plan) or self._demands.reads_last_points
         ranges = {self._times, *map(plan.call_range, plan.calls)}
         needs_only_last = functions == {"last"} if self._is_aggregate else self._uses_whole and not is_copy(plan)
         self._bounds = {high + 1 for _, high in ranges} | {low for low, _ in ranges if not needs_only_last}
         """The timestamps before which a summary must be divided."""
-        is_reading = functions <= {"first", "last"} and bool(functions or needs_only_last) and not plan.interval_ns
-        ends = {"first": self._times[0], "last": self._times[1] + 1}
-        self._readings = [ends[one] for one in functions or ["last"]] if is_reading and self._fields else []
-        """The time bounds at which the plan selects a single point."""
         is_related = self._demands.combines_rows or any(len(one.fields) > 1 for one in self._demands.requirements)
         is_combined = is_related and not self._is_aggregate and not self._uses_whole
         is_joined = (every_row or len(self._fields) > 1) and (bool(measurement.filter_fields) or is_combined)
         self._joins_fields = is_joined and not is_copy(plan)
+        self._needs_same_points = self._joins_fields and (self._is_aggregate or self._demands.combines_rows)
         self._checks_all = bool(self._demands.requirements or measurement.filter_fields) or is_joined
         self._grouped: tuple[SeriesSet, Any, Any] | None = None
 
+    def _is_real(self, call: CallPlan) -> bool:
+        """Return False if another function reads a call's buckets, so that they must not be empty."""
+        is_input = self._plan.interval_ns and (call.transforms or call.ref.name in self._demands.derived)
+        return self._demands.reads_real and not is_input
+
+    def _column_shape(self, name: str) -> Shape:
+        """Return the shape of a field that the plan reads without a call."""
+        shape = Shape() if self._plan.calls else self._demands.shapes.get(name, Shape())
+        if not self._selects_rows:
+            return shape
+        return Shape(real=True, states_ns=1, times="value", bucket_ns=shape.ends_ns % MAX_TIME_NS)
+
+    def _call_shape(self, call: CallPlan) -> Shape:
+        plan, transformation = self._plan, call.transforms[0].name if call.transforms else ""
+        bucket_ns = self._demands.bucket_ns or bucket_length(plan)
+        if call.function in READINGS and self._is_real(call):
+            return Shape(real=True, states_ns=1, times="value", bucket_ns=0 if returns_point(plan) else bucket_ns)
+        if call.function == "raw" and transformation.startswith("non_negative"):
+            return Shape(increase="fall")
+        shape = shape_for(call.function, bucket_ns)
+        if not self._demands.reads_real:
+            return shape
+        if call.function in (*READINGS, *EXTREMES) or (call.function == "raw" and transformation != "cumulative_sum"):
+            return replace(shape, states_ns=1)
+        is_shown = call.function in AVERAGES and call.ref.name not in self._demands.derived
+        return replace(shape, states_ns=bucket_ns) if is_shown else shape
+
     def _with_output(self, call: CallPlan, called: set[str]) -> CallPlan:
         """Make a call read a column of estimated points that has the shape for its function."""
-        name, shape = call.ref.name, shape_for(call.function, self._demands.bucket_ns or bucket_length(self._plan))
+        name, shape = call.ref.name, self._call_shape(call)
         if call.ref.is_tag or name not in called:
             return call
-        if call.function == "raw" and call.transforms and call.transforms[0].name.startswith("non_negative"):
-            shape = Shape(increase="fall")
-        key = name if shape == Shape() or returns_point(self._plan) else f"{name}\n{shape}"
+        key = name if returns_point(self._plan) else f"{name}\n{shape}"
         self._outputs[key] = name, shape
         return replace(call, ref=replace(call.ref, name=key))
 
@@ -115,12 +139,10 @@ class SummaryScan:
         """
         if not may_have_summaries(reader.summary(self._measurement.name).fields):
             return is_estimate
-        for bound_ns in self._readings:
-            self._check_reading(reader, bound_ns)
         if not self._checks_all and (is_estimate or (self._is_exact and self._is_aligned(reader))):
             return is_estimate
         for stored in self._scan(reader, ALL_STATES if self._checks_all else (), None):
-            if self._joins_fields:
+            if self._needs_same_points:
                 self._require_same_points(stored)
             is_summary = row_ages(stored) > 0
             if not is_summary.any() or (found := self._candidates(stored.where(is_summary))) is None:
@@ -131,19 +153,6 @@ class SummaryScan:
             if is_estimate and not self._checks_all:
                 break
         return is_estimate
-
-    def _check_reading(self, reader: ShardReader, bound_ns: int) -> None:
-        if reader.between(bound_ns - 1, bound_ns) is None or bound_ns > MAX_TIME_NS:
-            return
-        for chunk in self._scan(reader, ALL_STATES, None, (bound_ns, bound_ns)):
-            ages = row_ages(chunk)
-            before_ns, spacing_ns = bound_ns - (chunk.time_ns - ages), ages // np.maximum(row_counts(chunk) - 1, 1)
-            # If the time range has only the first or the last point of a summary, that point is real.
-            inside_ns = ages - before_ns + 1 if bound_ns == self._times[0] else before_ns
-            if (is_divided := (before_ns > 0) & (inside_ns > spacing_ns)).any():
-                divided = chunk.where(is_divided)
-                reading = Requirement("reading", sorted(self._fields), "a single reading of a field that fluctuates")
-                check_requirements([reading], divided, self._summaries(divided))
 
     def _read(self, reader: ShardReader) -> Iterator[tuple[ScannedRows, bool]]:
         """Yield the rows that pass the filter, and whether they are whole summaries instead of points."""
@@ -161,19 +170,35 @@ class SummaryScan:
                 yield self._rows(chunk.where(is_whole)), True
             if is_whole.all():
                 continue
-            for points in estimate_points(
-                chunk.where(~is_whole), self._outputs, self._times, every_row=self._every_row
-            ):
-                if len(rows := self._rows(points).filtered(self._measurement)):
-                    yield rows, False
+            yield from ((self._rows(points), False) for points in self._estimate(chunk.where(~is_whole)))
             if plan.counts_rows:
                 self._require_same_points(chunk.where(~is_whole))
+
+    def _estimate(self, chunk: ScanChunk) -> Iterator[ScanChunk]:
+        """Yield the points that pass the filter."""
+        condition, keeps_rows = self._measurement.filter, self._is_aggregate or self._demands.combines_rows
+        rules = RowRules(
+            self._every_row,
+            "any" if self._selects_rows else "" if keeps_rows else "all",
+            None if condition is None else lambda points: self._rows(points).matches(condition),
+            self._demands.bounds_ns,
+        )
+        if self._joins_fields and not keeps_rows and (are_apart := self._have_other_points(chunk)).any():
+            # Estimates of these fields would not share their rows, but the stored points do.
+            stored = replace(chunk, fields={key: chunk.fields[key] for key in chunk.fields.keys() & self._fields})
+            yield from estimate_points(stored.where(are_apart), self._outputs, self._times, rules)
+            if are_apart.all():
+                return
+            chunk = chunk.where(~are_apart)
+        yield from estimate_points(chunk, self._outputs, self._times, rules)
 
     def _scan(
         self, reader: ShardReader, states: Sequence[str], edge: Edge | None, times: tuple[int, int] | None = None
     ) -> Iterator[ScanChunk]:
         # A row that has only a row count would use up the limit.
-        counters = [] if edge is not None and not self._every_row else filter(interval_of, self._stored)
+        counters = [] if edge is not None and not self._every_row else list(filter(interval_of, self._stored))
+        if counters and "area" in states and any(shape.times for _, shape in self._outputs.values()):
+            counters += [name for name in self._stored if name.startswith(AREA_PREFIX)]  # Signs of irregular times.
         request = ScanRequest(
             measurement=self._measurement.name,
             predicate=predicate_from_wire(self._measurement.predicate),
@@ -232,10 +257,11 @@ class SummaryScan:
             if call.ref.field_type is FieldType.INTEGER and chunk.fields[call.ref.name].type is FieldType.FLOAT:
                 raise needs_raw_points("a function of floats that are cast to integers", self._measurement.name)
 
-    def _require_same_points(self, chunk: ScanChunk) -> None:
-        """Reject summaries of version 0.3.0 whose fields were not all present in the same points."""
+    def _have_other_points(self, chunk: ScanChunk) -> Any:
+        """Return a mask of the summaries of version 0.3.0 whose fields were not all present in the same points."""
         counts = row_counts(chunk)
-        if (counts < 1).any() or any(
-            (one.counts != counts * one.valid).any() for one in self._summaries(chunk).values()
-        ):
+        return np.any([counts < 1, *(one.counts != counts * one.valid for one in self._summaries(chunk).values())], 0)
+
+    def _require_same_points(self, chunk: ScanChunk) -> None:
+        if self._have_other_points(chunk).any():
             raise needs_raw_points("combining fields that are missing from some points", self._measurement.name)

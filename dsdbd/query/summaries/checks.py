@@ -18,15 +18,13 @@ from dsdbd.query.summaries.stored_rows import row_ages
 FAILING_QUERIES = (
     "these kinds of query will fail on summarized fields that are not states: (1) percentile, median, mode, distinct, "
     "top, bottom, sample and other functions of the distribution; (2) conditions on values, such as watts > 500, "
-    "unless the limit is 0 or outside the range of each summary; (3) relations between varying fields, such as "
-    "max(a + b); (4) the extremes of means or rates over buckets shorter than the interval; (5) counter functions of "
-    "such buckets if the values both rise and fall; (6) first or last of a fluctuating field at a time bound "
-    "inside an interval; use EXCEPT to keep the raw points of a measurement"
+    "unless the limit is 0 or outside the range of each summary; (3) aggregates of relations between varying fields, "
+    "such as max(a + b), or of nonlinear expressions, such as the mean of a * b; use EXCEPT to keep the raw points of "
+    "a measurement"
 )
 """The warning of EXPLAIN, which lists what ``check_requirements`` rejects."""
 _MAX_ERROR = 0.05
 _ADVICE = {
-    "reading": "use the mean, or time >= and time <= with multiples of the downsampling interval",
     "times": "round the timestamps to buckets that are longer than the distance between the points",
     "decided": "compare with 0 or with a limit outside the range of the values",
     "direction": "use time buckets that are multiples of the downsampling interval",
@@ -67,8 +65,8 @@ def _failures(one: Requirement, fields: Mapping[str, FieldSummaries], holds: Cal
         selected = fields.keys() if one.selected is None else fields.keys() & set(one.selected)
         others = np.any([fields[name].is_lossy for name in selected if name not in one.fields], axis=0)
         return is_unknown | (varies & (others | (sum(field.is_lossy for field in used) > int(one.kind == "decided"))))
-    if one.kind in _FAILS:
-        return np.any([field.is_lossy & _FAILS[one.kind](field) for field in numbers], axis=0)
+    if one.kind in ("direction", "order"):
+        return np.any([_turns(field, may_rise=one.kind == "direction") for field in used], axis=0)
     if one.kind == "times":
         return np.any([(field["area"] != 0) & ~field.runs("spacing")[0] for field in fields.values()], axis=0)
     if one.kind == "steady":
@@ -90,12 +88,9 @@ def _may_correlate(first: FieldSummaries, second: FieldSummaries, bucket_ns: int
     return (errors > allowed) & (errors.sum() > allowed.sum())
 
 
-def _turns(field: FieldSummaries) -> Any:
-    return ~field.has_one_direction & ~field.has_one_reset
-
-
-def _fluctuates(field: FieldSummaries) -> Any:
-    return _turns(field) & (np.sqrt(field["m2"] * field.counts) > _MAX_ERROR * np.abs(field.floats("sum")))
-
-
-_FAILS = {"direction": _turns, "order": _turns, "reading": _fluctuates}
+def _turns(field: FieldSummaries, *, may_rise: bool) -> Any:
+    """Return the summaries whose values may rise and fall in an unknown order."""
+    if not field.is_number:
+        return field.is_lossy
+    is_unknown_state = field.hides_state & ((field["fall"] > 0) | (not may_rise))
+    return is_unknown_state | (field.is_lossy & ~field.has_one_direction & ~field.has_one_reset)

@@ -2,20 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.logical_plan import Demands, Expr, FieldLeaf, Lit, MathCall, Op, Requirement, Shape
 from dsdbd.query.summaries.conditions import COMPARISONS
 
 _LEVELS = frozenset({"mean", "first", "last", "min", "max", "median"})
 """The aggregates whose result is between the minimum and the maximum of their input."""
 _LINEAR = frozenset({"count", "sum", "mean", "first", "last", "integral"})
+READINGS = frozenset({"first", "last"})
+EXTREMES = frozenset({"min", "max", "spread"})
+AVERAGES = frozenset({"mean", "stddev"})
 _CURVED = frozenset({"pow", "^", "sqrt", "exp", "ln", "log", "log2", "log10"})
 _UNKNOWN = MathCall("", [])
 _MAX_OPERATIONS = 64
+NEAR_POINT = "another point"
+"""The origin of a value that a window function takes from another row."""
 
 
 class Value(NamedTuple):
@@ -77,6 +84,11 @@ class DemandBuilder:
         self._shapes: dict[str, Shape] = {}
         self._combines_rows = False
         self._extremes: dict[str, set[str]] = {}
+        self._if_aggregated: list[Requirement] = []
+        self._matches_times = self._has_changes = False
+        self._buckets: dict[str, dict[str, int]] = {}
+        """For each field, the shortest bucket of each kind of use, or ``MAX_TIME_NS`` if it has no buckets."""
+        self._derived: set[str] = set()
 
     def demands(self) -> Demands:
         """Return the demands of all operations so far."""
@@ -87,7 +99,59 @@ class DemandBuilder:
             if one.condition is not None and not fields.isdisjoint(one.fields if one.selected is None else ())
             if not _keeps_extreme(one.condition, function)
         ]
-        return Demands([*self._requirements, *stricter], dict(self._shapes), self._combines_rows)
+        if self._matches_times and self._combines_rows:
+            stricter.append(Requirement("times", [], "matching irregular timestamps between series"))
+        uses = {use for buckets in self._buckets.values() for use in buckets}
+        return Demands(
+            [*self._requirements, *stricter],
+            {name: self._final_shape(name) for name in self._buckets},
+            self._combines_rows,
+            reads_points="reading" in uses and not ("shown" in uses or self._combines_rows or self._has_changes),
+            reads_real=True,
+            derived=sorted(self._derived),
+        )
+
+    def _final_shape(self, name: str) -> Shape:
+        """Decide which values of a field are omitted, given that all its uses read one column."""
+        uses = self._buckets[name]
+        has_totals = "total" in uses or ("tested" in uses and self._combines_rows)
+        has_totals |= "average" in uses and name in self._derived
+        states_ns = min(uses.get(one, MAX_TIME_NS) for one in ("shown", "extreme", "reading"))
+        if not has_totals:
+            has_points = not uses.keys().isdisjoint(("shown", "extreme", "reading"))
+            states_ns = min(states_ns, uses.get("average", 1 if has_points else MAX_TIME_NS))
+        is_shown = "shown" in uses and not self._combines_rows
+        return replace(
+            self._shapes.get(name, Shape()),
+            states_ns=states_ns,
+            totals=has_totals or ("average" in uses and "shown" in uses),
+            times="" if not is_shown else "row" if "tested" in uses else "value",
+            ends_ns=0 if self._has_changes else uses.get("reading", 0),
+        )
+
+    def use(self, kind: str, value: Value, bucket_ns: int = 1) -> None:
+        """Note that the points of a value are ``shown``, ``tested`` by a condition, or selected as a ``reading``."""
+        if value.origin in ("", NEAR_POINT):
+            for buckets in (self._buckets.setdefault(name, {}) for name in value.fields):
+                buckets[kind] = min(buckets.get(kind, MAX_TIME_NS), bucket_ns or MAX_TIME_NS)
+
+    def derive(self, value: Value) -> None:
+        """Note that a function computes with a value of each bucket, so that empty buckets would change its result."""
+        if value.origin in (*READINGS, *AVERAGES):
+            self._derived |= value.fields
+
+    @contextlib.contextmanager
+    def if_aggregated(self) -> Iterator[None]:
+        """Apply the requirements of the block only to values that are aggregated later, where errors would add up."""
+        immediate, self._requirements = self._requirements, self._if_aggregated
+        try:
+            yield
+        finally:
+            self._requirements = immediate
+
+    def forget_arithmetic(self) -> None:
+        """Allow aggregates of the expressions so far. A PromQL subquery samples them, so its result is never exact."""
+        self._if_aggregated.clear()
 
     def require(self, kind: str, value: Value, subject: str) -> None:
         """Add a ``Requirement`` for the fields of a value."""
@@ -96,7 +160,7 @@ class DemandBuilder:
 
     def match_times(self) -> None:
         """Combine the points of several series that have equal timestamps."""
-        self._add(Requirement("times", [], "matching irregular timestamps between series"))
+        self._matches_times = True
 
     def _add(self, requirement: Requirement) -> None:
         if requirement not in self._requirements[-_MAX_OPERATIONS:]:
@@ -118,15 +182,15 @@ class DemandBuilder:
         found, exprs = Value.of_all(operands), [one.expr for one in operands]
         if len(found.fields) > 1 and not found.origin:
             self.require("rows", found, "an expression with several fields")
-        if name in ("*", "/") and all(one.fields for one in operands) and found.origin != "change":
-            self.require("product", found, "a product or ratio of fields that both vary widely")
-        if name == "/" and len(operands[-1].fields) == 1 and found.origin not in ("change", "series"):
-            self.require("steady", operands[-1], "division by a field that varies widely")
-        is_curved = name in _CURVED or (name == "*" and exprs[0] == exprs[-1])
-        if is_curved and found.origin not in ("change", "series"):
-            self.require("steady", found, "a nonlinear function of a field that varies widely")
-        if name == "abs":
-            self.select(self.operate("<", operands[0], Value(expr=Lit(0))), found, "abs()")
+        with self.if_aggregated():
+            if name in ("*", "/") and all(one.fields for one in operands) and not found.origin:
+                self.require("product", found, "an aggregate of a product or ratio of fields that both vary widely")
+            if name == "/" and len(operands[-1].fields) == 1 and not found.origin:
+                self.require("steady", operands[-1], "an aggregate of a ratio whose divisor varies widely")
+            if (name in _CURVED or (name == "*" and exprs[0] == exprs[-1])) and not found.origin:
+                self.require("steady", found, "an aggregate of a nonlinear function of a field that varies widely")
+            if name == "abs" and found.origin in ("", "change"):
+                self.select(self.operate("<", operands[0], Value(expr=Lit(0))), found, "an aggregate of abs()")
         if (size := sum(one.size for one in operands) + 1) > _MAX_OPERATIONS:
             return found
         is_operator = len(exprs) == 2 and (name in COMPARISONS or name in ("+", "-", "*", "/", "AND", "OR"))
@@ -134,6 +198,8 @@ class DemandBuilder:
 
     def select(self, condition: Value, selected: Value | None, subject: str = "this condition on values") -> None:
         """Apply a condition that chooses among the values ``selected``, or among whole rows if that is None."""
+        if self._requirements is not self._if_aggregated:
+            self.use("tested", condition._replace(origin="") if condition.origin == "change" else condition)
         if condition.origin == "change":
             self.require("direction", condition, f"{subject} that both rise and fall")
         elif condition.fields:
@@ -144,20 +210,32 @@ class DemandBuilder:
 
     def change(self, value: Value) -> Value:
         """Compute the difference between successive values."""
+        self._has_changes |= bool(value.fields)
+        self.use("shown", value)
+        if value.origin in READINGS:
+            self.derive(value)
         return Value.of_all([value])._replace(origin="change")
 
     def aggregate(self, function: str, value: Value, bucket_ns: int, subject: str) -> Value:
         """Apply an InfluxQL aggregate to time buckets, or to the whole time range if ``bucket_ns`` is 0."""
+        if function not in READINGS:
+            self._combines_rows = True
+            self.derive(value)
+            kind = "extreme" if function in EXTREMES else "average" if function in AVERAGES else "total"
+            self.use(kind, value, bucket_ns)
         if 0 < bucket_ns <= value.bucket_ns:
             return value  # The aggregate only combines series.
-        self._combines_rows |= function not in ("first", "last")
+        if function not in (*READINGS, "count") and value.origin in ("", "change"):
+            for one in self._if_aggregated:
+                if value.fields.issuperset(one.fields):
+                    self._add(one)
         shape = shape_for(function, bucket_ns)
         if not value.origin:
             self._shape(value, shape)
         if shape.peaks:
             self._extremes.setdefault(function, set()).update(value.fields)
-        if shape.peaks and (not value.origin or value.origin == function in _LEVELS):
-            if len(value.fields) > 1:
+        if shape.peaks:
+            if len(value.fields) > 1 and not value.origin:
                 self.require("pairs", value, f"{subject} of an expression with several fields")
         elif function == "median" and not value.origin and len(value.fields) == 1:
             self.require("order", value, subject)

@@ -18,6 +18,7 @@ ALL_STATES = (*STATES[FieldType.INTEGER], *DETAILS)
 NOISE_STEP = 1.128
 """The mean difference between independent, normally distributed values, in standard deviations."""
 _MAX_COUNTERMOVEMENT = 0.03
+_MAX_RANGE_OF_CODES = 8
 
 
 class FieldSummaries:
@@ -73,6 +74,24 @@ class FieldSummaries:
     def is_lossy(self) -> Any:
         """A mask of the summaries that do not determine every value."""
         return self.varies & (self.counts > 2) & ~self.runs("steps")[0]
+
+    @cached_property
+    def hides_state(self) -> Any:
+        """A mask of the summaries of version 0.3.0 whose values appear to be states, but whose transitions are lost.
+
+        A number appears to be a state if it has two values, has few whole values, or returns to a whole extreme.
+        """
+        if not self.is_number:
+            return self.is_lossy
+        first, last, low, high, total = map(self.floats, ("first", "last", "min", "max", "sum"))
+        with np.errstate(all="ignore"):
+            # Only two values have the largest variance that their mean and their extremes allow.
+            mean = total / self.counts
+            has_two_values = np.abs((mean - low) * (high - mean) * self.counts - self["m2"]) < 1e-6 * self["m2"]
+            are_whole = np.all([one == np.rint(one) for one in (first, last, low, high, total)], axis=0)
+            returns = (first == last) & (first != 0) & ((first == low) | (first == high))
+            are_codes = are_whole & (returns | (self["max"] - self["min"] <= _MAX_RANGE_OF_CODES))
+        return self.is_lossy & (has_two_values | are_codes) & (self["swing"] == 0) & ~self.runs("signs")[0]
 
     @cached_property
     def has_one_direction(self) -> Any:

@@ -11,7 +11,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.query.logical_plan import CallPlan, Demands, Expr, FieldLeaf, MathCall, Op, SelectPlan, Slot, SourcePlan
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.summaries.conditions import COMPARISONS, fields_in
-from dsdbd.query.summaries.demands import DemandBuilder, Value
+from dsdbd.query.summaries.demands import READINGS, DemandBuilder, Value
 
 _Columns = Callable[[str], Value]
 
@@ -38,7 +38,16 @@ def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:
         for condition in _filters(one.plan.sources):
             builder.select(statement.value(condition, is_filter=True), None)
         columns = statement.columns()
-    return replace(builder.demands(), combines_rows=any(one.plan.calls for one in outer))
+    is_newest = not (outer or plan.calls) and selects_newest_row(plan)
+    for value in columns.values():
+        builder.use("reading" if is_newest else "shown", value, 0 if is_newest else 1)
+    combines_rows = any(call.function not in (*READINGS, "raw") for one in outer for call in one.plan.calls)
+    return replace(builder.demands(), combines_rows=combines_rows, bounds_ns=(plan.min_ns, plan.max_ns))
+
+
+def selects_newest_row(plan: SelectPlan) -> bool:
+    """Return True if a plan without calls returns only its newest row."""
+    return plan.limit + plan.offset == plan.limit == 1 and not plan.ascending
 
 
 def is_copy(plan: SelectPlan) -> bool:
@@ -89,7 +98,10 @@ class _Statement:
     def _reference(self, name: str) -> Value:
         value = self._inputs(name)
         for call in self._plan.calls:
-            if call.function not in ("first", "last", "raw") and call.ref.name != name:
+            if call.function in READINGS:
+                self._builder.use("reading", value, 0)
+                return value._replace(origin=value.origin or call.function)
+            if call.function != "raw" and call.ref.name != name:
                 self._builder.require("values", value, f"{call.function}() together with other fields of its point")
         return value
 
@@ -97,14 +109,20 @@ class _Statement:
         builder, value = self._builder, self._inputs(call.ref.name)
         if call.function != "raw":
             subject = f"{call.function.removeprefix('count_')}()"
+            if call.function in READINGS:
+                builder.use("reading", value, self._plan.interval_ns)
             value = builder.aggregate(call.function, value, bucket_length(self._plan), subject)
         for position, name in enumerate(one.name for one in call.transforms):
             is_direct = call.function == "raw" and not position and not self._nested.inner
-            if name.startswith("non_negative") and not is_direct:
-                builder.require("direction", value, f"{name}() of values that both rise and fall")
+            with builder.if_aggregated():
+                if name.startswith("non_negative") and not is_direct:
+                    builder.require("direction", value, f"an aggregate of {name}() of values that both rise and fall")
             if name == "elapsed" and not value.origin:
                 builder.require("values", value, "elapsed()")
             is_change = name.endswith(("difference", "derivative"))
+            if not is_change:
+                builder.use("total" if name == "cumulative_sum" else "shown", value)
+                builder.derive(value if value.origin in READINGS or name == "cumulative_sum" else Value())
             value = builder.change(value) if is_change else value._replace(origin=value.origin or "mean")
             value = Value() if name == "cumulative_sum" else value
         return value

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
 
 import numpy as np
+from msgspec.structs import replace
 
 from dsdbd.limits import MAX_QUERY_ROWS
 from dsdbd.model.columns import Column, Int64s
@@ -15,6 +16,7 @@ from dsdbd.model.summary_details import decode_runs, invalid_summary
 from dsdbd.model.summary_fields import PREFIX
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.field import FieldSummaries
+from dsdbd.query.summaries.readings import Readings
 from dsdbd.query.summaries.stored_rows import row_ages, row_counts
 from dsdbd.query.summaries.values import estimate_values
 from dsdbd.query.tables.column_ops import concat
@@ -26,21 +28,41 @@ from dsdbd.system.memory import query_memory
 _POINTS_AT_ONCE, _VALUES_AT_ONCE = 1 << 16, 1 << 20
 _BYTES_PER_POINT = 40
 _TIME_UNITS_NS = (10**9, 10**6, 10**3)
+AREA_PREFIX = f"{PREFIX}area_"
 Outputs = Mapping[str, tuple[str, Shape]]
 """The field and the shape of each column to return."""
 
 
+class RowRules(NamedTuple):
+    """Determines which rows ``estimate_points`` returns.
+
+    Attributes:
+        every_row: Rows without any of the fields are included.
+        drops: The rows to drop if a shape omits values: those that lack ``any`` value or ``all`` values, or none.
+        condition: Returns a mask of the rows to keep. It is called before values are omitted.
+        bounds_ns: See ``Demands.bounds_ns``.
+    """
+
+    every_row: bool = False
+    drops: str = "all"
+    condition: Callable[[ScanChunk], Any] | None = None
+    bounds_ns: tuple[int, int] | None = None
+
+
+_ALL_POINTS = RowRules()
+
+
 def estimate_points(
-    chunk: ScanChunk, outputs: Outputs, times_ns: tuple[int, int], *, every_row: bool = False
+    chunk: ScanChunk, outputs: Outputs, times_ns: tuple[int, int], rules: RowRules = _ALL_POINTS
 ) -> Iterator[ScanChunk]:
     """Yield the raw and the estimated points of stored rows in an inclusive time range, in chunks of bounded size.
 
-    With ``every_row``, rows without any of the fields are included. Raises RequestError for an invalid summary.
+    Raises RequestError for an invalid summary, and NeedsRawPoints.
     """
     outputs = {key: one for key, one in outputs.items() if one[0] in chunk.fields}
     if not row_ages(chunk).any():
         columns = {key: chunk.fields[name] for key, (name, _) in outputs.items()}
-        yield ScanChunk(chunk.series, chunk.run_series, chunk.run_starts, chunk.time_ns, columns)
+        yield from _kept(replace(chunk, fields=columns), outputs, {}, times_ns, rules)
         return
     check_may_wait()
     fields = {name: FieldSummaries(chunk.fields, name) for name, _ in outputs.values()}
@@ -52,25 +74,60 @@ def estimate_points(
     units_ns: tuple[int, ...] = _TIME_UNITS_NS
     if any(shape.area for _, shape in outputs.values()):
         spacings, units_ns = [], (1,)  # The state ``area`` refers to evenly spaced points.
-    for counts, ages, members in _aligned_fields(chunk, fields, every_row=every_row):
+    for counts, ages, members in _aligned_fields(chunk, fields, every_row=rules.every_row):
         if ((counts > MAX_QUERY_ROWS) | (counts - 1 > ages)).any():
             raise invalid_summary()
-        chosen = np.flatnonzero(counts > 0)
+        chosen, is_even = np.flatnonzero(counts > 0), _have_true_times(chunk, counts, ages, spacings)
         for rows in np.split(chosen, run_starts(np.cumsum(counts[chosen]) // step)[1:]) if len(chosen) else ():
             sizes = counts[rows]
             query_memory.reserve(int(sizes.max()) * _BYTES_PER_POINT)
             time_ns = _timestamps(chunk.time_ns[rows], ages[rows], sizes, units_ns)
             for spacing in spacings:
                 _restore_spacing(time_ns, sizes, spacing.take(rows))
-            columns = {
-                key: _column(fields[name].take(rows), members[name][rows], sizes, time_ns, shape)
-                for key, (name, shape) in outputs.items()
-            }
+            taken = {name: one.take(rows) for name, one in fields.items()}
+            own = {key: (taken[name], members[name][rows], shape) for key, (name, shape) in outputs.items()}
+            readings = Readings(chunk.series.measurement, own, sizes, is_even[rows])
+            time_ns, columns = readings.with_true_times(time_ns), {}
+            for key, (summaries, is_member, shape) in own.items():
+                column = _column(summaries, is_member, sizes, time_ns, shape)
+                columns[key] = readings.with_true_values(key, column, time_ns, rules.bounds_ns)
             starts = run_starts(series[rows])
             offsets = (np.cumsum(sizes) - sizes)[starts]
-            found = _in_time_order(ScanChunk(chunk.series, series[rows][starts], offsets, time_ns, columns))
-            if (is_inside := (found.time_ns >= times_ns[0]) & (found.time_ns <= times_ns[1])).any():
-                yield found.where(is_inside)
+            found = ScanChunk(chunk.series, series[rows][starts], offsets, time_ns, columns)
+            yield from map(_in_time_order, _kept(found, outputs, readings.omitted(time_ns), times_ns, rules))
+
+
+def _kept(
+    points: ScanChunk, outputs: Outputs, omitted: Mapping[str, Any], times_ns: tuple[int, int], rules: RowRules
+) -> Iterator[ScanChunk]:
+    """Yield the points in the time range that satisfy the rules, if there are any, without the omitted values."""
+    is_kept, fields = (points.time_ns >= times_ns[0]) & (points.time_ns <= times_ns[1]), dict(points.fields)
+    if rules.condition is not None:
+        is_kept &= rules.condition(points)
+    for key, mask in omitted.items():
+        fields[key] = replace(column := fields[key], valid=~mask if column.valid is None else column.valid & ~mask)
+        if rules.drops == "any" or (rules.drops and outputs[key][1].times == "row"):
+            is_kept &= ~mask
+    if omitted and rules.drops:
+        has_value = ~np.any(list(omitted.values()), axis=0)
+        for column in (fields[key] for key, (_, shape) in outputs.items() if not shape.totals):
+            has_value |= True if column.valid is None else column.valid
+        is_kept &= has_value
+    if is_kept.any():
+        yield replace(points, fields=fields).where(is_kept)
+
+
+def _have_true_times(chunk: ScanChunk, counts: Int64s, ages: Int64s, spacings: list[Column]) -> Any:
+    """Return a mask of the summaries whose timestamps are restored, or show no sign of being irregular."""
+    steps = np.maximum(counts - 1, 1)
+    unit = np.select([(ages % one == 0) & (ages // one >= steps) for one in _TIME_UNITS_NS], _TIME_UNITS_NS, 1)
+    is_even = ages // unit % steps == 0
+    for key, column in chunk.fields.items():
+        if key.startswith(AREA_PREFIX) and column.type is FieldType.FLOAT:
+            is_even &= (column.values == 0) | (False if column.valid is None else ~column.valid)
+    for column in spacings:
+        is_even |= True if column.valid is None else column.valid
+    return is_even
 
 
 def _aligned_fields(

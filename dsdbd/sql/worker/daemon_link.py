@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from msgspec.structs import replace
 
 from dsdbd.query import decode_partial, encode_plan
+from dsdbd.query.summaries.influxql import selects_newest_row
 from dsdbd.sql import protocol
 
 if TYPE_CHECKING:
@@ -87,8 +88,11 @@ class DaemonLink:
         """Execute a query plan and yield its rows as record batches."""
         if self.on_read:
             self.on_read(plan)
-        scan, plan = next(self._scans), replace(plan, demands=self.demands)
-        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
+        scan, plan = next(self._scans), self.limit.apply(plan) if self.limit else plan
+        if (demands := self.demands) is not None:
+            reads_points = demands.reads_points or selects_newest_row(plan)
+            demands = replace(demands, reads_points=reads_points, bounds_ns=(plan.min_ns, plan.max_ns))
+        request: protocol.Request = protocol.OpenScan(scan, encode_plan(replace(plan, demands=demands)))
         while True:
             rows, payload = self._request(request, protocol.Rows)
             if payload:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from dsdbd.query.logical_plan import Demands, Lit, predicate_to_wire
-from dsdbd.query.summaries.demands import DemandBuilder, Value
+from dsdbd.query.summaries.demands import NEAR_POINT, DemandBuilder, Value
 from dsdbd.query.time_zones import SECOND_NS
 from dsdbd.sql.pushdown.table_select import Node, literal
 from dsdbd.sql.pushdown.tag_patterns import tag_patterns
@@ -30,12 +30,12 @@ _AGGREGATES = {
     for function, names in {
         "count": "count count_star count_if countif",
         "sum": "sum fsum kahan_sum sumkahan",
-        "mean": "avg mean favg bool_and bool_or",
+        "mean": "avg mean favg",
         "median": "median",
-        "min": "min",
-        "max": "max",
+        "min": "min bool_and",
+        "max": "max bool_or",
         "stddev": "stddev stddev_samp stddev_pop variance var_samp var_pop sem",
-        "last": "first last any_value arbitrary arg_min arg_max min_by max_by arg_min_null arg_max_null",
+        "last": "first last any_value arbitrary argmin argmax arg_min arg_max min_by max_by arg_min_null arg_max_null",
     }.items()
     for name in names.split()
 }
@@ -50,7 +50,7 @@ _OPERATORS = {
 }
 _CHOICES = {"greatest": "<", "least": ">", "nullif": "="}
 _TIME = Value(bucket_ns=1)
-_NEAR_POINT = "another point"
+_RANKS = frozenset({"row_number", "rank", "dense_rank"})
 
 
 def summary_demands(
@@ -59,7 +59,8 @@ def summary_demands(
     """Return the demands of all scans of a statement. ``aggregates`` holds the names of the aggregate functions."""
     analysis = _Analysis(bound, aggregates, parameters, zone)
     try:
-        analysis.query(bound.statement.tree["statements"][0]["node"], [])
+        for _, value in analysis.query(bound.statement.tree["statements"][0]["node"], []):
+            analysis.builder.use("shown", value)
     except RecursionError:
         every = Value.of_all(value for columns in analysis.tables.values() for _, value in columns)
         analysis.builder.aggregate("", every, 0, "such a deeply nested statement")
@@ -162,9 +163,6 @@ class _Select:
             values = [self.value(self._resolved(one, items)) for one in _expressions(modifier)]
             if modifier["type"] == "DISTINCT_MODIFIER":
                 keys += values or [value for _, value in self._outputs]
-            elif modifier["type"] == "ORDER_MODIFIER" and (limit := node["modifiers"][-1].get("limit")):
-                is_extreme = literal(limit, "INTEGER") == "1" and not values[0].origin
-                self._builder.require("pairs" if is_extreme else "values", values[0], "ranking by a field")
         if not any(one.bucket_ns == 1 for one in keys):
             self._builder.select(Value.of_all(keys), None, "grouping by a field")
         return self._outputs
@@ -213,9 +211,15 @@ class _Select:
             return Value()
         if kind == "CASE":
             results = [self.value(one) for one in (node["else_expr"], *(c["then_expr"] for c in node["case_checks"]))]
+            chosen = Value.of_all(results)
             for check in node["case_checks"]:
                 if check["then_expr"].get("function_name") != "error":  # A guard of the PostgreSQL dialect.
-                    self.condition(check["when_expr"], Value.of_all(results))
+                    # A choice between expressions of the tested fields, such as a clamp, is arithmetic.
+                    leaves = [one for one in nodes(check["when_expr"]) if one.get("class") == "COLUMN_REF"]
+                    is_clamp = Value.of_all(map(self._leaf, leaves)).fields <= chosen.fields
+                    with self._builder.if_aggregated() if is_clamp else contextlib.nullcontext():
+                        self.condition(check["when_expr"], chosen)
+                    self._builder.use("tested", chosen)
             return _either(results) if any(one.fields for one in results) else results[0]
         return self._call(node) if kind in ("FUNCTION", "WINDOW") else self._operator(node)
 
@@ -240,6 +244,8 @@ class _Select:
         if node["class"] == "CAST":
             return self.value(node["child"])
         values = list(map(self.value, _expressions(node)))
+        if node["type"] in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL", "OPERATOR_COALESCE"):
+            self._builder.use("tested", Value.of_all(values))
         return Value() if node["type"] in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL") else _either(values)
 
     def _call(self, node: Node) -> Value:
@@ -249,29 +255,45 @@ class _Select:
             self.value(one) for one in _expressions([node.get(key) for key in ("order_bys", "orders", "partitions")])
         ]
         self.condition(node.get("filter") or node.get("filter_expr"), Value.of_all(values))
+        if name in _RANKS:
+            return Value()
         builder.require("values", Value.of_all(orders), f"{name}() in the order of a field")
         if name in _OTHER_ROW:
-            return values[0]._replace(origin=_NEAR_POINT) if values[0].fields else Value()
+            builder.derive(values[0] if values[0].origin == "last" else Value())
+            builder.use("shown", values[0])
+            return values[0]._replace(origin=NEAR_POINT) if values[0].fields else Value()
         if name in _KEEP_BOUNDS:
             return values[0]
         if self._is_aggregate(node):
-            function = "" if node["distinct"] else _AGGREGATES.get(name, "")
-            builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{name}() by another field")
-            if function in ("sum", "count") and self._bucket_ns == _TIME.bucket_ns:
-                builder.match_times()
-            is_window = node["class"] == "WINDOW"
-            value = values[0] if function else Value.of_all(values)
-            return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
+            return self._aggregate(node, name, values)
         for other in values[1:] if name in _CHOICES else ():
-            builder.select(self._operate(_CHOICES[name], values[0], other), Value.of_all(values), f"{name}()")
+            condition = self._operate(_CHOICES[name], values[0], other)
+            builder.use("tested", Value.of_all(values))
+            with builder.if_aggregated():
+                builder.select(condition, Value.of_all(values), f"an aggregate of {name}()")
         if name == "-" and len(values) == 1:
             values = [Value(expr=Lit(0)), *values]
         if name in _CHOICES or name in ("isinf", "isnan", "isfinite"):
             return _either(values) if name in _CHOICES else Value()
         return self._operate("pow" if name in ("power", "^", "**") else name, *values)
 
+    def _aggregate(self, node: Node, name: str, values: Sequence[Value]) -> Value:
+        function, builder = "" if node["distinct"] else _AGGREGATES.get(name, ""), self._builder
+        value, is_window = values[0] if function else Value.of_all(values), node["class"] == "WINDOW"
+        builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{name}() by another field")
+        if function == "last" and len(values) > 1 and values[-1].fields:
+            builder.use("shown", value)  # The extreme of a field selects the row.
+            builder.aggregate("max", values[-1], self._bucket_ns, f"{name}()")
+        elif function == "last":
+            builder.use("shown" if is_window else "reading", value, 1 if is_window else self._bucket_ns)
+        if function in ("sum", "count") and self._bucket_ns == _TIME.bucket_ns:
+            builder.match_times()
+        if not value.fields and (function in ("min", "max") or (node["distinct"] and not values[0].bucket_ns)):
+            return Value()  # The number of rows does not affect the result.
+        return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
+
     def _operate(self, name: str, *values: Value) -> Value:
-        if any(one.origin == _NEAR_POINT for one in values):
+        if any(one.origin == NEAR_POINT for one in values):
             return self._builder.change(Value.of_all(values))
         found = self._builder.operate(name, *values)
         # An unknown function of time may or may not form buckets.

@@ -74,7 +74,7 @@ def both(node, text):
                 "integral(solar, 1h), mean(v)",
             )
         ),
-        f"SELECT stddev(v), last(v), median(code) FROM m WHERE {RANGE} GROUP BY time(5m), host fill(0)",
+        f"SELECT stddev(v), last(code), median(code) FROM m WHERE {RANGE} GROUP BY time(5m), host fill(0)",
         f"SELECT last(bytes), last(code) FROM m WHERE {RANGE} GROUP BY host",
         f"SELECT mean(v), sum(v), count(v) FROM m WHERE {MINUTES}",
         f"SELECT v, n, code FROM m WHERE {RANGE} GROUP BY host",
@@ -143,14 +143,10 @@ def test_states_signs_and_totals_are_unchanged(node, text):
         "SELECT v FROM m WHERE v > 60 AND %s",
         "SELECT count(x) FROM (SELECT v * 2 AS x FROM m) WHERE x > 120 AND %s",
         "SELECT mean(x) FROM (SELECT grid * n AS x FROM m) WHERE %s",
-        "SELECT mean(v) / mean(n) FROM m WHERE %s GROUP BY time(20s)",
-        "SELECT last(v) FROM m WHERE %s",
-        "SELECT first(v) FROM m WHERE %s",
-        "SELECT v FROM m WHERE %s ORDER BY time DESC LIMIT 1",
         "SELECT min(grid) FROM m WHERE grid > 0 AND %s",
         "SELECT mean(x) FROM (SELECT pow(grid, 2) AS x FROM m) WHERE %s",
         "SELECT max(x) FROM (SELECT v + n AS x FROM m) WHERE %s",
-        "SELECT non_negative_derivative(mean(v)) FROM m WHERE %s GROUP BY time(1m)",
+        "SELECT sum(x) FROM (SELECT non_negative_derivative(mean(v)) AS x FROM m GROUP BY time(1m)) WHERE %s",
     ],
 )
 def test_unknown_result_is_an_error(node, text):
@@ -216,13 +212,12 @@ def test_sql_result_is_unchanged(node, text, is_silent, dialect):
         "SELECT floor(v / 10), count(*) FROM m GROUP BY 1",
         "SELECT code, avg(v) FROM m GROUP BY 1",
         "SELECT sum((grid > 0)::int * v) FROM m",
-        "SELECT time, v FROM m ORDER BY v DESC LIMIT 10",
+        "SELECT avg(greatest(v, 60)) FROM m",
         "SELECT count(a.v) FROM jittered a JOIN m USING (time)",
         "SELECT time, sum(v) FROM jittered GROUP BY 1",
         "SELECT count(DISTINCT v) FROM m WHERE host LIKE '%a%'",
         "SELECT count(DISTINCT v) FROM m WHERE host LIKE 's%e' OR host LIKE '_'",
         "SELECT corr(v, n) FROM m",
-        "SELECT max(x) FROM (SELECT avg(v) AS x FROM m GROUP BY date_trunc('minute', time)) t",
     ],
 )
 def test_unknown_sql_result_is_an_error(node, text, dialect):
@@ -255,11 +250,9 @@ def test_promql_chart_keeps_its_level_and_its_gaps(node, text):
     "text",
     [
         "m_v > 60",
-        "stddev(m_v)",
-        "m_v / m_n",
-        "m_grid * m_n",
+        'count_values("v", m_v)',
         "m_v * 2 > 2 * 60",
-        "max_over_time(rate(m_bytes[1m])[1d:1m])",
+        "quantile_over_time(0.9, rate(m_bytes[1m])[1d:1m])",
     ],
 )
 def test_unknown_promql_result_is_an_error(node, text):

@@ -52,7 +52,6 @@ def test_boundary_inside_an_interval_has_a_warning(node, rest):
         "SELECT sum(v::integer) FROM m WHERE %s",
         "SELECT sum(x) FROM (SELECT difference(v) AS x FROM m GROUP BY *) WHERE x > 0 AND %s",
         "SELECT sum(x) FROM (SELECT abs(difference(v)) AS x FROM m GROUP BY *) WHERE %s",
-        "SELECT max(x) FROM (SELECT sum(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
         "SELECT percentile(x, 95) FROM (SELECT mean(v) AS x FROM m GROUP BY time(5m)) WHERE %s",
     ],
 )

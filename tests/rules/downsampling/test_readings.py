@@ -1,0 +1,281 @@
+"""States, ``first()`` and ``last()`` return only points that were written, and arithmetic works on estimates.
+
+The database ``d`` has current summaries, ``old`` has summaries as version 0.3.0 wrote them, and ``raw`` has the points.
+"""
+
+import itertools
+import json
+import random
+
+import numpy as np
+import pytest
+
+from tests.inprocess.cluster import InProcessCluster
+from tests.rules.downsampling import history
+from tests.rules.downsampling.history import HOUR, START, is_close, promql, result, sql
+
+END = START + 12 * HOUR
+STATES = ("door", "mode", "relay", "valve", "code")
+HOSTS = ("even", "jittered")
+ALL = f"time >= {START}s AND time < {END}s"
+with_each_format = pytest.mark.parametrize("database", ["d", "old"])
+
+
+def written(host):
+    """Return the fields of each second."""
+    rng, found, total, phase = random.Random(host), {}, 0, 0
+    for second in range(START, END, 20):
+        total, phase = total + rng.randrange(1, 500), phase + (rng.random() < 0.008)
+        # A summary of 0.3.0 reveals irregular timestamps only by the distance between its first and its last point.
+        found[second + rng.randint(1, 3) * (host == "jittered" and second % HOUR > 0)] = {
+            "a": rng.uniform(300, 700),
+            "b": rng.uniform(-200, 700),
+            "total": total,
+            "door": phase % 3 == 1,
+            "mode": f"m{phase % 4}",
+            "relay": phase % 2,
+            "valve": phase % 2 * 0.5,
+            "code": phase * 5 % 7,
+        }
+    return found
+
+
+POINTS = {host: written(host) for host in HOSTS}
+
+
+def line(key, fields, second):
+    texts = (f"{name}={json.dumps(value)}{'i' * (type(value) is int)}" for name, value in fields.items())
+    return f"{key} {','.join(texts)} {second}"
+
+
+def old_summary(points):
+    """Return the fields of the row in which version 0.3.0 stored the points of an hour."""
+    last = max(points)
+    row = {"__summary_rows_3600s__": len(points), **points[last]}
+    for name in points[last]:
+        values, ages = zip(
+            *((one[name], (last - at) * 10**9) for at, one in points.items() if name in one), strict=True
+        )
+        kind = {str: "string", bool: "boolean", int: "integer", float: "float"}[type(values[0])]
+        states = {"count": len(values), "first": values[0], "firstage": ages[0]}
+        if kind != "string":
+            for state, value in (("min", min(values)), ("max", max(values))):
+                states |= {state: value, f"{state}age": ages[values.index(value)]}
+            states["sum"] = sum(values)
+        if kind in ("integer", "float"):
+            falls = [(one, after) for one, after in itertools.pairwise(values) if after < one]
+            states |= {"m2": float(np.var(values) * len(values)), "reset": float(sum(one for one, _ in falls))}
+            states["fall"] = type(values[0])(sum(one - after for one, after in falls))
+        row |= {f"__summary_{state}_{kind}__{name}": value for state, value in states.items()}
+    return row
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with InProcessCluster(tmp_path_factory.mktemp("readings")) as cluster:
+        (node,) = cluster.grow(1, settings=history.SETTINGS)
+        for database in ("d", "raw", "old"):
+            history.create(node, database=database)
+        for host, points in POINTS.items():
+            for database in ("d", "raw"):
+                history.write(node, [line(f"m,host={host}", one, at) for at, one in points.items()], database)
+            hours = [dict(hour) for _, hour in itertools.groupby(points.items(), lambda item: item[0] // HOUR)]
+            history.write(node, [line(f"m,host={host}", old_summary(one), max(one)) for one in hours], "old")
+        gaps = {START + n: {"a": n + 1.5} | ({"b": 2.0 + n} if n % 2 else {}) for n in range(20)}
+        history.write(node, [line("gaps", old_summary(gaps), max(gaps))], "old")
+        history.downsample(node)
+        assert node.rows("SELECT sum(__summary_rows_3600s__) FROM m WHERE host = 'jittered'", db="d")[0][1] > 1500
+        yield node
+
+
+def ranges():
+    """Yield a host, its points, and a condition in InfluxQL and in SQL whose bounds divide summaries."""
+    rng = random.Random(1)
+    for host in HOSTS * 2:
+        low = rng.randrange(START, END - 4 * HOUR)
+        high = low + rng.randrange(HOUR, 4 * HOUR)
+        points = {at: one for at, one in POINTS[host].items() if low <= at < high}
+        in_sql = f"host = '{host}' AND time >= to_timestamp({low}) AND time < to_timestamp({high})"
+        yield points, f"host = '{host}' AND time >= {low}s AND time < {high}s", in_sql
+
+
+def rows(node, database, text):
+    found = result(node, text, database)
+    assert "series" in found, (text, found)
+    return found["series"][0]["values"]
+
+
+def sql_rows(node, database, text):
+    found = sql(node, text, database)[0]
+    assert found.get("rows"), (text, found)
+    return found["rows"]
+
+
+def assert_real(found, names, points):
+    readings = [(row[0], *pair) for row in found for pair in zip(names, row[1:], strict=False) if pair[1] is not None]
+    assert {name for _, name, _ in readings} == set(names)
+    assert [(at, name, value) for at, name, value in readings if points.get(at, {}).get(name) != value] == []
+
+
+@with_each_format
+@pytest.mark.parametrize("name", ["a", "total", *STATES])
+def test_first_and_last_are_real_points(node, database, name):
+    for points, where, in_sql in ranges():
+        for function, time in (("first", "min"), ("last", "max")):
+            assert_real(rows(node, database, f"SELECT {function}({name}) FROM m WHERE {where}"), [name], points)
+            for source in ("m", "(SELECT * FROM m)"):
+                found = rows(node, database, f"SELECT {function}({name}), b FROM {source} WHERE {where}")
+                assert_real(found, [name, "b"], points)
+            text = f"SELECT epoch({time}(time)), {function}({name}), {function}(b) FROM m WHERE {in_sql}"
+            assert_real(sql_rows(node, database, text), [name, "b"], points)
+        newest = "ORDER BY time DESC LIMIT 1"
+        assert_real(rows(node, database, f"SELECT {name} FROM m WHERE {where} {newest}"), [name], points)
+        found = sql_rows(node, database, f"SELECT epoch(time), {name} FROM m WHERE {in_sql} {newest}")
+        assert_real(found, [name], points)
+
+
+@with_each_format
+def test_first_and_last_are_real_next_to_other_aggregates(node, database):
+    for points, where, in_sql in ranges():
+        real = {one["a"] for one in points.values()}
+        assert real >= set(rows(node, database, f"SELECT mean(a), first(a), last(a) FROM m WHERE {where}")[0][2:])
+        assert real >= set(sql_rows(node, database, f"SELECT avg(a), first(a), last(a) FROM m WHERE {in_sql}")[0][1:])
+
+
+@with_each_format
+@pytest.mark.parametrize("name", ["a", *STATES])
+def test_short_buckets_have_only_their_own_readings(node, database, name):
+    functions = ["first", "last", *(["min", "max"] if name not in ("a", "mode") else [])]
+    for (points, where, in_sql), function in zip(ranges(), itertools.cycle(functions)):
+        found = rows(node, database, f"SELECT {function}({name}) FROM m WHERE {where} GROUP BY time(2m) fill(none)")
+        text = (
+            f"SELECT epoch(time_bucket(INTERVAL 2 MINUTE, time)), {function}({name}) FROM m WHERE {in_sql} GROUP BY 1"
+        )
+        for start, value in found + sql_rows(node, database, text):
+            assert value in [None, *(one[name] for at, one in points.items() if start <= at < start + 120)]
+
+
+@with_each_format
+@pytest.mark.parametrize("names", [*zip(STATES), STATES])
+def test_states_are_real_readings(node, database, names):
+    for points, where, in_sql in ranges():
+        assert_real(rows(node, database, f"SELECT {', '.join(names)} FROM m WHERE {where}"), names, points)
+        found = sql_rows(node, database, f"SELECT epoch(time), {', '.join(names)} FROM m WHERE {in_sql}")
+        assert_real(found, names, points)
+
+
+@with_each_format
+def test_states_are_real_next_to_estimates(node, database):
+    for points, where, in_sql in ranges():
+        found = rows(node, database, f"SELECT door, mode, a FROM m WHERE {where}")
+        assert_real(found, ["door", "mode"], points)
+        assert len(found) == pytest.approx(len(points), abs=2)
+        found = sql_rows(node, database, f"SELECT epoch(time), door, mode, a FROM m WHERE {in_sql}")
+        assert_real(found, ["door", "mode"], points)
+
+
+def test_current_summaries_keep_every_regular_reading(node):
+    text = f"SELECT {', '.join(STATES)} FROM m WHERE host = 'even'"
+    assert rows(node, "d", text) == rows(node, "raw", text)
+
+
+@with_each_format
+@pytest.mark.parametrize("name", ["door", "relay", "valve", "code"])
+def test_promql_returns_real_samples_of_states(node, database, name):
+    for host, points in POINTS.items():
+        found = node.get(f"/prometheus/{database}/api/v1/query", query=f'm_{name}{{host="{host}"}}[1d]', time=str(END))
+        assert_real([(at, float(text)) for at, text in found.json["data"]["result"][0]["values"]], [name], points)
+        (series,) = promql(node, f'm_{name}{{host="{host}"}}', database, 60, (START, END))["data"]["result"]
+        for second, value in series["values"]:
+            assert value in [points[at][name] for at in range(second - 300, second + 1) if at in points]
+
+
+@with_each_format
+def test_aggregates_of_whole_states_are_exact(node, database):
+    calls = "count(mode), sum(relay), mean(valve), max(code), min(door), max(door), first(mode), last(code)"
+    for source in ("m", "(SELECT * FROM m)"):
+        text = f"SELECT {calls} FROM {source} WHERE {ALL} GROUP BY time(2h), host"
+        assert is_close(*(result(node, text, name).get("series") for name in (database, "raw")))
+    for calls in ("count(*), sum(door::int), avg(valve * 2), count(mode), max(code + 1)", "bool_or(door), count(*)"):
+        text = f"SELECT date_trunc('hour', time), {calls} FROM m GROUP BY 1 ORDER BY 1"
+        assert is_close(*(sql_rows(node, name, text) for name in (database, "raw")))
+    for text in ("avg_over_time(m_relay[2h] offset 1s)", "max_over_time(m_code[2h] offset 1s)", "count(m_door)"):
+        assert is_close(*(promql(node, text, name, HOUR, (START + HOUR, END))["data"] for name in (database, "raw")))
+
+
+@with_each_format
+@pytest.mark.parametrize("name", STATES)
+def test_count_of_transitions_is_true_or_fails(node, database, name):
+    lagged = f"SELECT {name} AS x, lag({name}) OVER (PARTITION BY host ORDER BY time) AS y FROM m"
+    found, raw = (sql(node, f"SELECT count(*) FROM ({lagged}) WHERE x != y", one)[0] for one in (database, "raw"))
+    assert found == raw or (database == "old" and "needs raw points" in found["error"])
+    if name not in ("door", "mode"):
+        text = f"SELECT count(x) FROM (SELECT difference({name}) AS x FROM m GROUP BY *) WHERE x != 0"
+        found, raw = result(node, text, database), result(node, text, "raw")
+        assert found.get("series") == raw["series"] or (database == "old" and "needs raw points" in found["error"])
+
+
+@with_each_format
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(f"SELECT {one} FROM m WHERE %s" for one in ("a / b", "a * b", "sqrt(a), pow(b, 2)", "abs(b)", "last(*)")),
+        "SELECT abs(difference(a)) FROM m WHERE %s",
+        "SELECT mean(a) / mean(b), abs(mean(b)) FROM m WHERE %s GROUP BY time(1m)",
+        "SELECT non_negative_derivative(mean(a)) FROM m WHERE %s GROUP BY time(1m)",
+        "SELECT max(x) FROM (SELECT mean(a) AS x FROM m GROUP BY time(5m), host) WHERE %s",
+        "SELECT last(x) FROM (SELECT a / b AS x FROM m GROUP BY host) WHERE %s",
+    ],
+)
+def test_arithmetic_works_on_estimates(node, database, text):
+    assert rows(node, database, text % next(ranges())[1])
+
+
+@with_each_format
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT a / b, a * b, sqrt(a), abs(b), greatest(b, 50), least(a, b), nullif(b, 1) FROM m",
+        "SELECT CASE WHEN a > 500 THEN 500 ELSE a END, CASE WHEN b = 0 THEN NULL ELSE a / b END FROM m",
+        "SELECT time, a FROM m ORDER BY a DESC LIMIT 10",
+        "SELECT row_number() OVER (ORDER BY a), door FROM m",
+        "SELECT x.a - y.b FROM m x JOIN m y USING (time, host)",
+        "SELECT max(x) FROM (SELECT avg(a) AS x FROM m GROUP BY date_trunc('minute', time))",
+    ],
+)
+def test_sql_arithmetic_works_on_estimates(node, database, text):
+    assert sql_rows(node, database, text)
+
+
+@with_each_format
+@pytest.mark.parametrize(
+    "text",
+    [
+        "m_a / m_b",
+        "sqrt(abs(m_b))",
+        "clamp(m_a, 400, 500)",
+        "stddev(m_a)",
+        "max_over_time(rate(m_total[5m])[1h:1m])",
+        "avg_over_time(clamp_min(m_b, 9)[3h:1h])",
+    ],
+)
+def test_promql_arithmetic_works_on_estimates(node, database, text):
+    assert promql(node, text, database, HOUR, (START + HOUR, END))["data"]["result"]
+
+
+@with_each_format
+def test_rate_of_last_values_has_no_gaps(node, database):
+    text = f"SELECT derivative(last(total), 1s) FROM m WHERE {next(ranges())[1]} GROUP BY time(5m)"
+    found, raw = (np.array(rows(node, name, text)) for name in (database, "raw"))
+    assert found.mean(axis=0) == pytest.approx(raw.mean(axis=0), rel=0.05)
+    assert len(found) == len(raw)
+
+
+def test_fields_with_different_points_are_combined_in_their_stored_point(node):
+    assert rows(node, "old", "SELECT a / b FROM gaps") == [[START + 19, 20.5 / 21]]
+    assert "needs raw points" in result(node, "SELECT sum(x) FROM (SELECT a + b AS x FROM gaps)", "old")["error"]
+
+
+@with_each_format
+def test_estimated_points_are_not_stored(node, database):
+    assert "would store estimated points" in result(node, "SELECT a / b INTO copy FROM m", database)["error"]
