@@ -116,12 +116,9 @@ class Members:
         self.files.append(Member(name / "*.parquet", parquet.open_files(folder, files, self._options)))
         unreachable = {}
         for path in sorted(set(kept) - set(files)):
-            if error := _access_error(path):
-                if _DOCUMENT.fullmatch(path.name):
-                    self.skipped.append(names[path])
-                else:
-                    unreachable[names[path]] = error
-            elif self._is_side_file(path):
+            if (error := _access_error(path)) and not _DOCUMENT.fullmatch(path.name):
+                unreachable[names[path]] = error
+            elif error or self._is_side_file(path):
                 self.skipped.append(names[path])
             else:
                 self._add(path, names[path], archives)

@@ -82,6 +82,8 @@ def are_too_long(digits: Any) -> Bools:
 
 def may_be_rounded(digits: Any) -> bool:
     """Return False if ``first_rounded`` finds nothing in these numbers, whichever decimal separator they have."""
+    if np.asarray(pc.binary_length(digits)).max(initial=0) < 16 and not matches(digits, "[eE]").any():
+        return False  # Compiling the pattern takes longer than examining a short column.
     large = "[0-9]{14}[0-9.,]{2}|[0-9]{1,3}(?:[.,][0-9]{3}){4}"
     return bool(matches(digits, f"^-?(?:{large}|[0.,]*[1-9](?:[.,]?[0-9]){{17}}|[0-9.,]+[eE]-[3-9][0-9][0-9])").any())
 

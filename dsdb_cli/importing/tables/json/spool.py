@@ -22,6 +22,7 @@ from dsdbd.model.columns import Int64s
 Columns = Mapping[str, tuple[Any, Any, Any]]
 """The three arrays of ``cells_of`` for each column."""
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
+_ONE_THREAD = pa.ipc.IpcReadOptions(use_threads=False)
 
 
 class Spool:
@@ -54,7 +55,8 @@ class Spool:
     def read(self, positions: Sequence[range]) -> Iterator[tuple[Columns, Int64s]]:
         """Yield the columns and the lines of the blocks at the given positions."""
         for position in positions:
-            batch = pa.ipc.open_stream(os.pread(self._file.fileno(), len(position), position.start)).read_next_batch()
+            content = os.pread(self._file.fileno(), len(position), position.start)
+            batch = pa.ipc.open_stream(content, options=_ONE_THREAD).read_next_batch()
             lines, *arrays = (column.values for column in batch.columns)
             columns = zip(arrays[::3], arrays[1::3], arrays[2::3], strict=True)
             yield dict(zip(batch.schema.names[1::3], columns, strict=True)), np.asarray(lines)
