@@ -35,7 +35,8 @@ def _demands(builder: DemandBuilder, function: str, *, shows_samples: bool) -> D
     """Return the demands of a selector. Gaps would change any result that combines samples, so these keep estimates."""
     demands = builder.demands()
     shape, times = demands.shapes.get(SAMPLE, Shape()), "" if function or not shows_samples else "value"
-    return replace(demands, shapes={SAMPLE: replace(shape, states_ns=int(shows_samples), totals=False, times=times)})
+    shape = replace(shape, states_ns=int(shows_samples), totals=False, times=times)
+    return replace(demands, shapes={SAMPLE: shape}, filters_states=shows_samples)
 
 
 def _keeps_samples(node: tree.Node, operand: tree.Node) -> bool:

@@ -257,6 +257,8 @@ class Demands(msgspec.Struct, frozen=True):
         reads_stored: True if no points may be estimated. Nodes below feature level 11 ignore it.
         reads_points: True if the query only selects first or last rows, so that it needs no estimated points.
         reads_real: True if calls read only real points of states, and for ``first`` and ``last``. 0.4.0 omits it.
+        filters_states: True if conditions only choose among the returned rows, so they can test the real points of a
+            state whose transitions are lost.
         derived: The fields whose first, last or mean value of each bucket is the input of another function.
         bounds_ns: The inclusive time range of the whole read, of which a plan may be one page.
     """
@@ -271,6 +273,7 @@ class Demands(msgspec.Struct, frozen=True):
     reads_stored: bool = False
     reads_points: bool = False
     reads_real: bool = False
+    filters_states: bool = False
     derived: list[str] = []
     bounds_ns: tuple[int, int] | None = None
 

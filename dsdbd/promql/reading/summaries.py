@@ -43,7 +43,7 @@ def _estimate(chunk: ScanChunk, field: str, selection: Selection) -> Iterator[Sc
         return iter([chunk.where(is_inside)] if is_inside.any() else [])
     summaries = FieldSummaries(chunk.fields, field)
     try:
-        check_requirements(demands.requirements, chunk, {SAMPLE: summaries})
+        check_requirements(demands, chunk, {SAMPLE: summaries})
     except NeedsRawPoints as error:
         raise EvaluationError(error.message.replace("raw points", "raw samples", 1)) from None
     is_counter = selection.function in COUNTERS and summaries.last.type is not FieldType.BOOLEAN

@@ -59,7 +59,8 @@ class SummaryScan:
         if plan.calls and returns_point(plan):
             self._selects_rows = plan.calls[0].function in READINGS and self._is_real(plan.calls[0])
         self._outputs = {name: (name, Shape(totals=True)) for name in measurement.filter_fields}
-        self._outputs |= {name: (name, self._column_shape(name)) for name in listed}
+        shown = self._fields if self._demands.filters_states and not self._is_aggregate else listed
+        self._outputs |= {name: (name, self._column_shape(name)) for name in shown}
         self._estimating = replace(plan, calls=[self._with_output(call, called) for call in plan.calls])
         functions = {call.function for call in plan.calls}
         if self._is_aggregate:
@@ -148,7 +149,7 @@ class SummaryScan:
             if not is_summary.any() or (found := self._candidates(stored.where(is_summary))) is None:
                 continue
             chunk, is_whole = found
-            check_requirements(self._demands.requirements, chunk, self._summaries(chunk), self._rows(chunk).matches)
+            check_requirements(self._demands, chunk, self._summaries(chunk), self._rows(chunk).matches)
             is_estimate = is_estimate or not (self._is_exact and is_whole.all())
             if is_estimate and not self._checks_all:
                 break

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from itertools import combinations
 from typing import Any
 
@@ -10,7 +10,7 @@ import numpy as np
 
 from dsdbd.errors import NeedsRawPoints
 from dsdbd.model.scan import ScanChunk
-from dsdbd.query.logical_plan import Expr, Requirement
+from dsdbd.query.logical_plan import Demands, Expr, Requirement, Shape
 from dsdbd.query.summaries.conditions import undecided
 from dsdbd.query.summaries.field import FieldSummaries
 from dsdbd.query.summaries.stored_rows import row_ages
@@ -41,16 +41,21 @@ def needs_raw_points(subject: str, measurement: str, advice: str = _USE_AGGREGAT
 
 
 def check_requirements(
-    requirements: Iterable[Requirement],
+    demands: Demands,
     chunk: ScanChunk,
     fields: Mapping[str, FieldSummaries],
     holds: Callable[[Expr], Any] | None = None,
 ) -> None:
     """Raise NeedsRawPoints if a summary does not meet a requirement. ``fields`` holds all fields that are read."""
     ages = row_ages(chunk)
-    for one in requirements:
+    for one in demands.requirements:
         with np.errstate(all="ignore"):
             failures = _failures(one, fields, holds) & (ages >= one.bucket_ns)
+        if one.condition is not None and demands.filters_states and failures.any():
+            used = [fields[name] for name in one.fields if name in fields]
+            has_estimates = np.any([field.is_lossy & ~field.hides_state for field in used], axis=0)
+            if all(demands.shapes.get(name, Shape()).states_ns == 1 for name in one.fields):
+                failures &= has_estimates | ~np.any([field.hides_state for field in used], axis=0)
         if failures.any():
             where = f", for example at {np.datetime64(int((chunk.time_ns - ages)[failures][0]) // 10**9, 's')}Z"
             raise needs_raw_points(one.subject, chunk.series.measurement, _ADVICE.get(one.kind, _USE_AGGREGATES), where)

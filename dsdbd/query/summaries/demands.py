@@ -85,7 +85,7 @@ class DemandBuilder:
         self._combines_rows = False
         self._extremes: dict[str, set[str]] = {}
         self._if_aggregated: list[Requirement] = []
-        self._matches_times = self._has_changes = False
+        self._matches_times = self._has_changes = self._picks_rows = False
         self._buckets: dict[str, dict[str, int]] = {}
         """For each field, the shortest bucket of each kind of use, or ``MAX_TIME_NS`` if it has no buckets."""
         self._derived: set[str] = set()
@@ -102,18 +102,20 @@ class DemandBuilder:
         if self._matches_times and self._combines_rows:
             stricter.append(Requirement("times", [], "matching irregular timestamps between series"))
         uses = {use for buckets in self._buckets.values() for use in buckets}
+        filters_states = not ("reading" in uses or self._combines_rows or self._has_changes or self._picks_rows)
         return Demands(
             [*self._requirements, *stricter],
-            {name: self._final_shape(name) for name in self._buckets},
+            {name: self._final_shape(name, filters_states=filters_states) for name in self._buckets},
             self._combines_rows,
             reads_points="reading" in uses and not ("shown" in uses or self._combines_rows or self._has_changes),
             reads_real=True,
+            filters_states=filters_states,
             derived=sorted(self._derived),
         )
 
-    def _final_shape(self, name: str) -> Shape:
+    def _final_shape(self, name: str, *, filters_states: bool) -> Shape:
         """Decide which values of a field are omitted, given that all its uses read one column."""
-        uses = self._buckets[name]
+        uses = self._buckets[name] | ({"shown": 1} if filters_states else {})
         has_totals = "total" in uses or ("tested" in uses and self._combines_rows)
         has_totals |= "average" in uses and name in self._derived
         states_ns = min(uses.get(one, MAX_TIME_NS) for one in ("shown", "extreme", "reading"))
@@ -134,6 +136,10 @@ class DemandBuilder:
         if value.origin in ("", NEAR_POINT):
             for buckets in (self._buckets.setdefault(name, {}) for name in value.fields):
                 buckets[kind] = min(buckets.get(kind, MAX_TIME_NS), bucket_ns or MAX_TIME_NS)
+
+    def pick_rows(self) -> None:
+        """Rank rows, or find the extremes of their times or tags. Unlike an aggregate, this needs no values."""
+        self._picks_rows = True
 
     def derive(self, value: Value) -> None:
         """Note that a function computes with a value of each bucket, so that empty buckets would change its result."""

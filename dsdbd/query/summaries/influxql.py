@@ -42,6 +42,8 @@ def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:
     for value in columns.values():
         builder.use("reading" if is_newest else "shown", value, 0 if is_newest else 1)
     combines_rows = any(call.function not in (*READINGS, "raw") for one in outer for call in one.plan.calls)
+    if any(one.plan.calls for one in (nested, *outer)):
+        builder.pick_rows()
     return replace(builder.demands(), combines_rows=combines_rows, bounds_ns=(plan.min_ns, plan.max_ns))
 
 

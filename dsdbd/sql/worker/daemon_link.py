@@ -90,8 +90,8 @@ class DaemonLink:
             self.on_read(plan)
         scan, plan = next(self._scans), self.limit.apply(plan) if self.limit else plan
         if (demands := self.demands) is not None:
-            reads_points = demands.reads_points or selects_newest_row(plan)
-            demands = replace(demands, reads_points=reads_points, bounds_ns=(plan.min_ns, plan.max_ns))
+            demands = replace(demands, bounds_ns=(plan.min_ns, plan.max_ns))
+            demands = replace(demands, reads_points=True, filters_states=False) if selects_newest_row(plan) else demands
         request: protocol.Request = protocol.OpenScan(scan, encode_plan(replace(plan, demands=demands)))
         while True:
             rows, payload = self._request(request, protocol.Rows)

@@ -256,6 +256,7 @@ class _Select:
         ]
         self.condition(node.get("filter") or node.get("filter_expr"), Value.of_all(values))
         if name in _RANKS:
+            builder.pick_rows()
             return Value()
         builder.require("values", Value.of_all(orders), f"{name}() in the order of a field")
         if name in _OTHER_ROW:
@@ -289,6 +290,7 @@ class _Select:
         if function in ("sum", "count") and self._bucket_ns == _TIME.bucket_ns:
             builder.match_times()
         if not value.fields and (function in ("min", "max") or (node["distinct"] and not values[0].bucket_ns)):
+            builder.pick_rows()
             return Value()  # The number of rows does not affect the result.
         return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
 

@@ -174,6 +174,33 @@ def test_states_are_real_next_to_estimates(node, database):
         assert_real(found, ["door", "mode"], points)
 
 
+@with_each_format
+def test_conditions_on_states_select_real_readings(node, database):
+    for host, points in POINTS.items():
+        for condition in ("door = true", "mode = 'm1'", "relay = 1", "valve > 0.25"):
+            name, where = condition.split()[0], f"host = '{host}' AND {condition}"
+            expected = {row[0] for row in rows(node, "raw", f"SELECT {name} FROM m WHERE {where}")}
+            for found in (
+                rows(node, database, f"SELECT {name} FROM m WHERE {where}"),
+                sql_rows(node, database, f"SELECT epoch(time), {name} FROM m WHERE {where}"),
+            ):
+                assert_real(found, [name], points)
+                assert {row[0] for row in found} <= expected
+            if host == "even":
+                assert {row[0] for row in rows(node, database, f"SELECT a FROM m WHERE {where}")} <= expected
+        text = f"SELECT epoch(time), CASE WHEN door THEN true ELSE false END FROM m WHERE host = '{host}'"
+        assert_real(sql_rows(node, database, text), ["door"], points)
+    assert promql(node, "m_relay == 1", database, 60, (START, END))["data"]["result"]
+
+
+def test_aggregate_with_a_condition_on_lost_transitions_fails(node):
+    for text in ("SELECT count(a) FROM m WHERE door = true", "SELECT last(a) FROM m WHERE door = true"):
+        assert "needs raw points" in result(node, text, "old")["error"]
+        assert "needs raw points" in sql(node, text, "old")[0]["error"]
+    assert "needs raw points" in sql(node, "SELECT max(time) FROM m WHERE door", "old")[0]["error"]
+    assert "needs raw samples" in promql(node, "count(m_relay == 1)", "old", HOUR, (START, END))["error"]
+
+
 def test_current_summaries_keep_every_regular_reading(node):
     text = f"SELECT {', '.join(STATES)} FROM m WHERE host = 'even'"
     assert rows(node, "d", text) == rows(node, "raw", text)
