@@ -59,6 +59,7 @@ Flags for Prometheus metrics, which also need -database:
                               also read from DSDB_SOURCE_HEADER
 
 Flags for tables; each one overrides what is detected:
+  -no-detection               take the time, tags, types and units only from the flags that -dry-run prints
   -tags 'a,b'                 columns that are tags; the other columns are fields
   -keep-all                   keep rows with the same time and tags, and number them in the tag occurrence
   -keep-last                  discard all but the last of such rows, and report how many are discarded
@@ -70,6 +71,7 @@ Flags for tables; each one overrides what is detected:
   -unpivot-start 'time'       where ambiguous headings start: 00:00, 2025, same-year or previous-year
   -time 'column', -time 'Date,Time'
                               the column or columns that contain the time
+  -time-parts 'date,clock'    what each of these columns contains, as printed by -dry-run
   -time-format '%d.%m.%Y %H:%M'
                               format of the time, as for strptime; excel for day numbers, year for decimal years
   -period '30m'               the last column of -time numbers periods of this length, from 1 at midnight
@@ -94,7 +96,7 @@ Flags for the directories of a DSDB node; import all replicas with one command:
   -force                      also import shards whose points may have been dropped or deleted since
 
 Write flags:
-  -dry-run                    print the detected layout, the time range and three sample points; write nothing
+  -dry-run                    print the layout and its flags, the time range and three sample points; write nothing
   -pps 'number'               maximum points per second (default 0: unlimited)
   -consistency 'any|one|quorum|all'
                               write consistency level (default any; quorum for the directories of a node)

@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterator, Mapping
 from dsdb_cli.errors import UsageError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.units import PLAIN, is_unit
-from dsdb_cli.importing.tables.times.epochs import CALENDAR_UNITS
+from dsdb_cli.importing.tables.times.column_names import PART_NAMES
 from dsdb_cli.importing.tables.times.patterns import format_pattern
+from dsdb_cli.importing.tables.times.strings import FORMAT_NAMES
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 from dsdbd.text.flags import Kind, Parsed
 
 _TEXT_FLAGS = (
     "time",
+    "time-parts",
     "time-format",
     "timezone",
     "repeated-hour",
@@ -42,8 +44,10 @@ TABLE_FLAGS: Mapping[str, Kind] = {
     **dict.fromkeys(_TEXT_FLAGS, Kind.TEXT),
     "keep-all": Kind.SWITCH,
     "keep-last": Kind.SWITCH,
+    "no-detection": Kind.SWITCH,
 }
 _TYPES = ("float", "integer", "string", "boolean")
+_TIME_PARTS = ("date", "zoned_date", *PART_NAMES, "clock", "hhmm", "hhmmss", "millisecond", "half", "zone", "text")
 _DECIMALS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 _DELIMITERS = {"tab": "\t", "\\t": "\t", "space": " ", "comma": ",", "semicolon": ";"}
 
@@ -67,6 +71,7 @@ def table_options(parsed: Parsed) -> TableOptions:
     header, header_end, names = _header(parsed.text("header"))
     return TableOptions(
         time=parsed.text("time"),
+        time_parts=_time_parts(parsed),
         zone=_zone(parsed.text("timezone")),
         dates=dates,
         decimal=_DECIMALS[decimal],
@@ -83,7 +88,7 @@ def table_options(parsed: Parsed) -> TableOptions:
         repeated_hour=parsed.text("repeated-hour"),
         period_ns=_period_ns(parsed.text("period")),
         keeps_all=parsed.switch("keep-all"),
-        keeps_last=parsed.switch("keep-last") or ("tags" in parsed.values and not parsed.text("tags")),
+        keeps_last=_keeps_last(parsed),
         file_tag=parsed.text("file-tag"),
         records=parsed.text("records"),
         sheet=parsed.text("sheet"),
@@ -97,7 +102,28 @@ def table_options(parsed: Parsed) -> TableOptions:
         time_format=_time_format(parsed.text("time-format")),
         fill_down=tuple(filter(None, parsed.text("fill-down").split(","))),
         missing=tuple(filter(None, map(str.strip, parsed.text("missing").split(",")))),
+        detects=not parsed.switch("no-detection"),
+        typed_flags=_typed_flags(parsed) if parsed.switch("dry-run") else None,
     )
+
+
+def _keeps_last(parsed: Parsed) -> bool:
+    return parsed.switch("keep-last") or ("tags" in parsed.values and not parsed.text("tags"))
+
+
+def _typed_flags(parsed: Parsed) -> dict[str, str]:
+    names = ("measurement", "tags", "precision", "exclude", *_TEXT_FLAGS)
+    switches = {"keep-all": parsed.switch("keep-all"), "keep-last": _keeps_last(parsed)}
+    texts = {name: parsed.text(name) for name in names if parsed.text(name)}
+    return texts | {name: "" for name, is_set in switches.items() if is_set}
+
+
+def _time_parts(parsed: Parsed) -> tuple[str, ...]:
+    parts = tuple(filter(None, map(str.strip, parsed.text("time-parts").split(","))))
+    if not set(parts) <= set(_TIME_PARTS) or (parts and not parsed.text("time")):
+        expected = f"one of {', '.join(_TIME_PARTS)} for each column of -time"
+        raise _invalid("time-parts", parsed.text("time-parts"), expected)
+    return parts
 
 
 def _header(text: str) -> tuple[int | None, int, tuple[str, ...]]:
@@ -143,7 +169,7 @@ def _encoding(name: str) -> str:
 
 def _time_format(text: str) -> str:
     try:
-        if text not in ("", *CALENDAR_UNITS):
+        if text not in ("", *FORMAT_NAMES):
             format_pattern(text)
     except ValueError as error:
         raise _invalid("time-format", text, str(error)) from None

@@ -14,6 +14,7 @@ class TableOptions:
 
     Attributes:
         time: The column with the times, or several columns separated by commas.
+        time_parts: The role of each of these columns. See ``TimeColumns``.
         zone: The time zone or UTC offset of times that have none.
         dates: ``day-first``, ``month-first`` or ``year-first``.
         decimal: The decimal separator, ``.`` or ``,``.
@@ -37,12 +38,15 @@ class TableOptions:
         fill_down: The columns whose empty cells repeat the cell above them.
         missing: Additional cell contents that mean "no value".
         units: The unit in which each column is stored, or several unrelated units.
+        detects: Whether the time, tags, types and units that no flag specifies are inferred from the cells.
+        typed_flags: For -dry-run, the flags that describe the table, as they were typed. A switch has no value.
         target: The fields that the table continues.
         columns: Collects the column names of the tables in a folder.
         shared: What the tables of one source must agree on, if there can be several.
     """
 
     time: str = ""
+    time_parts: tuple[str, ...] = ()
     zone: str = ""
     dates: str = ""
     decimal: str = ""
@@ -66,6 +70,8 @@ class TableOptions:
     fill_down: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
     units: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    detects: bool = True
+    typed_flags: Mapping[str, str] | None = field(default=None, repr=False)
     target: Target | None = field(default=None, repr=False)
     columns: dict[str, None] | None = field(default=None, repr=False)
     shared: SharedFields | None = field(default=None, repr=False)

@@ -31,8 +31,8 @@ _dsdb_describe() {
         ;;
     'dsdb import')
         operands='<path>'
-        switches='-ssl -unsafeSsl -h -help -keep-all -keep-last -force -dry-run'
-        values=([-host]='' [-port]='' [-username]='' [-password]='' [-database]='' [-policy]='' [-since]='' [-to]='' [-precision]='h m s ms u ns' [-measurement]='' [-tags]='' [-exclude]='' [-time]='' [-time-format]='' [-timezone]='' [-repeated-hour]='first second' [-period]='' [-dates]='day-first month-first year-first' [-decimal]='point comma' [-types]='' [-units]='' [-encoding]='' [-records]='<path>' [-header]='' [-delimiter]='' [-missing]='' [-fill-down]='' [-file-tag]='' [-sheet]='' [-sheet-tag]='' [-unpivot]='' [-unpivot-start]='' [-match]='' [-labels]='' [-drop-labels]='' [-source-header]='' [-source-token]='' [-source-org]='' [-database-prefix]='' [-wal-dir]='none <path>' [-meta-dir]='none <path>' [-newdb]='' [-pps]='' [-consistency]='any one quorum all' [-source-username]='' [-source-password]='')
+        switches='-ssl -unsafeSsl -h -help -keep-all -keep-last -no-detection -force -dry-run'
+        values=([-host]='' [-port]='' [-username]='' [-password]='' [-database]='' [-policy]='' [-since]='' [-to]='' [-precision]='h m s ms u ns' [-measurement]='' [-tags]='' [-exclude]='' [-time]='' [-time-parts]='' [-time-format]='' [-timezone]='' [-repeated-hour]='first second' [-period]='' [-dates]='day-first month-first year-first' [-decimal]='point comma' [-types]='' [-units]='' [-encoding]='' [-records]='<path>' [-header]='' [-delimiter]='' [-missing]='' [-fill-down]='' [-file-tag]='' [-sheet]='' [-sheet-tag]='' [-unpivot]='' [-unpivot-start]='' [-match]='' [-labels]='' [-drop-labels]='' [-source-header]='' [-source-token]='' [-source-org]='' [-database-prefix]='' [-wal-dir]='none <path>' [-meta-dir]='none <path>' [-newdb]='' [-pps]='' [-consistency]='any one quorum all' [-source-username]='' [-source-password]='')
         ;;
     'dsdb export')
         operands='<path>'

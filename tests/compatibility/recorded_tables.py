@@ -47,15 +47,15 @@ def unpack(table, directory):
 
 
 def result_of(path, flags):
-    """Return the outcome that is compared, and the points or the error message that it stands for."""
+    """Return the outcome that is compared, the points or the error message that it stands for, and the notes."""
     try:
         with patch("time.time_ns", return_value=NOW_NS):
-            lines, rejected, _ = read(path, *flags)
+            lines, rejected, notes = read(path, *flags)
     except (SourceError, UsageError) as error:
         message = str(error).replace(f"{path.parent}/", "")
-        return " ".join(["error", *sorted(set(_FLAG.findall(message)))]), message
+        return " ".join(["error", *sorted(set(_FLAG.findall(message)))]), message, ""
     text = "\n".join(sorted(lines))
-    return f"{len(lines)} points {hashlib.sha256(text.encode()).hexdigest()[:12]}, {len(rejected)} errors", text
+    return f"{len(lines)} points {hashlib.sha256(text.encode()).hexdigest()[:12]}, {len(rejected)} errors", text, notes
 
 
 def record(name, path, flags):
@@ -67,7 +67,7 @@ def record(name, path, flags):
         except UnicodeDecodeError:
             content = {"base64": base64.b64encode(file.read_bytes()).decode()}
         files[str(file.relative_to(path.parent))] = content
-    outcome, text = result_of(path, flags)
+    outcome, text, _ = result_of(path, flags)
     table = {"name": name, "source": path.name, "flags": flags, "outcome": outcome, "start": text[:300], "files": files}
     return json.dumps(table)
 

@@ -110,7 +110,7 @@ class FolderSource:
         if find_columns(list(columns), options.tags)[1]:
             deque(chain.rows(with_fields=False), maxlen=0)  # Annotated CSV reports its columns only when it is read.
             require_columns(self._path, "-tags", list(columns), options.tags)
-        return [TableSource(self._path, options, lambda: chain), *others]
+        return [TableSource(self._path, options, lambda: chain, is_whole=not others), *others]
 
     def _check(self, members: Members) -> None:
         """Raise SourceError if a required file cannot be read, or if there is nothing to import."""

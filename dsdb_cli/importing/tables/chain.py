@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import pyarrow as pa
 
 from dsdb_cli.importing.source import InputProblem, Skipped, SourceError
 from dsdb_cli.importing.table_options import TableOptions
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table import counted
@@ -47,6 +48,10 @@ class ChainedTable:
             yield f"The description of {counted(omitted, 'similar table')} is omitted."
         for local_times in self._own_zones.values():
             yield from (f"warning: {text}" for text in local_times.warnings)
+
+    def settings(self) -> Mapping[str, Iterable[Setting]]:
+        """See ``Table``."""
+        return {name: own for _, table in self._parts for name, own in table.settings().items()}
 
     def can_be_tag(self, field: str) -> bool:
         """Return True if -tags can select a field."""

@@ -51,7 +51,7 @@ def require_tags(file: object, names: Sequence[str], tags: Sequence[str], option
 def existing_tags(measurement: str, keys: Iterable[str], options: SourceOptions) -> list[str]:
     """Return the columns among ``keys`` that are tags because the target has them as tags, and no flag objects."""
     table, target = options.table, options.table.target
-    if target is None or options.tags:
+    if target is None or options.tags or not table.detects:
         return []
     return [
         key
@@ -102,6 +102,14 @@ def _position(names: Sequence[str], wanted: str) -> int | None:
 
 def _loose(name: str) -> str:
     return ",".join(part.strip() for part in name.casefold().split(","))
+
+
+def unlisted_column(place: object, name: str) -> SourceError:
+    """Return the error for a column with values whose role no flag specifies."""
+    return SourceError(
+        f"{place}: column {name} has values, but -no-detection needs it in -types or -tags. Add it, or get new flags "
+        "with -dry-run and without -no-detection."
+    )
 
 
 def no_grid(name: object) -> SourceError:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
@@ -11,6 +11,7 @@ import numpy as np
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, point_keys
 from dsdb_cli.importing.report import MAX_PRINTED_ERRORS
 from dsdb_cli.importing.source import InputProblem, Skipped
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.sparse import Sparse, present, stored
 from dsdb_cli.output.table_points import lines_of, points_of
 from dsdbd.model.columns import Bools, Int64s, Points
@@ -105,6 +106,10 @@ class Table(Protocol):
 
     def notes(self) -> Iterator[str]:
         """Yield messages that describe the layout, the columns and everything that was inferred."""
+        ...
+
+    def settings(self) -> Mapping[str, Iterable[Setting]]:
+        """Return the flags that repeat what was detected, by the name of each file or sheet."""
         ...
 
     def can_be_tag(self, field: str) -> bool:

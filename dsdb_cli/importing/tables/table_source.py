@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pyarrow as pa
@@ -27,6 +27,7 @@ from dsdb_cli.importing.source import (
 from dsdb_cli.importing.tables.collisions.advice import Advice
 from dsdb_cli.importing.tables.collisions.occurrences import Occurrences
 from dsdb_cli.importing.tables.collisions.overwrites import Overwrites
+from dsdb_cli.importing.tables.flags import flag_notes
 from dsdb_cli.importing.tables.rows import Rows, Table, TableItem
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table import counted
@@ -39,9 +40,15 @@ _BATCHES_AHEAD = 2
 
 
 class TableSource:
-    """The import source for any table. Its resume position is the number of row batches that have been read."""
+    """The import source for any table. Its resume position is the number of row batches that have been read.
 
-    def __init__(self, path: Path, options: SourceOptions, open_table: Callable[[], Table]) -> None:
+    ``is_whole`` is False if the path also has files that are not tables.
+    """
+
+    def __init__(
+        self, path: Path, options: SourceOptions, open_table: Callable[[], Table], *, is_whole: bool = True
+    ) -> None:
+        self._is_whole = is_whole
         self._path = path
         self._options = options
         self.open_table = open_table
@@ -70,18 +77,20 @@ class TableSource:
                     "with the same time and tags. The summary counts merged rows as duplicates."
                 )
         items = _in_utc(table, local_times, with_fields=True)
-        if not self._options.table.keeps_all:
+        with ExitStack() as stack:
+            if self._options.table.keeps_all:
+                occurrences = Occurrences(
+                    lambda: _only_rows(_in_utc(table, local_times, with_fields=True)),
+                    lambda rows: rows.have_values() & self._are_in_range(rows),
+                    self._options.table,
+                )
+                items = stack.enter_context(closing(occurrences)).tagged(items)
+                if not after:
+                    yield from (Note(f"{self._path}: {text}") for text in occurrences.notes())
+            if self._options.table.typed_flags is not None:
+                tables = {**table.settings(), **({} if self._is_whole else {"": ()})}
+                yield from map(Note, flag_notes(str(self._path), tables, self._options.table))
             yield from self._points(items, int(after or 0))
-            return
-        occurrences = Occurrences(
-            lambda: _only_rows(_in_utc(table, local_times, with_fields=True)),
-            lambda rows: rows.have_values() & self._are_in_range(rows),
-            self._options.table,
-        )
-        with closing(occurrences):
-            if not after:
-                yield from (Note(f"{self._path}: {text}") for text in occurrences.notes())
-            yield from self._points(occurrences.tagged(items), int(after or 0))
 
     def _points(self, table: Iterable[TableItem], done: int) -> Iterator[Item]:
         # Arrow releases the GIL, so batches are formatted while the next rows are read.

@@ -18,7 +18,8 @@ from dsdb_cli.importing.tables.cells.review import NumberReview
 from dsdb_cli.importing.tables.cells.units import PLAIN, Scale, declared_scale, is_currency, is_multiplier
 from dsdb_cli.importing.tables.cells.values import EXAMPLE_CHARS, NUMERIC, ColumnValues
 from dsdb_cli.importing.tables.existing_fields import WORDS, ExistingFields
-from dsdb_cli.importing.tables.names import flag_value, unused_name, wanted_type, wanted_units
+from dsdb_cli.importing.tables.flags import Setting
+from dsdb_cli.importing.tables.names import flag_value, unlisted_column, unused_name, wanted_type, wanted_units
 from dsdbd.model.columns import Bools, Int64s
 
 _Field = tuple[str, str]
@@ -35,11 +36,33 @@ class FieldCells(NamedTuple):
     numbers: Int64s
 
 
+class FieldFormat(NamedTuple):
+    """How the cells of a column become values. ``words_key`` is the field for the text among numbers."""
+
+    column: ColumnValues
+    separator: str
+    words_key: str
+
+    def convert(self, key: str, cells: Any, typed: Bools | None) -> dict[str, Any]:
+        """Convert a block of cells, and return the values by field key."""
+        values, words = self.column.convert(cells, self.separator, typed)
+        return {key: values} if words is None else {key: values, self.words_key: words}
+
+    def settings(self, key: str) -> Iterator[Setting]:
+        """Yield the flags that select this format. They have no decimal separator unless a cell shows or needs one."""
+        column = self.column
+        yield Setting("types", column.kind, key)
+        if column.kind in NUMERIC and (column.scale.units or column.word_count):
+            yield Setting("units", ",".join(column.scale.units), key)
+        if column.kind in NUMERIC and (column.decimal_separator or column.unclear_number):
+            yield Setting("decimal", "point" if self.separator == "." else "comma")
+
+
 class Fields:
     """Infers and converts the fields of a CSV file, separately for each measurement.
 
-    Call ``add`` with all cells, then ``decide``, and then ``convert``. ``reread`` yields the cells again; it is used
-    only to review unusual numbers and to find the row for an error.
+    Call ``add`` with all cells, and then ``decide``. ``reread`` yields the cells again; it is used only
+    to review unusual numbers and to find the row for an error.
     """
 
     def __init__(
@@ -59,21 +82,25 @@ class Fields:
         if block.field not in self._columns:
             key, options = block.field[1], self._options
             self._columns[block.field] = ColumnValues(
-                key, wanted_type(options.types, key), options.missing, wanted_units(options.units, key)
+                key,
+                wanted_type(options.types, key),
+                options.missing,
+                wanted_units(options.units, key),
+                detects=options.detects,
             )
         self._columns[block.field].add(block.cells, block.typed)
 
     def decide(
         self, delimiter: str, unnamed_first_columns: Collection[str], *, is_american: bool, has_integers: bool = True
-    ) -> None:
-        """Choose the field types. Raise SourceError if a value is ambiguous or does not fit its field.
+    ) -> dict[_Field, FieldFormat]:
+        """Return the formats of the fields. Raise SourceError if a value is ambiguous or does not fit its field.
 
         ``has_integers`` is False for a format that cannot distinguish 3 from 3.0.
         """
         continued = {field: self._existing.kind(*field) for field in self._columns}
         for field, column in self._columns.items():
             key = field[1]
-            if problem := column.decide(continued[field]):
+            if problem := column.decide(continued[field] if self._options.detects else ""):
                 raise self._contradiction(field, problem, column.examples.get("not boolean", ""))
             if column.word_count:
                 self._word_fields[field] = unused_name(f"{key}_text", (name for _, name in self._columns))
@@ -82,6 +109,8 @@ class Fields:
                     self._row_indexes.add(key)
                 elif not (has_integers or column.is_precise):
                     column.kind = "float"
+            if not self._options.detects and key not in self._row_indexes:
+                self._check_flags(field)
         self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
         reviews = self._review()
         self._check_scales(reviews)
@@ -92,6 +121,26 @@ class Fields:
         conflicts = [self._conflict(field, continued[field], reviews.get(field)) for field in self._columns]
         if any(conflicts):
             raise SourceError("\n".join(filter(None, conflicts)))
+        return {
+            field: FieldFormat(column, self._separator(column), self._word_fields.get(field, ""))
+            for field, column in self._columns.items()
+            if column.kind and field[1] not in self._row_indexes
+        }
+
+    def _check_flags(self, field: _Field) -> None:
+        """Raise SourceError if the flags do not specify how to read a column, or if its cells contradict -decimal."""
+        column, given = self._columns[field], self._options.decimal
+        if column.kind and not column.wanted:
+            raise unlisted_column(self._name, field[1])
+        if column.kind in NUMERIC and (unit := column.undeclared_unit):
+            cell = column.examples[f"unit {unit}"]
+            raise SourceError(
+                f'{self._place(field, cell)}: column {field[1]} has values such as "{cell}". Give the unit of its '
+                f"field, as in -units {flag_value([*self.given_units(), f'{field[1]}={unit}'])}"
+            )
+        is_clear = given and column.decimal_separator in ("", given)
+        if column.kind in NUMERIC and column.unclear_number and not is_clear:
+            raise self._unclear(field, ", and other cells contradict -decimal" if given else "")
 
     def _review(self) -> dict[_Field, NumberReview]:
         reviews = {}
@@ -295,6 +344,8 @@ class Fields:
 
     def _common_separator(self, delimiter: str, *, is_american: bool) -> str:
         """Return the decimal separator to use for columns in which it cannot be inferred from the values."""
+        if not self._options.detects:
+            return "."  # No cell depends on it.
         numeric = {field: column for field, column in self._columns.items() if column.kind in NUMERIC}
         for field, column in numeric.items():
             if column.is_contested:
@@ -335,18 +386,6 @@ class Fields:
 
     def _separator(self, column: ColumnValues) -> str:
         return column.decimal_separator or self._decimal_separator
-
-    def convert(self, measurement: str, key: str, cells: Any, typed: Bools | None) -> dict[str, Any]:
-        """Convert a block of cells from one CSV column, and return the values by field key.
-
-        The result is empty if the column is not imported. A numeric column that also contains text produces a second
-        field for the text.
-        """
-        column = self._columns.get((measurement, key))
-        if column is None or not column.kind or key in self._row_indexes:
-            return {}
-        values, words = column.convert(cells, self._separator(column), typed)
-        return {key: values} if words is None else {key: values, self._word_fields[measurement, key]: words}
 
 
 def _scale_choices(scale: Scale, cell: str) -> str:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
@@ -68,6 +68,7 @@ class Layout:
         stray_lines: The lines above the header that look like data rows.
         rival_line: A later line that is more likely to be the header, or 0.
         former_names: The names that version 0.3.0, which took them from a single row, gives to the columns.
+        flags: The values of the flags that select this layout.
     """
 
     delimiter: str
@@ -79,6 +80,16 @@ class Layout:
     stray_lines: tuple[int, ...] = ()
     former_names: tuple[str, ...] = ()
     rival_line: int = 0
+    flags: Mapping[str, str] = field(default_factory=dict)
+
+
+def header_flag(layout: Layout, options: TableOptions, find: Callable[[TableOptions], Layout | None]) -> str:
+    """For -dry-run, return the value of -header with which ``find`` gives the same layout, if there is one."""
+    for end in dict.fromkeys((0, layout.skipped_lines)) if options.typed_flags is not None else ():
+        found = find(replace(options, header=layout.header_line, header_end=end, delimiter=layout.delimiter))
+        if found and replace(found, former_names=layout.former_names, stray_lines=layout.stray_lines) == layout:
+            return f"{layout.header_line}-{end}" if end else str(layout.header_line)
+    return ""
 
 
 def header_names(cells: Sequence[str]) -> tuple[str, ...]:

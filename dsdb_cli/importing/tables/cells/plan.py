@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -11,9 +12,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import NoTimeSeries
+from dsdb_cli.importing.source import NoTimeSeries, SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import NO_STRING, matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.names import existing_tags, find_columns, require_columns, unused_name, usable_key
 from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
@@ -143,14 +146,15 @@ class HeaderPlan:
         sample = [cells.slice(0, _SAMPLE_ROWS) for cells in block.columns]
         for position in () if table.time else block.inherited:
             sample[position] = pa.repeat("", len(sample[position]))
-        finder = TimeColumnFinder(self.names, sample, unnamed, place)
         if table.time:
             # The time column below pandas' levels can also be selected by the name of a level.
             wanted, rows = table.time.split(","), (self.names, *reader.layout.header_rows)
             rows += (unique_names(reader.layout.former_names),)
             names = next((row for row in rows if not find_columns(row[: len(self.names)], wanted)[1]), self.names)
             positions = require_columns(reader.name, "-time", names, wanted)
-            return finder.given(positions, has_format=table.has_time_format)
+            return listed_time(positions, table, partial(TimeColumnFinder, self.names, sample, unnamed, place))
+        require_detection(reader.name, table)
+        finder = TimeColumnFinder(self.names, sample, unnamed, place)
         found = finder.find(has_format=table.has_time_format or bool(self._options.precision))
         found = found or finder.with_format(table.time_format)
         if found is None and (flags := finder.suggestions()):
@@ -166,6 +170,11 @@ class HeaderPlan:
                 + (" If this line is not the header, use -header." if block.header_line or any(unnamed) else "")
             )
         return finder.given(found.positions, has_format=True) if table.has_time_format else found
+
+    def chosen_tags(self) -> list[str]:
+        """Return the names of the columns that are tags because of -tags or the target, and not of the format."""
+        existing = [self.fields[key] for keys in self.existing_tags.values() for key in keys]
+        return [self.names[at] for at in (*find_columns(self.names, self._options.tags)[0], *existing)]
 
     def fields_of(self, measurement: str) -> dict[str, int]:
         """Return the position of each column that is a field in a measurement."""
@@ -193,6 +202,28 @@ class HeaderPlan:
         names = dense(columns[0])
         for name in pc.unique(names).to_pylist():
             yield unescape_text(name) or self._measurement, np.flatnonzero(pc.equal(names, name))
+
+
+def listed_time(positions: Sequence[int], options: TableOptions, finder: Callable[[], TimeColumnFinder]) -> TimeColumns:
+    """Return the columns of -time with their roles."""
+    if options.detects and not options.time_parts:
+        return finder().given(positions, has_format=options.has_time_format)
+    if len(roles := options.time_parts or ["text"] * len(positions)) != len(positions):
+        raise SourceError(f"-time-parts needs one part for each of the {len(positions)} columns of -time.")
+    return TimeColumns(tuple(zip(positions, roles, strict=True)))
+
+
+def require_detection(file: object, options: TableOptions) -> None:
+    """Raise SourceError if the time column may not be searched for."""
+    if not options.detects:
+        raise SourceError(f"{file}: -no-detection needs the table's time columns in -time. -dry-run prints all flags.")
+
+
+def time_settings(time: TimeColumns, names: Sequence[str]) -> Iterator[Setting]:
+    """Yield the flags that select time columns."""
+    roles = [role for _, role in time.parts]
+    yield Setting("time", ",".join(names))
+    yield Setting("time-parts", "" if roles == ["date"] or set(roles) == {"text"} else ",".join(roles))
 
 
 def plain_names(names: Sequence[str]) -> list[str]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -12,12 +13,14 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import EmptyTable, InputProblem, NoTimeSeries, Skipped, SourceError
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
+from dsdb_cli.importing.tables.cells.description import Description
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.cells.fill_down import FilledDown
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.time_doubts import TimeDoubts
 from dsdb_cli.importing.tables.cells.untimed_rows import untimed_rows
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.names import EXISTING_TAG, require_tags
 from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
@@ -64,11 +67,13 @@ class CellTable:
             key for plan in self._plans.values() for keys in plan.existing_tags.values() for key in keys
         )
         self.tags: Sequence[str] = [*options.tags, *own_tags, *self._existing_tags]
-        self._stated_zone = zone_in_names(name for names in self._times for name in names)
-        self.zone = options.table.zone or self._stated_zone
-        self._fields.decide(
+        self.zone = options.table.zone or zone_in_names(name for names in self._times for name in names)
+        # The times are needed to find the types of existing fields.
+        self._description = Description(self._reader.layout, self._plans, self._times, self.zone, {})
+        fields = self._fields.decide(
             self._reader.layout.delimiter, indexes, is_american=is_american, has_integers=self._has_integers
         )
+        self._description = replace(self._description, fields=fields)
         self._check_zones()
 
     def _check_zones(self) -> None:
@@ -148,6 +153,10 @@ class CellTable:
         """Return True if a field corresponds to a column of the file, so that -tags can select it."""
         return any(field in plan.fields and field in plan.names for plan in self._plans.values())
 
+    def settings(self) -> Mapping[str, Iterable[Setting]]:
+        """See ``Table``."""
+        return {self._name: self._description.settings()}
+
     def notes(self) -> Iterator[str]:
         """Yield messages that describe the detected layout, time format and column types."""
         lines = [f"{self._name}: {self._layout_description()}"]
@@ -186,14 +195,14 @@ class CellTable:
 
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Yield the rows that have a valid time, and reject the other rows."""
-        prefix = self._reader.prefix
+        prefix, description = self._reader.prefix, self._description
         for block in self._reader.blocks():
             yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue
-            plan = self._plans[block.names]
+            plan = description.plans[block.names]
             cells = plan.time.cells(block.columns)
-            time_ns, is_valid, is_local = self._time_strings(plan).convert(cells)
+            time_ns, is_valid, is_local = description.times[plan.time_names].convert(cells)
             if not is_valid.all():
                 yield from untimed_rows(prefix, block, plan, cells, ~is_valid, self._options.table.fill_down)
                 block, time_ns, is_local = block.take(np.flatnonzero(is_valid)), time_ns[is_valid], is_local[is_valid]
@@ -201,8 +210,9 @@ class CellTable:
                 own, at = block.take(rows), slice(None) if rows is None else rows
                 fields: dict[str, Any] = {}
                 for key, position in plan.fields_of(measurement).items() if with_fields else ():
-                    converted = self._fields.convert(measurement, key, *own.stored(position)[:2])
-                    fields |= {name: holding(own.columns[position], values) for name, values in converted.items()}
+                    if field := description.fields.get((measurement, key)):
+                        converted = field.convert(key, *own.stored(position)[:2])
+                        fields |= {name: holding(own.columns[position], values) for name, values in converted.items()}
                 tags = plan.tag_values(measurement, own.columns)
                 yield Rows(
                     measurement,

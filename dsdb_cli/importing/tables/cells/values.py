@@ -66,8 +66,10 @@ class ColumnValues:
     stored in a second field.
     """
 
-    def __init__(self, name: str, wanted: str, missing: tuple[str, ...], units: tuple[str, ...] = ()) -> None:
-        self._name = name
+    def __init__(
+        self, name: str, wanted: str, missing: tuple[str, ...], units: tuple[str, ...] = (), *, detects: bool = True
+    ) -> None:
+        self._name, self._detects = name, detects
         self.wanted = wanted
         self.declared_units = units
         self._missing = missing
@@ -186,7 +188,8 @@ class ColumnValues:
         if not values:
             self.kind = "string" if asked == "string" and set(self._placeholders) - {"", *self._missing} else ""
             return ""
-        reason = self._decide_numbers()
+        numbers, stray_separators = self._count_words()
+        reason = self._reason_for_strings(numbers, stray_separators) if self._detects else ""
         numeric = "float" if self.may_have_fractions else "integer"
         self.own_kind = "boolean" if self._counts["boolean"] == values else "string" if reason else numeric
         self.kind = asked or self.own_kind
@@ -196,13 +199,14 @@ class ColumnValues:
             self.word_count, self.remarks = 0, [reason] if self._numbers and not asked else []
             return ""
         self.remarks = [self.scale.description()]
-        if self.wanted and self.word_count == values and existing not in NUMERIC and not are_faults(self._words):
+        has_only_words = self.word_count == values and existing not in NUMERIC and not are_faults(self._words)
+        if has_only_words and self.wanted and self._detects:
             return f'no numbers, but values such as "{self.examples.get("word", "")}"'
         return ""
 
     def _decide_booleans(self) -> str:
         self.word_count = self._counts["values"] - self._counts["boolean"]
-        if self.word_count and self.wanted:
+        if self.word_count and self.wanted and self._detects:
             return "values other than true and false"
         if self._numbers and not self.wanted:
             return self.decide()  # Numbers cannot continue a boolean field.
@@ -224,6 +228,12 @@ class ColumnValues:
         """Whether more numbers would make this string column numeric."""
         is_code = "padded" in self.examples or "long" in self.examples or len(self.scale.units) > 1
         return not is_code and (self.has_few_words or are_faults(self._words))
+
+    @property
+    def undeclared_unit(self) -> str:
+        """A unit in the cells if at least half of the numbers have one although -units gives none, or else ""."""
+        is_common = not self.declared_units and 2 * self._units[""] <= self._units.total()
+        return max(self._units, default="") if is_common else ""
 
     @property
     def has_only_zeros(self) -> bool:
@@ -259,7 +269,7 @@ class ColumnValues:
         cells = {unit: self.examples[f"unit {unit}"] for unit in self._units if unit}
         if self.declared_units:
             self.scale = declared_scale(cells, self.declared_units)
-        elif cells:
+        elif cells and self._detects:
             self.scale = default_scale(cells, self._name, has_bare="bare" in self.examples, is_typed=bool(self.wanted))
             # A letter after a few numbers is more likely a quality flag than a unit.
             are_flags = all(map(_FLAGGED.fullmatch, cells.values())) and not all(map(is_multiplier, cells))
@@ -271,14 +281,18 @@ class ColumnValues:
                 self.examples.setdefault("word", cell)
                 self._words.add(cell)
 
-    def _decide_numbers(self) -> str:
-        """Choose the scale and count the words. Return a reason to import the column as strings instead, or ""."""
-        values, examples = self._counts["values"], self.examples
+    def _count_words(self) -> tuple[int, int]:
+        """Choose the scale and count the words. Return the counts of the numbers and of the codes among them."""
         self._decide_scale()
         numbers = sum(self._units[unit] for unit in self.scale.conversions)
         # Among fractions such as 1.5, a cell such as 1.234.567 is more likely a code than a number.
         stray_separators = sum(self._counts[f"grouped {one}"] for one in ".," if one != self.decimal_separator)
-        self.word_count = values - numbers + stray_separators
+        self.word_count = self._counts["values"] - numbers + stray_separators
+        return numbers, stray_separators
+
+    def _reason_for_strings(self, numbers: int, stray_separators: int) -> str:
+        """Return a reason to import the column as strings instead of numbers, or ""."""
+        values, examples = self._counts["values"], self.examples
         if "long" in examples and "fraction" not in examples:
             return f'because "{examples["long"]}" does not fit in 64 bits'
         if "padded" in examples and "fraction" not in examples:

@@ -12,6 +12,8 @@ import io
 import re
 from collections import deque
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -23,7 +25,7 @@ from dsdb_cli.importing.source import EmptyTable, NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
-from dsdb_cli.importing.tables.cells.layout import Layout, is_value, reject_stray_lines
+from dsdb_cli.importing.tables.cells.layout import Layout, header_flag, is_value, reject_stray_lines
 from dsdb_cli.importing.tables.cells.scanner import RowScanner, is_time
 from dsdb_cli.importing.tables.csv.delimiters import DELIMITER_NAMES, csv_reader, find_layout
 from dsdb_cli.importing.text_input import open_text
@@ -42,6 +44,9 @@ class CsvText:
         self.name, self.prefix, self.measurement = str(path), f"{path}:", default_measurement(path)
         self.encoding = options.encoding or _encoding(path)
         self.is_encoding_guessed = self.encoding == WINDOWS and not options.encoding
+        self.flags = {"encoding": "" if self.encoding == "utf-8" else self.encoding}
+        if self.is_encoding_guessed and not options.detects:
+            raise SourceError(f"{path} is not UTF-8. Give its encoding, as in -encoding {WINDOWS}.")
         self._is_wrapped = False
         self._is_wrapped = _has_wrapped_rows(self.head())
 
@@ -94,7 +99,12 @@ class CsvReader:
                 "header with -header (0 if there is none) and the delimiter with -delimiter."
             )
         reject_stray_lines(self.prefix, layout, options)
-        self.layout: Layout = layout
+        flags = {
+            **file.flags,
+            "delimiter": {"\t": "tab", " ": "space"}.get(layout.delimiter, layout.delimiter),
+            "header": header_flag(layout, options, partial(find_layout, text)),
+        }
+        self.layout: Layout = replace(layout, flags=flags)
         lines = io.StringIO(text, newline="")
         self.preamble = [lines.readline().strip() for _ in range(layout.skipped_lines)]
         """The lines before the first data row."""

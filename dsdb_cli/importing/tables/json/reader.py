@@ -51,7 +51,8 @@ class JsonReader:
         self.preamble = list(self.records.omitted.values())
         self._keys = _column_order(sorted(self.records.names, key=lambda key: bool(LATER_TIME.search(key))))
         names = ["" if key == f"column{at}" else HEADER.get(key, key) for at, key in enumerate(self._keys, 1)]
-        self.layout = Layout(",", 0, self.records.line - 1 if self.records.has_own_lines else 0, tuple(names))
+        skipped = self.records.line - 1 if self.records.has_own_lines else 0
+        self.layout = Layout(",", 0, skipped, tuple(names), flags={"records": _text(self._path)})
 
     def _read(self) -> None:
         spool = shared_spool()

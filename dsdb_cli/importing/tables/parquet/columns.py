@@ -16,14 +16,17 @@ from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.cells.numbers import first_rounded
+from dsdb_cli.importing.tables.cells.plan import listed_time, require_detection, time_settings
 from dsdb_cli.importing.tables.cells.review import rounding_remark
 from dsdb_cli.importing.tables.existing_fields import ExistingFields
+from dsdb_cli.importing.tables.flags import TAG, Setting
 from dsdb_cli.importing.tables.names import (
     EXISTING_TAG,
     existing_tags,
     find_columns,
     require_columns,
     require_tags,
+    unlisted_column,
     unused_name,
     usable_key,
     wanted_type,
@@ -115,16 +118,20 @@ class ParquetColumns:
         names = [name for name, kind in self._types.items() if _field_type(kind) not in ("", "binary")]
         typed = [position for position, name in enumerate(names) if _is_moment(self._types[name])]
         named = [position for position in named_time_columns(names) if position in typed] or typed
+        if not table.time:
+            require_detection(self.path, table)
         if named and not table.time and pa.types.is_timestamp(self._types[names[named[0]]]):
             return TimeColumns(((0, "date"),)), [names[named[0]]]
-        cells = [_time_strings(sample.column(name)) for name in names]
-        finder = TimeColumnFinder(names, cells, [False] * len(names), str(self.path)) if names else None
+
+        def finder() -> TimeColumnFinder:
+            cells = [_time_strings(sample.column(name)) for name in names]
+            return TimeColumnFinder(names, cells, [False] * len(names), str(self.path))
+
         found = None
-        if finder and table.time:
-            positions = require_columns(self.path, "-time", names, table.time.split(","))
-            found = finder.given(positions, has_format=table.has_time_format)
-        elif finder:
-            found = finder.find(has_format=table.has_time_format or bool(self._options.precision)) or (
+        if names and table.time:
+            found = listed_time(require_columns(self.path, "-time", names, table.time.split(",")), table, finder)
+        elif names:
+            found = finder().find(has_format=table.has_time_format or bool(self._options.precision)) or (
                 TimeColumns(((named[0], "date"),)) if named else None
             )
         if found is None:
@@ -135,6 +142,7 @@ class ParquetColumns:
     def _assign_roles(self, partition_tags: Collection[str]) -> None:
         names, tags = [*self._types, *partition_tags], [*self._options.tags, *self._existing_tags]
         wanted = {names[position] for position in require_tags(self.path, names, tags, self._options.table)}
+        finds_tags = self._options.table.detects and not self._options.tags
         for name, kind in self._types.items():
             key = usable_key(name, self._types)
             if name in self.time_names:
@@ -143,7 +151,7 @@ class ParquetColumns:
                 self._omitted[name] = (
                     f"{kind} cannot be stored in a field" if not pa.types.is_null(kind) else "no values"
                 )
-            elif name in wanted or (pa.types.is_dictionary(kind) and not self._options.tags and not self._wanted(name)):
+            elif name in wanted or (pa.types.is_dictionary(kind) and finds_tags and not self._wanted(name)):
                 self.tags[name] = key
             elif _PANDAS_INDEX.fullmatch(name) and pa.types.is_integer(kind) and not self._wanted(name):
                 self._omitted[name] = "row index"
@@ -151,7 +159,10 @@ class ParquetColumns:
                 self.fields[name] = key
 
     def _wanted(self, name: str) -> str:
-        return wanted_type(self._options.table.types, name)
+        """Return the type to which -types casts a column. With -no-detection, text is read like CSV cells instead."""
+        table = self._options.table
+        is_text = not table.detects and _field_type(self._types[name]) == "string"
+        return "" if is_text else wanted_type(table.types, name)
 
     def _depends_on_values(self, name: str) -> bool:
         kind = self._types[name]
@@ -189,16 +200,31 @@ class ParquetColumns:
     def continue_fields(self, measurement: str, existing: ExistingFields) -> None:
         """Choose the ``adapted`` columns. Raise SourceError if another column cannot be written to its field."""
         for name, key in self.fields.items():
-            if self._rows and self._findings[name, "null"] + self._findings[name, "not finite"] == self._rows:
+            if self._is_empty(name):
                 continue  # pandas gives an empty column the type float.
-            kind = self._kind(name)
-            continued = self._wanted(name) or existing.kind(measurement, key) or kind
+            kind, wanted = self._kind(name), wanted_type(self._options.table.types, name)
+            if not (wanted or self._options.table.detects):
+                raise unlisted_column(self.path, name)
+            continued = wanted or existing.kind(measurement, key) or kind
             if name in self._too_large and continued == "integer":
                 raise SourceError(f"{self._too_large[name]} {existing.overflow(name)}")
             if continued != kind or wanted_units(self._options.table.units, key):
                 self.adapted[name] = key
             elif stored := existing.claim(measurement, key, kind):
                 raise SourceError(f"{self.path}: {existing.conflict(measurement, key, stored, kind)}")
+
+    def settings(self) -> Iterator[Setting]:
+        """Yield the flags that select the time, the tags and the fields that are not adapted."""
+        zone = self._options.table.zone
+        yield from time_settings(self._time, self.time_names)
+        yield from self._strings.settings(zone) if self._strings else ()
+        yield from (Setting("types", TAG, name) for name in self.tags)
+        for name in self.fields:
+            if name not in self.adapted and not self._is_empty(name):
+                yield Setting("types", self._kind(name), name)
+
+    def _is_empty(self, name: str) -> bool:
+        return 0 < self._rows == self._findings[name, "null"] + self._findings[name, "not finite"]
 
     def adapted_cells(self, batch: Any) -> Iterator[tuple[str, Any, Bools | None]]:
         """Yield the field key, the cells and the mask of typed numbers for each adapted column of a record batch."""

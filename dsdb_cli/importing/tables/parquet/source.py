@@ -22,6 +22,7 @@ from dsdb_cli.importing.source import InputProblem, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
 from dsdb_cli.importing.tables.existing_fields import ExistingFields, open_together, sharing_types
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.parquet.columns import ParquetColumns, flattened
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
@@ -125,7 +126,7 @@ class ParquetTable:
         self._adapted = Fields(str(root), options.table, existing, self._adapted_cells)
         for cells in self._adapted_cells():
             self._adapted.add(cells)
-        self._adapted.decide(",", (), is_american=False)
+        self._formats = self._adapted.decide(",", (), is_american=False)
 
     def _adapted_cells(self) -> Iterator[FieldCells]:
         for path, columns in self._files.items():
@@ -138,7 +139,8 @@ class ParquetTable:
     def _field_values(self, columns: ParquetColumns, batch: Any) -> dict[str, Any]:
         fields = columns.field_values(batch)
         for key, cells, typed in columns.adapted_cells(batch):
-            fields |= self._adapted.convert(self._measurement, key, cells, typed)
+            if field := self._formats.get((self._measurement, key)):
+                fields |= field.convert(key, cells, typed)
         return fields
 
     def _partition_tags(self, path: Path) -> dict[str, str]:
@@ -147,6 +149,12 @@ class ParquetTable:
         return {
             key: unquote(value) for key, sign, value in pairs if key and sign and value != "__HIVE_DEFAULT_PARTITION__"
         }
+
+    def settings(self) -> dict[str, list[Setting]]:
+        """See ``Table``."""
+        adapted = [one for (_, key), field in self._formats.items() for one in field.settings(key)]
+        name = f"the Parquet files in {self._root}" if self._root.is_dir() else str(self._root)
+        return {name: [one for columns in self._schemas for one in columns.settings()] + adapted}
 
     def can_be_tag(self, field: str) -> bool:
         """Return True if a field corresponds to a column, so that -tags can select it."""

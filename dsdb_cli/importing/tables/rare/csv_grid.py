@@ -43,7 +43,7 @@ def open_table(
 
 def advice(text: CsvText, options: TableOptions, delimiter: str) -> str:
     """Return the message that suggests -unpivot if a file is a grid, and otherwise an empty string."""
-    grid = _find_grid(text, options, delimiter)
+    grid = _find_grid(text, options, delimiter) if options.detects else None
     return unpivot_advice(grid) if grid else ""
 
 
@@ -55,7 +55,9 @@ def _find_grid(text: CsvText, options: TableOptions, delimiter: str = "") -> Gri
         rows = partial(_grid_rows, text, one)
         if header := first_header(_until_error(rows()), options):
             description = f"{DELIMITER_NAMES.get(one, repr(one))}-separated", *text.encoding_notes()
-            return GridSource(text.name, text.prefix, text.measurement, rows, header, one, description)
+            return GridSource(
+                text.name, text.prefix, text.measurement, rows, header, one, description, flags=text.flags
+            )
     return None
 
 

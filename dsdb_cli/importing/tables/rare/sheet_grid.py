@@ -32,9 +32,9 @@ def find_grid(path: Path, sheet: Sheet, options: TableOptions) -> Callable[[Sour
                     yield GridRow(row.number, row.cells, [kind == NUMBER for kind in row.kinds], done / len(batches))
 
     batches, name = sheet.batches or [], f"{path}, sheet {sheet.name}"
-    if not (header := first_header(rows(), options)):
+    if not (options.detects or options.unpivot) or not (header := first_header(rows(), options)):
         return None
-    source = GridSource(name, f"{name}, row ", default_measurement(path), rows, header)
+    source = GridSource(name, f"{name}, row ", default_measurement(path), rows, header, flags={"sheet": sheet.name})
     if header.has_timed_rows and not options.unpivot:
         if options.header is not None:
             return None

@@ -42,12 +42,13 @@ def separated(reader: CellReader, options: SourceOptions) -> CellReader:
     tables, doubtful = _find_tables(first, header, is_csv=bool(layout.delimiter))
     clocks = [[at for at in span if at == key or _is_plain_time(header[at])] for key, span in tables.items()]
     blocks = (block for block in reader.blocks() if block.names == layout.names)
-    if len(tables) < 2 or not any(_differ(block, clocks[0], own) for block in blocks for own in clocks[1:]):
+    measurement, names = options.measurement or reader.measurement, unique_names(plain_names(layout.names))
+    if options.table.detects:
+        differ = len(tables) > 1 and any(_differ(block, clocks[0], own) for block in blocks for own in clocks[1:])
+        if not differ or (target and any(target.types(measurement, header[key]) for key in tables)):
+            return reader
+    elif len(tables) < 2 or {names[key] for key in tables} & {*options.table.types, *options.tags}:
         return reader
-    measurement = options.measurement or reader.measurement
-    if target and any(target.types(measurement, header[key]) for key in tables):
-        return reader
-    names = unique_names(plain_names(layout.names))
     for at in (at for own in clocks for at in own):
         names[at] = _stem(header[at]) if _is_plain_time(header[at]) else header[at] or names[at]
     spans = _named_spans(tables, names, header, [*options.tags, *existing_tags(measurement, header, options)])

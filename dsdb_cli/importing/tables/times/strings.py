@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Iterator
 from functools import cached_property
 from typing import Any
 
@@ -14,6 +15,7 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.readings import Reading
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import first_of, matches, to_ascii, to_numpy
+from dsdb_cli.importing.tables.flags import Setting
 from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.abbreviations import zone_problem
@@ -28,6 +30,10 @@ from dsdbd.model.columns import Bools
 _ISO = r"^(?:19|20|21)\d\d-\d\d-\d\d(?:[T ]\d\d(?::|$)|$)"
 _ZONE_NAME = r"\d(?: ?[AP]M)? ?(?P<zone>[A-Z]{2,3}[TZ])(?: \d{4})?$"
 _BELOW_NANOSECOND = r"\d[.,]\d{9}0*[1-9]"
+_DIGITS = {"compact": patterns.COMPACT, "year-month": patterns.YEAR_OR_MONTH}
+_INTERVALS = "intervals"
+FORMAT_NAMES = (*CALENDAR_UNITS, *_DIGITS, _INTERVALS)
+"""The values of -time-format that have no directives."""
 _SAMPLE_CELLS = 2_000
 _MAX_LENGTH_WITHOUT_CHECK = 23
 """A date and time with ten decimal places is longer than this."""
@@ -41,8 +47,10 @@ class TimeStrings:
 
     def __init__(self, options: TableOptions, precision: str = "", *, is_influx: bool = False) -> None:
         self._options = options
-        has_format = options.time_format not in ("", *CALENDAR_UNITS)
-        self._unit = "" if has_format else options.time_format or precision
+        has_format = options.time_format not in ("", *FORMAT_NAMES)
+        self._unit = options.time_format if options.time_format in CALENDAR_UNITS else precision
+        self._unit = "" if has_format or options.time_format in _DIGITS else self._unit
+        self._detects = options.detects and options.time_format not in _DIGITS
         self._periods = rare_layouts().periods(options.period_ns, options.zone) if options.period_ns else None
         self._sample: Any = None
         self._given_format = patterns.format_pattern(options.time_format) if has_format else ""
@@ -68,13 +76,17 @@ class TimeStrings:
             if "<zone>" in self._given_format:
                 self._add_zones(to_ascii(cells), self._given_format)
             return
-        self._intervals.add(cells)
+        if self._detects:
+            self._intervals.add(cells)
         if (iso := _iso_times(cells)) is not None:
             self._counts["dates"] += len(cells)
             self._counts["local"] += int(iso.is_local.sum())
         else:
             is_number = matches(to_ascii(cells), NUMBER)
-            self._numbers.add(to_ascii(cells.filter(pa.array(is_number))))
+            if self._detects or self._unit:
+                self._numbers.add(to_ascii(cells.filter(pa.array(is_number))))
+            elif self._number_format():
+                self._counts["dates"] += int(is_number.sum())
             self._add_dates(pc.unique(cells.filter(pa.array(~is_number))))
 
     def _add_fractions(self, cells: Any) -> None:
@@ -91,7 +103,9 @@ class TimeStrings:
         self._counts["dates"] += len(cells)
         self._counts["local"] += len(cells) - int(matches(cells, rf"\d:\d\d.*(?:{patterns.ZONE})$").sum())
         self._add_zones(cells.filter(pa.array(matches(cells, _ZONE_NAME))), _ZONE_NAME)
-        self._dates.add(cells.filter(pa.array(matches(cells, patterns.UNORDERED))))
+        self._note("unordered", cells, is_unordered := matches(cells, patterns.UNORDERED))
+        if self._options.detects:
+            self._dates.add(cells.filter(pa.array(is_unordered)))
 
     def _add_zones(self, cells: Any, pattern: str) -> None:
         for name in pc.unique(captured(cells, pattern)[0]["zone"]).to_pylist():
@@ -100,7 +114,10 @@ class TimeStrings:
 
     @cached_property
     def _decision(self) -> tuple[str, str]:
-        return (self._options.dates, "") if self._options.dates else self._dates.decide()
+        if self._options.dates or self._options.detects:
+            return (self._options.dates, "") if self._options.dates else self._dates.decide()
+        cell = self._examples.get("unordered", "")
+        return "day-first", cell and f'has dates such as "{cell}", so -no-detection needs their order in -dates'
 
     @property
     def order(self) -> str:
@@ -131,6 +148,8 @@ class TimeStrings:
         examples, numbers = self._examples, len(self._numbers)
         if "first" not in examples:
             return "has no timestamp in any row"
+        if not (self._detects or numbers or self._counts["dates"]):
+            return f'starts with "{examples["first"]}", which does not match -time-format or -precision'
         is_unknown = not self._counts["dates"] and (not numbers or self._numbers.are_unexplained)
         if is_unknown and (choices := format_choices(self._sample)):
             fault = "does not match -time-format" if self._given_format else "is not a recognized date"
@@ -165,28 +184,48 @@ class TimeStrings:
             f"stored, and use -dates {self.order}"
         )
 
+    def _units(self) -> list[str]:
+        return self._numbers.units() if self._detects or self._unit else []
+
     def _number_format(self) -> str:
+        if not self._detects:
+            return _DIGITS.get(self._options.time_format, "")
         pattern = self._numbers.date_pattern()
         return "" if pattern == patterns.YEAR_OR_MONTH and len(self._numbers) <= self._counts["dates"] else pattern
+
+    @property
+    def _has_intervals(self) -> bool:
+        return self._options.time_format == _INTERVALS or (self._detects and self._intervals.are_certain)
+
+    def settings(self, zone: str) -> Iterator[Setting]:
+        """Yield the flags that select this format."""
+        names = [name for name, pattern in _DIGITS.items() if pattern == self._number_format()]
+        yield from (Setting("time-format", name) for name in names + [_INTERVALS] * self._has_intervals)
+        units = self._units() if len(self._numbers) else ()
+        yield from (Setting("precision", unit) for unit in units if unit not in CALENDAR_UNITS)
+        if "unordered" in self._examples:
+            yield Setting("dates", self.order)
+        if zone or self.has_local_times:
+            yield Setting("timezone", zone or "UTC")
 
     @property
     def has_local_times(self) -> bool:
         """True if some timestamps in the column have no time zone."""
         is_formatted = self._given_format or self._number_format() or self._unit in CALENDAR_UNITS
-        return bool(self._counts["local"] or is_formatted or self._intervals.are_certain)
+        return bool(self._counts["local"] or is_formatted or self._has_intervals)
 
     def description(self) -> str:
         """Describe the detected time format for the user."""
-        units = self._numbers.units()
+        units = self._units()
         if units and len(self._numbers) > self._counts["dates"]:
             names = " or ".join(UNIT_NAMES.get(unit, f"units of {unit}") for unit in units)
             parts = [CALENDAR_UNITS.get(units[0], f"{names} since 1970")]
         else:
             example = first_of(self._sample, self._convert_dates(self._sample).is_valid)
             parts = [f'such as "{example or self._examples["first"]}"']
-        if self._dates:
+        if "unordered" in self._examples:
             parts.append(self.order.replace("-", " "))
-        if "interval" in self._examples or self._intervals.are_certain or self._periods:
+        if "interval" in self._examples or self._has_intervals or self._periods:
             parts.append("at the start of each interval")
         if cell := self._examples.get("truncated") or self._numbers.truncated:
             parts.append(f'rounded down to whole nanoseconds ("{cell}")')
@@ -197,7 +236,7 @@ class TimeStrings:
         return self._periods.convert(cells, self._convert_dates) if self._periods else self._convert_dates(cells)
 
     def _convert_dates(self, cells: Any) -> Times:
-        if self._intervals.are_certain:
+        if self._has_intervals:
             cells = pc.replace_substring_regex(cells, patterns.INTERVAL_OR_OFFSET, r" \1:\2")
         iso = None if self._given_format else _iso_times(cells)
         return self.convert_with_patterns(cells) if iso is None else iso
@@ -208,7 +247,7 @@ class TimeStrings:
         cells = to_ascii(encoded.dictionary)
         found = Times(np.zeros(len(cells), np.int64), np.zeros(len(cells), np.bool_), np.zeros(len(cells), np.bool_))
         is_number = np.zeros(len(cells), np.bool_) if self._given_format else matches(cells, NUMBER)
-        if is_number.any() and (units := self._numbers.units()):
+        if is_number.any() and (units := self._units()):
             whole, billionths, fits = split_number(cells.filter(pa.array(is_number)))
             found.time_ns[is_number], is_valid = epoch_times(whole, billionths, units)
             found.is_valid[is_number], found.is_local[is_number] = is_valid & fits, units[0] in CALENDAR_UNITS

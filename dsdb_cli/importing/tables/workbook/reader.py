@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
@@ -14,7 +15,15 @@ import pyarrow as pa
 from dsdb_cli.importing.source import NoTimeSeries, SourceError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
-from dsdb_cli.importing.tables.cells.layout import EXAMINED_ROWS, Layout, Row, is_value, layout_of, reject_stray_lines
+from dsdb_cli.importing.tables.cells.layout import (
+    EXAMINED_ROWS,
+    Layout,
+    Row,
+    header_flag,
+    is_value,
+    layout_of,
+    reject_stray_lines,
+)
 from dsdb_cli.importing.tables.cells.scanner import RowScanner
 from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.times.patterns import CLOCK_ONLY, are_dates
@@ -30,12 +39,12 @@ class SheetReader:
         self.prefix = f"{self.name}, row "
         self._time_format = "" if "," in options.time else options.time_format
         self._margin = _margin(sheet)
-        self.layout = self._find_layout(head, options)
+        self.layout = self._find_layout(sheet.name, head, options)
         sheet = rare_layouts().with_true_dates(sheet, self.layout.skipped_lines, options.dates, self.prefix)
         self._batches = sheet.batches or []
         self.preamble = [" ".join(filter(None, row.cells)) for row in head if row.number <= self.layout.skipped_lines]
 
-    def _find_layout(self, head: Sequence[SheetRow], options: TableOptions) -> Layout:
+    def _find_layout(self, name: str, head: Sequence[SheetRow], options: TableOptions) -> Layout:
         rows = [Row(row.number, row.number, cells) for row in head if any(cells := row.cells[self._margin :])]
         layout = layout_of(rows, options)
         if layout is None:
@@ -56,7 +65,8 @@ class SheetReader:
         reject_formulas(
             self.prefix, [row for row in head if layout.header_line <= row.number <= layout.skipped_lines], None
         )
-        return replace(layout, names=layout.names + ("",) * (len(rows[0].cells) - len(layout.names)))
+        flags = {"sheet": name, "header": header_flag(layout, options, partial(layout_of, rows))}
+        return replace(layout, flags=flags, names=layout.names + ("",) * (len(rows[0].cells) - len(layout.names)))
 
     def description(self) -> list[str]:
         """Return phrases that describe the position of the table."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -38,3 +39,9 @@ def read_text(directory: Path, text: str, *flags: str) -> tuple[list[str], list[
     path.write_text(text)
     lines, mistakes, notes = read(path, *flags)
     return [re.sub(r"-?\d+$", lambda time: format_rfc3339nano(int(time[0])), line) for line in lines], mistakes, notes
+
+
+def printed_flags(notes: str) -> dict[str, list[str]]:
+    """Return the flags that the notes of -dry-run give for each source, file or sheet."""
+    found = re.findall(r"^(.*): these flags repeat this reading without detection:\n(.*)", notes, re.MULTILINE)
+    return {name: shlex.split(flags) for name, flags in found}

@@ -55,6 +55,10 @@ class AnnotatedCsv:
         title = f"{self._path}: InfluxDB 2 annotated CSV; types and tags are taken from the annotations"
         yield "\n  ".join([title, *self._descriptions])
 
+    def settings(self) -> dict[str, tuple[()]]:
+        """Return no flags, because the file declares its columns."""
+        return {str(self._path): ()}
+
     def can_be_tag(self, field: str) -> bool:
         """Return True if a field has its own column, so that -tags can select it."""
         return field in self._fields

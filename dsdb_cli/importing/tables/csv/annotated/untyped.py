@@ -9,14 +9,19 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.cells.blocks import Block
 from dsdb_cli.importing.tables.csv.annotated.columns import QUERY_COLUMNS
-from dsdb_cli.importing.tables.csv.reader import CsvReader
+from dsdb_cli.importing.tables.csv.reader import CsvReader, CsvText
 
 
 class QueryReader(CsvReader):
     """Presents each ``_field`` of a query result as a table whose column of values is named after it."""
+
+    def __init__(self, file: CsvText, options: TableOptions) -> None:
+        super().__init__(file, options)
+        self.layout = replace(self.layout, flags={**self.layout.flags, "header": ""})  # -header means a plain table.
 
     def description(self) -> list[str]:
         """Return a phrase that names the format."""

@@ -50,7 +50,8 @@ class GridReader:
         self._source, self._options = source, options
         self.name, self.prefix, self.measurement = source.name, source.prefix, source.measurement
         line = source.header.row.number
-        self.layout = Layout(source.delimiter, line, line - (source.header.kind == "date"), ())
+        flags = {**source.flags, "unpivot": options.table.unpivot}
+        self.layout = Layout(source.delimiter, line, line - (source.header.kind == "date"), (), flags=flags)
         self.preamble = [" ".join(row.cells) for row in takewhile(lambda row: row.number <= line, source.rows())]
         self.tags: dict[str, None] = {}
         self.summaries: dict[str, None] = {}

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from itertools import islice, pairwise
 from typing import NamedTuple
 
@@ -37,6 +37,7 @@ class GridSource:
     delimiter: str = ""
     description: tuple[str, ...] = ()
     zone: str = ""
+    flags: Mapping[str, str] = field(default_factory=dict)
 
 
 class DataRow(NamedTuple):
