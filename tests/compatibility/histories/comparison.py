@@ -47,6 +47,10 @@ def _compare(old: Any, new: Any, path: str) -> Iterator[str]:
     if isinstance(old, dict) and isinstance(new, dict):
         if "columns" in old:
             old, new = _project(old, old["columns"]), _project(new, old["columns"])
+            if old["columns"] == new["columns"] and len(old["rows"]) == len(new["rows"]):
+                for number, rows in enumerate(zip(old.pop("rows"), new["rows"], strict=True)):
+                    for name, *cells in zip(old["columns"], *rows, strict=True):
+                        yield from _compare(*cells, f"{path}.rows[{number}].{name}")
         for key in old:
             if key in new:
                 yield from _compare(old[key], new[key], f"{path}.{key}")

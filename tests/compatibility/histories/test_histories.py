@@ -61,10 +61,10 @@ def test_rules_for_downsampled_data():
 
 
 def test_an_entry_covers_only_its_steps_and_differences():
-    entry = {"step": "FROM m$", "difference": r"rows\[\d+\]\[0\]"}
-    assert is_match(entry, READ, "[0].rows[3][0]: 1 is now 2")
-    assert not is_match(entry, READ, "[0].rows[3][1]: 1 is now 2")
-    assert not is_match(entry, Step("influxql", "SELECT v FROM n"), "[0].rows[3][0]: 1 is now 2")
+    entry = {"step": "FROM m$", "difference": r"rows\[\d+\]\.time"}
+    time, value = differences(READ, result((1, 5)), result((2, 6)), has_released_files=True)
+    assert is_match(entry, READ, time) and not is_match(entry, READ, value)
+    assert not is_match(entry, Step("influxql", "SELECT v FROM n"), time)
     for one in ACCEPTED.get("history", ()):
         assert isinstance(one["seed"], int) and not is_match(one, READ, "fails: 500"), one
 

@@ -6,6 +6,7 @@ A history contains requests that older releases reject. These are not sent to th
 from __future__ import annotations
 
 import json
+import math
 import random
 from collections.abc import Iterator
 
@@ -168,9 +169,12 @@ def prometheus(rng: random.Random, release: str) -> Iterator[Step]:
     """Irregular scrapes with classic and native histograms, read in every language."""
     data = [(labels_of(labels), samples) for labels, samples in metrics.all_series(rng.randrange(2**32))]
     times_ms = range(metrics.START_S * 1000 + 500, metrics.END_S * 1000, 120_000)
-    for host in "ab":
-        histograms = zip(times_ms, random_series(rng, len(times_ms)), strict=True)
-        data.append((labels_of({"__name__": "rpc", "host": host}), list(histograms)))
+    if is_at_least(release, "0.3.0"):
+        for host in "ab":
+            histograms = zip(times_ms, random_series(rng, len(times_ms)), strict=True)
+            data.append((labels_of({"__name__": "rpc", "host": host}), list(histograms)))
+    else:  # Version 0.2.0 stored no stale markers, NaN or infinities, and other bounds for native histograms.
+        data = [(labels, [one for one in samples if math.isfinite(one[1])]) for labels, samples in data]
     yield CREATE
     middle_s = metrics.START_S + 2_400
     for is_late in (False, True):
@@ -191,10 +195,10 @@ def prometheus(rng: random.Random, release: str) -> Iterator[Step]:
     yield from (Step("influxql", statement) for statement in _HISTOGRAM_STATEMENTS)
     yield Step("sql", "SELECT host, le, count(*), max(value) FROM rpc_bucket GROUP BY ALL")
     yield Step("sql", "SELECT * FROM rpc_count")
+    kept = [(labels_of({"__name__": "kept"}), data[-1][1])]
+    yield Step("remote_write", "the last series under another name", {"histograms": "classic"}, kept)
     yield from shows()
     yield from EXPORTS
-    kept = [(labels_of({"__name__": "kept"}), data[-1][1])]
-    yield Step("remote_write", "a native histogram", {"histograms": "classic"}, kept)
     yield Step("change", "DELETE FROM kept_bucket WHERE le != '+Inf'")
     yield Step("influxql", "SELECT count(value) FROM kept_bucket GROUP BY le")
     yield Step("change", "DELETE FROM rpc_bucket WHERE le != '+Inf'")
@@ -226,4 +230,5 @@ def files(rng: random.Random, release: str) -> Iterator[Step]:
     yield restart(rng, "upgrade")
     later = [line for name in names for line in scrapes(name, range(first, first + 10)).data]
     yield write(later, precision="s")
+    yield Step("restart", "SIGTERM")  # instead of waiting for minutes without writes
     yield from (rows(name, first + 10) for name in rng.sample(names, 2))
