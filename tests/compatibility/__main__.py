@@ -30,8 +30,8 @@ def run_suite(release: str, flags: list[str]) -> int:
         return subprocess.call([*PYTEST, *options, "-rfE", "--tb=short", *flags], cwd=tree)
 
 
-def run_histories(release: str, seed: int, count: int) -> int:
-    options = ["--release", release, "--seed", str(seed), "--count", str(count)]
+def run_histories(release: str, seed: str | None, count: str | None) -> int:
+    options = ["--release", release, *(["--seed", seed] if seed else []), *(["--count", count] if count else [])]
     return subprocess.call([sys.executable, "-m", "tests.compatibility.histories", *options], cwd=ROOT)
 
 
@@ -40,8 +40,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.compatibility", description=__doc__)
     parser.add_argument("--releases", nargs="+", choices=names, default=names[names.index(OLDEST) :])
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
-    parser.add_argument("--seed", type=int, default=1, help="the seed of the first history")
-    parser.add_argument("--count", type=int, default=10, help="the number of histories for each release")
+    parser.add_argument("--seed", help="the seed of the first history")
+    parser.add_argument("--count", help="the number of histories for each release")
     parser.add_argument("pytest_flags", nargs="*", help="options and paths for the suites, after --")
     options = parser.parse_args()
 
