@@ -17,6 +17,15 @@ from typing import Any
 
 STALLS_VARIABLE = "TEST_STALLS"
 _TIMEOUTS_VARIABLE = "TEST_DISABLED_TIMEOUTS"
+EAGER_VARIABLE = "TEST_EAGER_SUMMARIES"
+EAGER_SUMMARIES = {
+    "dsdbd.query.downsampling.stretches.MIN_POINTS": 2,
+    "dsdbd.query.downsampling.summarize.MIN_POINTS": 2,
+    "dsdbd.query.downsampling.savings._MAX_RATIO": 10**6,
+    "dsdbd.query.downsampling.savings._MAX_TOTAL_RATIO": 10**6,
+    "dsdbd.services.downsampling._DISK_BLOCK_BYTES": 10**12,
+}
+"""The constants that make a node summarize any two points, even if that saves no space."""
 _MAX_STALL_S = 0.15
 """Much shorter than the timeouts of failure detection, so a stalled cluster must remain healthy."""
 _MAX_INTERVAL_S = 1.0
@@ -32,11 +41,12 @@ def without_timeouts(*constants: str) -> dict[str, str]:
 
 def apply() -> None:
     """Make the changes that the environment requests. Runs in the daemon, before it starts."""
-    for constant in os.environ.get(_TIMEOUTS_VARIABLE, "").split():
+    constants = dict.fromkeys(os.environ.get(_TIMEOUTS_VARIABLE, "").split(), 3600.0)
+    for constant, value in (constants | (EAGER_SUMMARIES if os.environ.get(EAGER_VARIABLE) else {})).items():
         module, _, name = constant.rpartition(".")
         values = vars(importlib.import_module(module))
         assert name in values, f"{constant} does not exist"
-        values[name] = 3600.0
+        values[name] = value
     if seed := os.environ.get(STALLS_VARIABLE):
         node = [Path(word).parent.name for word in sys.argv if word.endswith(".conf")]
         _inject_stalls(random.Random(f"{seed} {os.environ.get('PYTEST_CURRENT_TEST')} {node}"))

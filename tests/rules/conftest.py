@@ -3,6 +3,7 @@
 import pytest
 
 from tests.inprocess.cluster import InProcessCluster
+from tests.live.timing import EAGER_SUMMARIES
 
 
 @pytest.fixture
@@ -23,9 +24,6 @@ def shared_cluster(tmp_path_factory):
 def eager_summaries():
     """Let in-process nodes summarize any two points, even if that saves no space."""
     with pytest.MonkeyPatch.context() as patch:
-        for name in ("stretches.MIN_POINTS", "summarize.MIN_POINTS"):
-            patch.setattr(f"dsdbd.query.downsampling.{name}", 2)
-        for name in ("_MAX_RATIO", "_MAX_TOTAL_RATIO"):
-            patch.setattr(f"dsdbd.query.downsampling.savings.{name}", 10**6)
-        patch.setattr("dsdbd.services.downsampling._DISK_BLOCK_BYTES", 10**12)
+        for constant, value in EAGER_SUMMARIES.items():
+            patch.setattr(constant, value)
         yield

@@ -8,6 +8,7 @@ and other processes, the name refers to the working tree.
 from __future__ import annotations
 
 import builtins
+import contextlib
 import importlib
 import sys
 from collections.abc import Callable
@@ -36,7 +37,9 @@ PROGRAMS = {
     "dsdb_tools.diagnosis.program": "run",
     "dsdb_tools.offline.program": "run",
 }
-"""The functions that tests call with a command line, by module. These modules are always the working tree's."""
+"""The functions that tests call with a command line, by module. They are always the working tree's."""
+CURRENT = ("dsdbd.version", "dsdbd.meta.identity")
+"""The modules through which tests learn the version and the disk format of the daemon that they run."""
 
 
 def install(is_released: Callable[[str], bool]) -> None:
@@ -44,7 +47,9 @@ def install(is_released: Callable[[str], bool]) -> None:
     plain_import, plain_import_module = builtins.__import__, importlib.import_module
 
     def is_redirected(name: str, scope: dict | None) -> bool:
-        return name.partition(".")[0] in PACKAGES and is_released((scope or {}).get("__file__") or "")
+        if name.partition(".")[0] not in PACKAGES or not is_released((scope or {}).get("__file__") or ""):
+            return False
+        return name not in CURRENT or scope["__name__"].startswith(ALIAS)
 
     def redirecting_import(name, globals=None, locals=None, fromlist=(), level=0):  # noqa: A002 - as in the builtin
         if level or not is_redirected(name, globals):
@@ -57,7 +62,6 @@ def install(is_released: Callable[[str], bool]) -> None:
         return plain_import_module(prefix + name, package)
 
     builtins.__import__, importlib.import_module = redirecting_import, redirecting_import_module
-    for name in PROGRAMS:
-        parent, _, child = f"{ALIAS}.{name}".rpartition(".")
-        sys.modules[f"{parent}.{child}"] = program = plain_import_module(name)
-        setattr(plain_import_module(parent), child, program)
+    for name, function in PROGRAMS.items():
+        with contextlib.suppress(ModuleNotFoundError):  # a program that the release does not have
+            setattr(plain_import_module(f"{ALIAS}.{name}"), function, getattr(plain_import_module(name), function))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import builtins
 import functools
+import importlib
+import os
 import sys
 import urllib.request
 from collections import Counter
@@ -17,6 +19,7 @@ from _pytest.assertion import rewrite
 from tests.compatibility.accepted import accepted
 from tests.compatibility.suites import imports, reach, selection, tolerance, verdicts
 from tests.compatibility.suites.imports import DRIVERS, ROOT
+from tests.live.timing import EAGER_VARIABLE
 
 _reaching_fixtures: set[pytest.FixtureDef] = set()
 _USES_BEFORE = pytest.StashKey[int]()
@@ -55,6 +58,7 @@ imports.install(_is_released)
 _helpers = [path.relative_to(ROOT) for path in ROOT.glob("tests/*/**/*.py") if _is_helper(str(path))]
 _helpers = [path for path in _helpers if not path.name.startswith(("test_", "conftest"))]
 pytest.register_assert_rewrite(*(".".join(path.with_suffix("").parts) for path in _helpers))
+importlib.import_module("tests.live.released").released_environ = lambda *_: pytest.skip("They run an older release.")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -70,7 +74,11 @@ class Run:
 
     def __init__(self, config: pytest.Config) -> None:
         self.config = config
-        self.entries = accepted("test", config.option.release)
+        release = config.option.release
+        self.accepted = accepted("test", release)
+        self.entries = self.accepted + [
+            one for one in selection.SELECTION.get("harmless", ()) if release in one["releases"]
+        ]
         self.excluded: Counter[str] = Counter()
         self.results: dict[str, dict] = {}
         self.unused: list[str] = []
@@ -116,6 +124,8 @@ class Run:
     def pytest_runtest_protocol(self, item: pytest.Function) -> Generator[None]:
         item.stash[_USES_BEFORE] = reach.uses
         tolerance.tolerated.clear()
+        is_eager = selection.matches(item.nodeid, selection.SELECTION["eager_summaries"])
+        os.environ[EAGER_VARIABLE] = "1" if is_eager else ""
         return (yield)
 
     @pytest.hookimpl(wrapper=True)
@@ -170,7 +180,9 @@ class Run:
         write(
             f"{sum(bool(one['tolerated']) for one in reached)} found other wording or additional keys; -v lists them."
         )
-        write(f"{sum(bool(one['entry']) for one in reached)} have an entry in accepted.toml.")
+        entries = [min(one["entry"]) for one in reached if one["entry"]]
+        write(f"{sum(index < len(self.accepted) for index in entries)} have an entry in accepted.toml.")
+        write(f"{sum(index >= len(self.accepted) for index in entries)} fail for a harmless reason in selection.toml.")
         skipped = Counter(result["skipped"] for result in self.results.values() if "skipped" in result)
         for reason, count in (self.excluded + skipped + Counter({_EXCLUDED: len(ran) - len(reached)})).most_common():
             write(f"Not counted: {count} tests. {reason}")
@@ -178,18 +190,19 @@ class Run:
             for difference in sorted(result["tolerated"]):
                 write(f"tolerated in {test}: {difference}")
         for pattern in self.unused:
-            write(f"FAILED: accepted.toml has an unused entry for {pattern}", red=True)
+            write(f"FAILED: accepted.toml or selection.toml has an unused entry for {pattern}", red=True)
 
 
 def _fixtures(item: pytest.Function) -> list[pytest.FixtureDef]:
     return [definitions[-1] for definitions in item._fixtureinfo.name2fixturedefs.values()]
 
 
-def _with_parameters(parameters: str) -> object:
+def _with_parameters(parameters: dict[str, str]) -> object:
     urlopen = urllib.request.urlopen
 
     def open_with_parameters(request: urllib.request.Request, *args: object, **kwargs: object) -> object:
-        request.full_url += ("&" if "?" in request.full_url else "?") + parameters
+        if added := parameters.get(request.selector.partition("?")[0]):
+            request.full_url += ("&" if "?" in request.full_url else "?") + added
         return urlopen(request, *args, **kwargs)
 
     return open_with_parameters

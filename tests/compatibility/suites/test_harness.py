@@ -78,6 +78,16 @@ def test_statuses_codes_values_and_rows_are_not_ignored(condition):
     assert not holds(condition)
 
 
+def test_message_of_an_exception_keeps_its_numbers():
+    assert tolerance.matcher(r"\d+ rows are missing")(ValueError("some rows were lost"))
+    assert not tolerance.matcher("3 rows are missing")(ValueError("2 rows are missing"))
+
+
+def test_every_harmless_failure_has_one_reason():
+    for one in selection.SELECTION["harmless"]:
+        assert one.keys() - {"tests", "releases", "now"} in ({"wording"}, {"now_works"}), one
+
+
 def test_entry_explains_only_its_own_failure():
     entry = {"tests": ["tests/a.py::test_b"], "now": "assert 400 == 200"}
     assert verdicts.explains(entry, "tests/a.py::test_b[x]", "AssertionError: assert 400 == 200")

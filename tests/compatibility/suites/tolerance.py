@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections.abc import Callable
 from typing import Any
 
 NAME = "_tolerance"
@@ -15,7 +16,7 @@ NAME = "_tolerance"
 tolerated: list[str] = []
 """The differences that the current test has ignored."""
 
-_MESSAGE = re.compile(r"(?i)error|stderr|message|warning|refusal|\.err\b|(raised|caught|refused|failure)\.value")
+_MESSAGE = re.compile(r"(?i)error|stderr|message|warn|refusal|\.err\b|(raised|caught|refused|failure)\.value")
 _DOCUMENT = re.compile(r"(\.json|\.(query|status)\(.*\)|^json\.loads\(.*\))(\[[^\]]*\])*$")
 _MESSAGE_KEYS = {"error", "message", "error_message"}
 _DATA_KEYS = {"tags", "metric", "labels", "values", "rows"}
@@ -29,6 +30,9 @@ def rewrite(module: ast.Module) -> None:
     for node in ast.walk(module):
         if isinstance(node, ast.Assert):
             node.test = _required(node.test)
+        elif isinstance(node, ast.Call) and ast.unparse(node.func) == "pytest.raises":
+            for keyword in (one for one in node.keywords if one.arg == "match"):
+                keyword.arg, keyword.value = "check", _call(node, "matcher", keyword.value)
     ast.fix_missing_locations(module)
 
 
@@ -92,6 +96,13 @@ def contains(message: Any, part: Any, how: str = "") -> bool:
     return (getattr(message, how)(part) if how else part in message) or _note(
         _is_reworded(message, part), message, part
     )
+
+
+def matcher(pattern: str | re.Pattern | None) -> Callable[[BaseException], bool]:
+    """Return the check of an exception that replaces the argument ``match`` of ``pytest.raises``."""
+    expression = re.compile(pattern or "")
+    words = re.sub(r"\\.|\[.*?\]|\{.*?\}", " ", expression.pattern)
+    return lambda error: bool(expression.search(text := str(error))) or _note(_is_reworded(text, words), text, pattern)
 
 
 def same_message(found: Any, expected: Any) -> Any:
