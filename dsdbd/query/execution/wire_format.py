@@ -64,9 +64,17 @@ def _wire(part: Table | AggregateStates, members: bytes, keys: Mapping[str, Any]
     texts = [_stream({"": texts}) for texts in (groups.names, *groups.texts)]
     rows: dict[str, Any] = dict(keys)
     for name, column in part.columns.items():
-        coded = column.type is FieldType.STRING and pa.types.is_dictionary(column.values.type)
-        rows["c:" + name] = column.values if coded else column.to_arrow()
+        rows["c:" + name] = _array(column)
     return _Wire(_stream(codes), texts, members, _stream_view(rows))
+
+
+def _array(column: Column) -> Any:
+    """Return an Arrow array in which missing values are null. Dictionary-encoded strings keep their encoding."""
+    if column.type is not FieldType.STRING or not pa.types.is_dictionary(column.values.type):
+        return column.to_arrow()
+    if column.valid is None:
+        return column.values
+    return column.values.take(pa.array(np.arange(len(column)), mask=~column.valid))
 
 
 def _stream(columns: Mapping[str, Any]) -> bytes:
