@@ -17,7 +17,13 @@ from dsdbd.coordinator.reads.promql_batches import BatchedExecution
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.read_options import SummaryUse
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-from dsdbd.coordinator.reads.summary_review import DEMANDS_LEVEL, EXACT_ADVICE, STORED_LEVEL, STORED_NEEDS_UPGRADE
+from dsdbd.coordinator.reads.summary_review import (
+    DEMANDS_LEVEL,
+    EXACT_ADVICE,
+    STORED_LEVEL,
+    STORED_NEEDS_UPGRADE,
+    known_demands,
+)
 from dsdbd.errors import DSDBError, NeedsRawPoints, ShardUnavailable
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, SMALL_QUERY_VALUES
 from dsdbd.promql.batching.slices import Slicer
@@ -75,8 +81,10 @@ class PromqlExecutor:
     async def run(self, query: Query, source: Source, cancelled: Cancellation) -> Result:
         """Return the result of a query."""
         reader, steps = self._reader(source, cancelled), query.steps()
-        if self._metadata.state.feature_level >= DEMANDS_LEVEL:
+        if (state := self._metadata.state).feature_level >= STORED_LEVEL:
             reader.demands = selector_demands(query.expression)
+        elif state.feature_level >= DEMANDS_LEVEL:
+            reader.demands = {key: known_demands(state, one) for key, one in selector_demands(query.expression).items()}
         is_divisible = not isinstance(query.expression, RangeSelector)
         points, limits = cancelled.points.used, self._slice if steps.size > 1 else self._batch
         try:

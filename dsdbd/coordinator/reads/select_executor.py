@@ -30,7 +30,7 @@ from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
-from dsdbd.coordinator.reads.summary_review import StatementReview, is_downsampling, reads_stored
+from dsdbd.coordinator.reads.summary_review import StatementReview, demands_for, is_downsampling
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta.state import lookups
@@ -221,10 +221,10 @@ class SelectExecutor:
             typed = typed if query.has_subqueries(parsed.statement) else typed._replace(plans=limited)
         for source in schemas:
             if has_summaries or is_downsampling(self._node.metadata.state, *source):
-                is_stored = reads_stored(self._node.metadata.state, cancelled.options)
-                if parsed.demands is None or is_stored:
-                    return typed._replace(plans=[with_demands(one, reads_stored=is_stored) for one in typed.plans])
-                plans = [replace(one, plan=replace(one.plan, demands=parsed.demands)) for one in typed.plans]
+                adapt = partial(demands_for, self._node.metadata.state, cancelled.options)
+                if parsed.demands is None or (demands := adapt(parsed.demands)).reads_stored:
+                    return typed._replace(plans=[with_demands(one, adapt) for one in typed.plans])
+                plans = [replace(one, plan=replace(one.plan, demands=demands)) for one in typed.plans]
                 return typed._replace(plans=plans)
         return typed
 

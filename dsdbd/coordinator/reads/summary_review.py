@@ -16,6 +16,7 @@ from dsdbd.limits import SLICE_ROWS
 from dsdbd.meta.state import lookups
 from dsdbd.model.summary_fields import LEVELS_WITHOUT_ESTIMATES, may_have_summaries
 from dsdbd.query.execution.shard_runner import ESTIMATE
+from dsdbd.query.logical_plan import Demands, Shape
 from dsdbd.query.summaries.influxql import is_copy
 
 if TYPE_CHECKING:
@@ -38,12 +39,22 @@ STORED_NEEDS_UPGRADE = (
 EXACT_ADVICE = "the read option downsampled=exact needs raw points; to accept such a result, use downsampled=estimates"
 
 
-def reads_stored(state: MetaState, options: ReadOptions) -> bool:
-    """Return True if a statement must not read estimated points.
+def demands_for(state: MetaState, options: ReadOptions, demands: Demands) -> Demands:
+    """Apply the read option ``downsampled``, and the rules of the oldest owner, so that one result has one rule."""
+    if options.summaries is SummaryUse.STORED or state.feature_level in LEVELS_WITHOUT_ESTIMATES:
+        return replace(demands, reads_stored=True)
+    return known_demands(state, demands)
 
-    An owner that runs version 0.3.0 cannot estimate them, and the parts of one result must follow the same rule.
-    """
-    return options.summaries is SummaryUse.STORED or state.feature_level in LEVELS_WITHOUT_ESTIMATES
+
+def known_demands(state: MetaState, demands: Demands) -> Demands:
+    """Remove the demands that version 0.4.0 ignores, if an owner may still run it."""
+    if not DEMANDS_LEVEL <= state.feature_level < STORED_LEVEL:
+        return demands
+    shapes = {
+        name: Shape(one.peaks, one.variance, one.area, one.increase, one.bucket_ns)
+        for name, one in demands.shapes.items()
+    }
+    return replace(demands, shapes=shapes, reads_points=False, reads_real=False)
 
 
 def is_downsampling(state: MetaState, database: str, policy_name: str) -> bool:

@@ -83,8 +83,8 @@ class SummaryScan:
 
     def _is_real(self, call: CallPlan) -> bool:
         """Return False if another function reads a call's buckets, so that they must not be empty."""
-        is_input = self._plan.interval_ns and (call.transforms or call.ref.name in self._demands.derived)
-        return self._demands.reads_real and not is_input
+        is_input = call.transforms or call.ref.name in self._demands.derived
+        return not self._plan.interval_ns or (self._demands.reads_real and not is_input)
 
     def _column_shape(self, name: str) -> Shape:
         """Return the shape of a field that the plan reads without a call."""

@@ -16,12 +16,14 @@ from dsdbd.query.summaries.demands import READINGS, DemandBuilder, Value
 _Columns = Callable[[str], Value]
 
 
-def with_demands(nested: NestedPlan, outer: Sequence[NestedPlan] = (), *, reads_stored: bool = False) -> NestedPlan:
+def with_demands(
+    nested: NestedPlan, adapt: Callable[[Demands], Demands], outer: Sequence[NestedPlan] = ()
+) -> NestedPlan:
     """Add the demands to a plan and its subqueries. ``outer`` holds the enclosing statements, innermost first."""
     plan = nested.plan
     if nested.stored().sources:
-        plan = replace(plan, demands=replace(demands_of(nested, outer), reads_stored=reads_stored))
-    inner = tuple(with_demands(one, (nested, *outer), reads_stored=reads_stored) for one in nested.inner)
+        plan = replace(plan, demands=adapt(demands_of(nested, outer)))
+    inner = tuple(with_demands(one, adapt, (nested, *outer)) for one in nested.inner)
     return replace(nested, plan=plan, inner=inner)
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.pruning.schemas import has_only_raw_points
 from dsdbd.coordinator.reads.read_options import ReadOptions
-from dsdbd.coordinator.reads.summary_review import is_downsampling, reads_stored
+from dsdbd.coordinator.reads.summary_review import demands_for, is_downsampling
 from dsdbd.errors import Forbidden, NeedsRawPoints
 from dsdbd.meta.state import lookups
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals
@@ -174,9 +174,9 @@ class Reads:
         return "\n  ".join([f"Shards of {table}:", *(lines or ["none"])])
 
     def _with_options(self, plan: SelectPlan) -> SelectPlan:
-        if plan.demands is None or not reads_stored(self._rows.metadata.state, self._options):
+        if plan.demands is None:
             return plan
-        return replace(plan, demands=replace(plan.demands, reads_stored=True))
+        return replace(plan, demands=demands_for(self._rows.metadata.state, self._options, plan.demands))
 
     def _checked(self, batches: Iterator[Any], plan: SelectPlan) -> Iterator[Any]:
         """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""

@@ -51,3 +51,17 @@ def test_nothing_is_estimated_while_a_node_may_run_0_3_0(cluster):
         node.stop()
     node.start()
     wait_until(lambda: counts(node) == [180, 180], "points are estimated")
+
+
+def test_last_is_estimated_while_a_node_may_run_0_4_0(cluster):
+    def times():
+        found = result(node, f"SELECT last(v) FROM m WHERE {RANGE} GROUP BY time(1m) fill(none)")
+        return len(found["series"][0]["values"])
+
+    with feature_level(10):
+        node = cluster.add().start()
+        write_summary(node)
+        assert times() == 60
+        node.stop()
+    node.start()
+    wait_until(lambda: times() <= 4, "only real points are returned")
