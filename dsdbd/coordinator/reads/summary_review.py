@@ -144,7 +144,8 @@ async def review(
         kind == "aggregates" or plan.demands.combines_rows or any(one.function != "raw" for one in plan.calls)
     )
     is_aggregate = is_aggregate or plan.demands.reads_points or plan.demands.reads_last_points
-    return f"{warning}; {ESTIMATED_POINTS}" if ESTIMATE in warning and not is_aggregate else warning
+    has_estimates = warning and not (is_aggregate or plan.demands.reads_stored or is_copy(plan))
+    return f"{warning}; {ESTIMATED_POINTS}" if has_estimates else warning
 
 
 def _without_estimates(plan: SelectPlan, kind: str) -> str:
