@@ -19,11 +19,12 @@ from tests.live.replay.session import RECORDINGS, Session
 
 def steps_of(release: str) -> Iterator[str]:
     """Yield the steps that a release supports."""
-    supported, since = list(RELEASES)[: list(RELEASES).index(release) + 1], ""
+    releases, is_supported = list(RELEASES), False
     for line in Path(__file__).with_name("steps.txt").read_text().splitlines():
-        if line.startswith("since "):
-            since = line.removeprefix("since ")
-        elif line and not line.startswith("#") and since in supported:
+        if line.startswith(("since ", "only ")):
+            word, first = line.split()
+            is_supported = release == first or (word == "since" and releases.index(release) > releases.index(first))
+        elif line and not line.startswith("#") and is_supported:
             yield line
 
 
@@ -43,7 +44,10 @@ def add_compiled_modules(release: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("releases", nargs="+", choices=RELEASES)
-    for release in parser.parse_args().releases:
+    releases = parser.parse_args().releases
+    if sys.version_info < (3, 11, 5):
+        parser.error("use Python 3.11.5 or later, because 0.3.0 hangs on some statements with earlier versions")
+    for release in releases:
         add_compiled_modules(release)
         with tempfile.TemporaryDirectory() as root, contextlib.closing(Cluster(Path(root))) as cluster:
             session = Session(cluster, release, is_recording=True)

@@ -1,6 +1,7 @@
 """This version responds to the recorded requests, statements and commands of each release as that release did."""
 
 import json
+import math
 
 import pytest
 
@@ -17,6 +18,8 @@ def is_compatible(recorded, found):
         return all(key in recorded and key in found and is_compatible(recorded[key], found[key]) for key in keys)
     if isinstance(recorded, list) and isinstance(found, list):
         return len(recorded) == len(found) and all(map(is_compatible, recorded, found))
+    if isinstance(recorded, float) and isinstance(found, float):
+        return math.isclose(recorded, found, rel_tol=1e-12)  # The last digit of an estimate depends on the processor.
     return recorded == found and isinstance(recorded, bool) == isinstance(found, bool)
 
 
@@ -37,15 +40,31 @@ def problems_of(outcomes, exceptions):
     yield from (f"unused exception: {one['step']}: {one['now']}" for one in unused)
 
 
+def replayed(run, recording, options):
+    """Yield each step with its recorded and its new outcome.
+
+    An entry with an option applies to all steps that start with its ``step``. If such a step has another outcome than
+    the recorded one, that must match the entry, and the step is repeated with the option.
+    """
+    unused = list(options)
+    for step, recorded in recording:
+        found = run(step)
+        for one in options:
+            if step.startswith(one["step"]) and is_compatible(one["now"], found) and not is_compatible(recorded, found):
+                found, unused = run(step, one["option"]), [other for other in unused if other is not one]
+        yield step, recorded, found
+    yield from ((f"unused option: {one['step']}", one["now"], {}) for one in unused)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
 def test_replay(cluster, release):
     recording = list(map(json.loads, (RECORDINGS / f"{release}.jsonl").read_text().splitlines()))
     assert [step for step, _ in recording] == list(steps_of(release)), f"run tests.live.replay.record {release}"
     session = Session(cluster, release, is_recording=False)
-    outcomes = [(step, recorded, session(step)) for step, recorded in recording]
-    exceptions = [one | {"now": json.loads(one["now"])} for one in accepted("replay", release)]
-    if problems := list(problems_of(outcomes, exceptions)):
+    entries = [one | {"now": json.loads(one["now"])} for one in accepted("replay", release)]
+    outcomes = replayed(session, recording, [one for one in entries if "option" in one])
+    if problems := list(problems_of(outcomes, [one for one in entries if "option" not in one])):
         pytest.fail("\n".join(problems), pytrace=False)
 
 
@@ -60,3 +79,16 @@ def test_differences_and_unused_exceptions_are_reported():
         ({"names": ["a", "b"]}, {"names": ["b", "c"]}, [], 1),
     ]:
         assert len(list(problems_of([("s", recorded, found)], exceptions))) == count
+
+
+def test_option_must_restore_the_recorded_outcome():
+    entry = {"step": "s", "now": {"rows": True}, "option": "old"}
+    recorded, other = {"rows": True, "v": 1}, {"rows": True, "v": 2}
+    for by_option, count in [
+        ({"": other, "old": recorded}, 0),
+        ({"": other, "old": other}, 1),
+        ({"": {"rows": False}, "old": recorded}, 2),
+        ({"": recorded}, 1),
+    ]:
+        outcomes = replayed(lambda _, option="", known=by_option: known[option], [("s 1", recorded)], [entry])
+        assert len(list(problems_of(outcomes, []))) == count
