@@ -10,8 +10,7 @@ from pathlib import Path
 import msgspec
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.tables.workbook.limits import SHRINK
-from dsdb_cli.importing.tables.workbook.sheets import Sheet
+from dsdb_cli.importing.tables.workbook.sheets import SHRINK, Sheet
 
 
 def read_sheets(path: Path, wanted: str) -> list[Sheet]:

@@ -10,6 +10,7 @@ import msgspec
 
 TEXT, NUMBER, DATE, UNCALCULATED = "t", "n", "d", "f"
 """The kinds of cells. Empty cells are ``TEXT``, and ``UNCALCULATED`` is a formula without a stored result."""
+SHRINK = "Remove any stray cells far from the table, or save the table as CSV."
 _BATCH_CELLS = 200_000
 
 

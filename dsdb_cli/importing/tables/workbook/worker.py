@@ -27,17 +27,15 @@ from dsdb_cli.importing.tables.workbook.formulas import (
     uncalculated_cells,
     without_empty_rows,
 )
-from dsdb_cli.importing.tables.workbook.limits import (
-    BASE_MEMORY_BYTES,
-    MAX_CELLS,
-    MAX_EMPTY_COLUMNS,
-    MAX_EXPANDED_BYTES,
-    MAX_MEMORY_BYTES,
-    MEMORY_RATIO,
-    SHRINK,
-)
-from dsdb_cli.importing.tables.workbook.sheets import Sheet, column_letters, is_listed, pack
+from dsdb_cli.importing.tables.workbook.sheets import SHRINK, Sheet, column_letters, is_listed, pack
 
+_MAX_EXPANDED_BYTES = 1 << 30
+_MAX_CELLS = 20_000_000
+"""The maximum number of cells between A1 and the last cell of a sheet, including the empty ones."""
+_MAX_EMPTY_COLUMNS = 1_000
+_MAX_MEMORY_BYTES = 3 << 30
+_BASE_MEMORY_BYTES, _MEMORY_RATIO = 128 << 20, 200
+"""A smaller workbook may use this base, and this multiple of its uncompressed size."""
 _SAMPLE_ROWS = 200
 _ENCRYPTED = "the workbook is encrypted. Save a copy without a password."
 
@@ -51,11 +49,11 @@ def _sheets(path: Path, wanted: str) -> Iterator[Sheet]:
     with path.open("rb") as file, ZipFile(path) if file.peek(2).startswith(b"PK") else nullcontext() as archive:
         size_bytes = sum(member.file_size for member in archive.infolist()) if archive else path.stat().st_size
         with suppress(ValueError):  # The limit is already lower.
-            limit = min(BASE_MEMORY_BYTES + MEMORY_RATIO * size_bytes, MAX_MEMORY_BYTES)
+            limit = min(_BASE_MEMORY_BYTES + _MEMORY_RATIO * size_bytes, _MAX_MEMORY_BYTES)
             resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))  # Unlike RLIMIT_AS, this omits mapped libraries.
-            resource.setrlimit(resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
-        if archive and size_bytes > MAX_EXPANDED_BYTES:
-            raise _Refused(f"the workbook expands beyond the limit of {MAX_EXPANDED_BYTES >> 30} GiB. {SHRINK}")
+            resource.setrlimit(resource.RLIMIT_AS, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
+        if archive and size_bytes > _MAX_EXPANDED_BYTES:
+            raise _Refused(f"the workbook expands beyond the limit of {_MAX_EXPANDED_BYTES >> 30} GiB. {SHRINK}")
         try:
             book = calamine.load_workbook(file)
         except calamine.CalamineError:
@@ -86,9 +84,9 @@ def _sheet(path: Path, book: calamine.CalamineWorkbook, name: str, archive: ZipF
         return Sheet(name, [])
     bottom, right = sheet.end
     height, width = max([bottom, *uncalculated]) + 1, max([right, *map(max, uncalculated.values())]) + 1
-    if height * width > MAX_CELLS:
+    if height * width > _MAX_CELLS:
         corner = f"{column_letters(width - 1)}{numbers[height - 1]}"
-        raise _Refused(f"the range A1:{corner} exceeds the limit of {MAX_CELLS:,} cells. {SHRINK}")
+        raise _Refused(f"the range A1:{corner} exceeds the limit of {_MAX_CELLS:,} cells. {SHRINK}")
 
     def values() -> Iterator[list[Any]]:
         # calamine yields the empty rows above the first cell, but not the empty columns to its left.
@@ -97,9 +95,9 @@ def _sheet(path: Path, book: calamine.CalamineWorkbook, name: str, archive: ZipF
             yield [*[""] * (right + 1 - len(row)), *row, *[""] * (width - right - 1)]
 
     sample = list(zip(*islice(filter(any, values()), _SAMPLE_ROWS), strict=True))
-    if sum(cells.count("") == len(cells) for cells in sample) > MAX_EMPTY_COLUMNS:
+    if sum(cells.count("") == len(cells) for cells in sample) > _MAX_EMPTY_COLUMNS:
         last = column_letters(width - 1)
-        raise _Refused(f"the columns up to {last} exceed the limit of {MAX_EMPTY_COLUMNS:,} empty columns. {SHRINK}")
+        raise _Refused(f"the columns up to {last} exceed the limit of {_MAX_EMPTY_COLUMNS:,} empty columns. {SHRINK}")
     clocks = [column for column, cells in enumerate(sample) if time in map(type, cells)]
     rounded = almost_whole_days(archive, name) if archive and clocks else set()
 
