@@ -111,9 +111,9 @@ class RecordFinder:
     def _is_time(self, name: str, value: Any) -> bool:
         return name.casefold() in self._times or is_time(name, value) or has_format(value, self._format)
 
-    def _table(self, shape: Shape) -> Part:
+    def _table(self, shape: Shape, *path: str) -> Part:
         part = self._part(shape.records)
-        part.tags = shape.tags
+        part.path, part.tags = path, shape.tags
         if shape.tags and "time" in shape.records[0]:
             # The format identifies the time, so no other date replaces it.
             part.is_timed, part.outer_times = True, tuple(set(chain.from_iterable(shape.records)) - {"time"})
@@ -219,7 +219,7 @@ class RecordFinder:
         if shape and is_element and self._is_measurement(value):
             # The object is also a record, so its table is selected by the name of one of the table's members.
             key = min(value.keys() - shape.rest.keys())
-            table = self._wrap([replace(self._table(shape), path=(key,))], shape.rest, inherits=place.is_repeated)
+            table = self._wrap([self._table(shape, key)], shape.rest, inherits=place.is_repeated)
             readings = {"": self._part([from_point(value)]), key: table[0]}
             if chosen := [part for path, part in readings.items() if place.wanted in (None, path)]:
                 return chosen
@@ -227,9 +227,7 @@ class RecordFinder:
             return self._members(shape.rest, place, [self._table(shape)])
         elif shape and place.wanted and place.wanted not in shape.rest and isinstance(value[place.wanted], list):
             # An array of a table is not read without its header or its times.
-            return self._wrap(
-                [replace(self._table(shape), path=(place.wanted,))], shape.rest, inherits=place.is_repeated
-            )
+            return self._wrap([self._table(shape, place.wanted)], shape.rest, inherits=place.is_repeated)
         if not place.wanted and not place.is_repeated and (keyed := self._keyed_records(value)):
             return [keyed]
         if place.wanted == "" and not is_element and not self._is_measurement(value):

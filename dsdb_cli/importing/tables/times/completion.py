@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -78,7 +78,25 @@ class Completion:
 
     def advice(self) -> str:
         """Return a sentence with the flags that give most rows a time of their own, or an empty string."""
-        return next(self._choices(), "")
+        own, unit = self._time.positions, self._resolution()
+        enough = 1.9 * self._time_count
+        for one in self._fields:
+            is_time = (
+                patterns.are_dates(self._columns[one]) | matches(self._columns[one], patterns.UNIX_TIME)
+            ).mean() > 0.9
+            if is_time and self._count([one]) > (self._time_count if _are_regular(self._columns[one]) else enough):
+                return f"If {self._names[one]} is the time of each row, use {self._flag([one])}."
+        added = self._components(unit, {})
+        if added and self._count([*own, *added]) > enough:
+            return self._sentence(unit, added)
+        for one in self._fields:
+            if unit == "day" and CLOCK_WORD.fullmatch(name_word(self._names[one]).removeprefix("uhr")):
+                return f"If {self._names[one]} is the time of day, use {self._flag([*own, one])}."
+        for one in self._fields[:2] if unit else ():
+            is_label = matches(self._columns[one], r"(?i)^(?:[qtk]|[kc]?w|week|quarter) ?\d\d?$|^\d\d? ?[h時时시]")
+            if is_label.all() and (choices := format_choices(self._joined([*own, one]), f"{self._flag([*own, one])} ")):
+                return f"Use {choices}."
+        return ""
 
     def named_advice(self) -> str:
         """Return such a sentence if the name of a column shows that it is a part of the time, or an empty string."""
@@ -87,26 +105,6 @@ class Completion:
             if role and unit == self._resolution() and matches(self._columns[one], pattern).mean() > 0.9:
                 return self._sentence(unit, self._components(role, {one: role}))
         return ""
-
-    def _choices(self) -> Iterator[str]:
-        own, unit = self._time.positions, self._resolution()
-        enough = 1.9 * self._time_count
-        for one in self._fields:
-            is_time = (
-                patterns.are_dates(self._columns[one]) | matches(self._columns[one], patterns.UNIX_TIME)
-            ).mean() > 0.9
-            if is_time and self._count([one]) > (self._time_count if _are_regular(self._columns[one]) else enough):
-                yield f"If {self._names[one]} is the time of each row, use {self._flag([one])}."
-        added = self._components(unit, {})
-        if added and self._count([*own, *added]) > enough:
-            yield self._sentence(unit, added)
-        for one in self._fields:
-            if unit == "day" and CLOCK_WORD.fullmatch(name_word(self._names[one]).removeprefix("uhr")):
-                yield f"If {self._names[one]} is the time of day, use {self._flag([*own, one])}."
-        for one in self._fields[:2] if unit else ():
-            is_label = matches(self._columns[one], r"(?i)^(?:[qtk]|[kc]?w|week|quarter) ?\d\d?$|^\d\d? ?[h時时시]")
-            if is_label.all() and (choices := format_choices(self._joined([*own, one]), f"{self._flag([*own, one])} ")):
-                yield f"Use {choices}."
 
     def _sentence(self, unit: str, added: dict[int, str]) -> str:
         meanings = (
@@ -216,7 +214,5 @@ def _step(numbers: Any) -> int:
     if not len(steps):
         return 0
     size = int(np.abs(steps).min())
-    for own in (steps, -steps):
-        if ((own == size) | (-own >= 0.7 * np.ptp(numbers))).mean() > 0.9:
-            return size
-    return 0
+    counts = any(((own == size) | (-own >= 0.7 * np.ptp(numbers))).mean() > 0.9 for own in (steps, -steps))
+    return size if counts else 0

@@ -34,12 +34,14 @@ _DAY_MS = 86_400_000
 class Magnitudes:
     """Counts the numbers in a time column by magnitude, to infer their unit."""
 
+    only_modern: bool
     by_unit: Counter[str] = field(default_factory=Counter)
     count: int = 0
     modern: int = 0
     excel_days: int = 0
     years: int = 0
-    _examples: dict[tuple[str, bool], float] = field(default_factory=dict)
+    examples: dict[str, float] = field(default_factory=dict)
+    """For each unit, a number that by itself would be a valid timestamp in that unit, subject to ``only_modern``."""
 
     def add(self, numbers: npt.NDArray[np.float64]) -> None:
         """Count a block of numbers from the time column by magnitude."""
@@ -51,15 +53,10 @@ class Magnitudes:
                 is_modern = (numbers >= low) & (numbers < high)
                 is_valid = (np.abs(numbers) >= bound) & (np.abs(numbers) < MAX_TIME_NS / PRECISION_NS[unit])
                 self.modern += int(is_modern.sum())
-                for only_modern, chosen in ((True, is_modern), (False, is_valid)):
-                    if chosen.any():
-                        self._examples.setdefault((unit, only_modern), numbers[chosen.argmax()])
+                if (chosen := is_modern if self.only_modern else is_valid).any():
+                    self.examples.setdefault(unit, numbers[chosen.argmax()])
         self.excel_days += int(((numbers >= _EXCEL_DAYS[0]) & (numbers <= _EXCEL_DAYS[1])).sum())
         self.years += int(((numbers >= _YEARS[0]) & (numbers < _YEARS[1])).sum())
-
-    def examples(self, *, only_modern: bool) -> dict[str, float]:
-        """Return, for each unit, a number that by itself would be a valid timestamp in that unit."""
-        return {unit: number for (unit, kind), number in self._examples.items() if kind == only_modern}
 
     def units(self) -> list[str]:
         """Return the time units that the magnitudes of a column's epoch timestamps suggest, or [] if inconclusive.
@@ -71,9 +68,7 @@ class Magnitudes:
         return [unit for unit, count in self.by_unit.most_common(1) if 2 * count > self.count]
 
     def problem(self) -> str:
-        """Return a message that explains why the time unit is unknown and which flag sets it, or "" if it is known."""
-        if self.units():
-            return ""
+        """Return a message that explains why the time unit is unknown and which flag sets it."""
         if self.excel_days == self.count:
             return "contains numbers that may be spreadsheet day numbers. If they are, use -time-format excel"
         if self.years == self.count:

@@ -39,7 +39,7 @@ class TimeNumbers:
         self._unit = unit
         self._next_year_s = now_ns // 10**9 + 366 * 86_400
         self._is_influx = is_influx
-        self._magnitudes = Magnitudes()
+        self._magnitudes = Magnitudes(only_modern=is_influx)
         self._counts: Counter[str] = Counter()
         self._examples: dict[str, str] = {}
         self._distinct: set[float] = set()
@@ -118,7 +118,7 @@ class TimeNumbers:
         if self.date_pattern():
             return ""
         units = self.units()
-        for unit, number in self._magnitudes.examples(only_modern=self._is_influx).items():
+        for unit, number in self._magnitudes.examples.items():
             if units and unit not in units:
                 return f"{_choice(f'{number:.0f}', [], [units[0], unit])}. If the unit changes, split the file there"
         return "" if units else self._magnitudes.problem()
