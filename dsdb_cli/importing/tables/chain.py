@@ -64,11 +64,9 @@ class ChainedTable:
                 if isinstance(item, Rows):
                     if number in self._own_zones:
                         item = replace(self._own_zones[number].to_utc(item), is_local=item.is_local & False)
-                    item = replace(item, tags=self._tags(item, name), share=(number + item.share) / len(self._parts))
+                    tags = {**item.tags, self._tag: pa.repeat(name, len(item))} if self._tag else item.tags
+                    item = replace(item, tags=tags, share=(number + item.share) / len(self._parts))
                 yield item
-
-    def _tags(self, rows: Rows, name: str) -> Mapping[str, object]:
-        return {**rows.tags, self._tag: pa.repeat(name, len(rows))} if self._tag else rows.tags
 
 
 def _local_times(table: Table, options: TableOptions) -> LocalTimes:

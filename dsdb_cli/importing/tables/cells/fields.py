@@ -72,23 +72,24 @@ class Fields:
         self._reread = reread
         self._name = name
         self._options = options
-        self._columns: dict[_Field, ColumnValues] = {}
+        self.columns: dict[_Field, ColumnValues] = {}
+        """The column of each field."""
         self._word_fields: dict[_Field, str] = {}
         self._row_indexes: set[str] = set()
         self._decimal_separator = "."
 
     def add(self, block: FieldCells) -> None:
         """Examine a block of cells from one column to infer the column's type."""
-        if block.field not in self._columns:
+        if block.field not in self.columns:
             key, options = block.field[1], self._options
-            self._columns[block.field] = ColumnValues(
+            self.columns[block.field] = ColumnValues(
                 key,
                 wanted_type(options.types, key),
                 options.missing,
                 wanted_units(options.units, key),
                 detects=options.detects,
             )
-        self._columns[block.field].add(block.cells, block.typed)
+        self.columns[block.field].add(block.cells, block.typed)
 
     def decide(
         self, delimiter: str, unnamed_first_columns: Collection[str], *, is_american: bool, has_integers: bool = True
@@ -97,13 +98,13 @@ class Fields:
 
         ``has_integers`` is False for a format that cannot distinguish 3 from 3.0.
         """
-        continued = {field: self._existing.kind(*field) for field in self._columns}
-        for field, column in self._columns.items():
+        continued = {field: self._existing.kind(*field) for field in self.columns}
+        for field, column in self.columns.items():
             key = field[1]
             if problem := column.decide(continued[field] if self._options.detects else ""):
                 raise self._contradiction(field, problem, column.examples.get("not boolean", ""))
             if column.word_count:
-                self._word_fields[field] = unused_name(f"{key}_text", (name for _, name in self._columns))
+                self._word_fields[field] = unused_name(f"{key}_text", (name for _, name in self.columns))
             if column.kind == "integer" and not (column.wanted or continued[field]):
                 if key in unnamed_first_columns:
                     self._row_indexes.add(key)
@@ -118,18 +119,18 @@ class Fields:
             self._apply(field, review)
             self._record_reading(field)
         self._check_codes(continued)
-        conflicts = [self._conflict(field, continued[field], reviews.get(field)) for field in self._columns]
+        conflicts = [self._conflict(field, continued[field], reviews.get(field)) for field in self.columns]
         if any(conflicts):
             raise SourceError("\n".join(filter(None, conflicts)))
         return {
             field: FieldFormat(column, self._separator(column), self._word_fields.get(field, ""))
-            for field, column in self._columns.items()
+            for field, column in self.columns.items()
             if column.kind and field[1] not in self._row_indexes
         }
 
     def _check_flags(self, field: _Field) -> None:
         """Raise SourceError if the flags do not specify how to read a column, or if its cells contradict -decimal."""
-        column, given = self._columns[field], self._options.decimal
+        column, given = self.columns[field], self._options.decimal
         if column.kind and not column.wanted:
             raise unlisted_column(self._name, field[1])
         if column.kind in NUMERIC and (unit := column.undeclared_unit):
@@ -144,7 +145,7 @@ class Fields:
 
     def _review(self) -> dict[_Field, NumberReview]:
         reviews = {}
-        for field, column in self._columns.items():
+        for field, column in self.columns.items():
             if column.kind in NUMERIC:
                 has_guessed_scale = column.scale.rivals() and not (column.declared_units or self._earlier_unit(field))
                 is_unclear = self._has_guessed_separator(column) and not self._existing.reading(*field).shown
@@ -158,7 +159,7 @@ class Fields:
                 if not reviews[block.field].needs_cells:
                     pending.remove(block.field)
         for field, review in reviews.items():
-            if review.misfit and (review.overflows or self._columns[field].wanted):
+            if review.misfit and (review.overflows or self.columns[field].wanted):
                 raise self._contradiction(field, f'values such as "{review.misfit}"', review.misfit)
         return reviews
 
@@ -170,7 +171,7 @@ class Fields:
         lines, place = [], ""
         flag = self.given_units()
         for field, review in reviews.items():
-            column, scale = self._columns[field], self._columns[field].scale
+            column, scale = self.columns[field], self.columns[field].scale
             is_unrelated = len(scale.units) > 1 and not column.wanted
             earlier = self._earlier_unit(field)
             if earlier:
@@ -198,7 +199,7 @@ class Fields:
 
     def _earlier_unit(self, field: _Field) -> str:
         """Return the unit in which earlier tables stored the quantity of a column, if it is known."""
-        scale, earlier = self._columns[field].scale, self._existing.reading(*field).unit
+        scale, earlier = self.columns[field].scale, self._existing.reading(*field).unit
         if not earlier or len(scale.units) != 1:
             return ""
         # Series with different tags, such as accounts, can have different currencies.
@@ -212,7 +213,7 @@ class Fields:
 
     def _apply(self, field: _Field, review: NumberReview) -> None:
         """Widen a column that has fractions, and note any rounding. Raise SourceError for a suspicious separator."""
-        column = self._columns[field]
+        column = self.columns[field]
         factor = 1_000 if self._separator(column) in column.unclear_number else 0.001
         if self._has_guessed_separator(column) and review.suggests(factor):
             raise self._unclear(field, _stored_range(review))
@@ -223,7 +224,7 @@ class Fields:
 
     def _record_reading(self, field: _Field) -> None:
         """Record the unit and the decimal separator. Raise SourceError if a table contradicts a guessed separator."""
-        column, reading = self._columns[field], self._existing.reading(*field)
+        column, reading = self.columns[field], self._existing.reading(*field)
         if len(column.scale.units) == 1:
             if not (reading.unit or column.declared_units or PLAIN in column.scale.units) and self._existing.kind(
                 *field
@@ -245,7 +246,7 @@ class Fields:
 
     def _check_codes(self, continued: Mapping[_Field, str]) -> None:
         """Raise SourceError if cells that look like codes would lose digits because their field holds integers."""
-        for field, column in self._columns.items():
+        for field, column in self.columns.items():
             code = column.examples.get("long") or column.examples.get("padded")
             if code and continued[field] == "integer" and not column.wanted and "fraction" not in column.examples:
                 kind = "float" if "long" in column.examples else "integer"
@@ -257,7 +258,7 @@ class Fields:
 
     def _conflict(self, field: _Field, continued: str, review: NumberReview | None) -> str:
         """Return an error message if a column cannot be written to its field, and otherwise note how they differ."""
-        column, existing, key = self._columns[field], self._existing, field[1]
+        column, existing, key = self.columns[field], self._existing, field[1]
         if not column.kind:
             if column.may_have_states and not continued:
                 column.remarks.append(f"unless you use {existing.types_flag(key, 'string')}")
@@ -311,7 +312,7 @@ class Fields:
         return ""
 
     def _contradiction(self, field: _Field, problem: str, cell: str) -> SourceError:
-        column = self._columns[field]
+        column = self.columns[field]
         kind = "float" if (column.kind, column.own_kind) == ("integer", "float") else "string"
         remedy = f"Use {self._existing.types_flag(field[1], kind)}, or -missing for cells that mean no value."
         if column.word_count and cell[:1].isdigit() and is_multiplier(cell.lstrip("0123456789., ")):
@@ -321,7 +322,7 @@ class Fields:
         )
 
     def _unclear(self, field: _Field, evidence: str = "") -> SourceError:
-        number = self._columns[field].unclear_number
+        number = self.columns[field].unclear_number
         return SourceError(
             f'{self._place(field, number)}: "{number}" in column {field[1]} may be an integer or a fraction{evidence}. '
             "Use -decimal point or -decimal comma."
@@ -346,7 +347,7 @@ class Fields:
         """Return the decimal separator to use for columns in which it cannot be inferred from the values."""
         if not self._options.detects:
             return "."  # No cell depends on it.
-        numeric = {field: column for field, column in self._columns.items() if column.kind in NUMERIC}
+        numeric = {field: column for field, column in self.columns.items() if column.kind in NUMERIC}
         for field, column in numeric.items():
             if column.is_contested:
                 raise self._unclear(field, ", because the column has both decimal points and decimal commas")
@@ -362,19 +363,14 @@ class Fields:
                 raise self._unclear(field)
         return usual or "."
 
-    @property
-    def columns(self) -> Mapping[_Field, ColumnValues]:
-        """The column of each field."""
-        return self._columns
-
     def measurements(self) -> list[str]:
         """Return the measurements that have fields."""
-        return list(dict.fromkeys(measurement for measurement, _ in self._columns))
+        return list(dict.fromkeys(measurement for measurement, _ in self.columns))
 
     def describe(self, renamed: Mapping[str, str]) -> Iterator[str]:
         """Yield a one-line description of each field, including the original name if its column was renamed."""
         has_several = len(self.measurements()) > 1
-        for (measurement, key), column in self._columns.items():
+        for (measurement, key), column in self.columns.items():
             prefix = f"  {measurement}." if has_several else "  "
             if key in self._row_indexes:
                 yield f"{prefix}{key}: row index, not imported (keep it with -types {key}=integer)"

@@ -16,37 +16,28 @@ from dsdb_cli.importing.tables.names import find_columns, require_columns
 from dsdb_cli.importing.tables.sparse import dense
 
 
-class FilledDown:
-    """A ``CellReader`` that gives the empty cells of some columns the value above them."""
+def filled_down(reader: CellReader, options: TableOptions) -> Iterator[Block]:
+    """Yield the blocks of a reader, giving the empty cells of some columns the value above them.
 
-    def __init__(self, reader: CellReader, options: TableOptions) -> None:
-        self.name, self.prefix, self.measurement = reader.name, reader.prefix, reader.measurement
-        self.layout, self.preamble = reader.layout, reader.preamble
-        self._reader, self._wanted = reader, options.fill_down
-        if options.columns is None:  # The other files of a folder can have the columns.
-            require_columns(self.name, "-fill-down", unique_names(plain_names(self.layout.names)), self._wanted)
-
-    def description(self) -> list[str]:
-        """See ``CellReader``."""
-        return self._reader.description()
-
-    def blocks(self) -> Iterator[Block]:
-        """Yield the completed blocks. Raises SourceError if a column starts with an empty cell."""
-        above: dict[tuple[tuple[str, ...], int], tuple[str, bool]] = {}
-        for block in self._reader.blocks():
-            names, columns, typed = unique_names(plain_names(block.names)), list(block.columns), dict(block.typed)
-            for at in find_columns(names, self._wanted)[0] if len(block.lines) else ():
-                text, is_typed = above.get((block.names, at), ("", False))
-                columns[at] = dense(columns[at])
-                is_empty = pc.equal(columns[at], "")
-                columns[at] = pc.fill_null_forward(pc.if_else(is_empty, NO_STRING, columns[at])).fill_null(text)
-                if not str(columns[at][0]):
-                    raise nothing_above(f"{self.prefix}{block.lines[0]}", names[at])
-                mask = pc.fill_null_forward(pc.if_else(is_empty, None, dense(typed.pop(at, False)))).fill_null(is_typed)
-                if mask.true_count:
-                    typed[at] = mask.to_numpy(zero_copy_only=False)
-                above[block.names, at] = str(columns[at][-1]), mask[-1].as_py()
-            yield replace(block, columns=columns, typed=typed)
+    Raises SourceError if a column starts with an empty cell.
+    """
+    if options.columns is None:  # The other files of a folder can have the columns.
+        require_columns(reader.name, "-fill-down", unique_names(plain_names(reader.layout.names)), options.fill_down)
+    above: dict[tuple[tuple[str, ...], int], tuple[str, bool]] = {}
+    for block in reader.blocks():
+        names, columns, typed = unique_names(plain_names(block.names)), list(block.columns), dict(block.typed)
+        for at in find_columns(names, options.fill_down)[0] if len(block.lines) else ():
+            text, is_typed = above.get((block.names, at), ("", False))
+            columns[at] = dense(columns[at])
+            is_empty = pc.equal(columns[at], "")
+            columns[at] = pc.fill_null_forward(pc.if_else(is_empty, NO_STRING, columns[at])).fill_null(text)
+            if not str(columns[at][0]):
+                raise nothing_above(f"{reader.prefix}{block.lines[0]}", names[at])
+            mask = pc.fill_null_forward(pc.if_else(is_empty, None, dense(typed.pop(at, False)))).fill_null(is_typed)
+            if mask.true_count:
+                typed[at] = mask.to_numpy(zero_copy_only=False)
+            above[block.names, at] = str(columns[at][-1]), mask[-1].as_py()
+        yield replace(block, columns=columns, typed=typed)
 
 
 def nothing_above(place: str, column: str) -> SourceError:

@@ -15,7 +15,7 @@ from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.cells.blocks import Block, CellReader
 from dsdb_cli.importing.tables.cells.description import Description
 from dsdb_cli.importing.tables.cells.fields import FieldCells, Fields
-from dsdb_cli.importing.tables.cells.fill_down import FilledDown
+from dsdb_cli.importing.tables.cells.fill_down import filled_down
 from dsdb_cli.importing.tables.cells.plan import HeaderPlan
 from dsdb_cli.importing.tables.cells.time_doubts import TimeDoubts
 from dsdb_cli.importing.tables.cells.untimed_rows import untimed_rows
@@ -49,8 +49,9 @@ class CellTable:
         self._name = reader.name
         self._options = options
         self._reader = rare_layouts().separated(reader, options)
+        self._blocks = self._reader.blocks
         if options.table.fill_down:
-            self._reader = FilledDown(self._reader, options.table)
+            self._blocks = partial(filled_down, self._reader, options.table)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
         self._doubts = TimeDoubts(reader, options)
@@ -58,7 +59,7 @@ class CellTable:
         self._existing = ExistingFields(self, options)
         self._fields = Fields(reader.name, options.table, self._existing, self._reread)
         self._rows = self._short_rows = self._unmatched_rows = self._first_unmatched_line = 0
-        for block in self._reader.blocks():
+        for block in self._blocks():
             self._examine(block)
         self._check()
         is_american = any(times.is_month_first for times in self._times.values())
@@ -97,7 +98,7 @@ class CellTable:
             self._fields.add(column)
 
     def _reread(self) -> Iterator[FieldCells]:
-        for block in self._reader.blocks():
+        for block in self._blocks():
             if len(block.lines):
                 yield from self._field_cells(block, self._plans[block.names].time.cells(block.columns))
 
@@ -196,7 +197,7 @@ class CellTable:
     def rows(self, *, with_fields: bool) -> Iterator[Rows | InputProblem | Skipped]:
         """Yield the rows that have a valid time, and reject the other rows."""
         prefix, description = self._reader.prefix, self._description
-        for block in self._reader.blocks():
+        for block in self._blocks():
             yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue

@@ -187,7 +187,7 @@ class ParquetColumns:
                 ).as_py()
             if self._wanted(name) and name in self.fields:
                 try:
-                    self._field(name, values)
+                    self._cast(name, values, self._kind(name))
                 except pa.ArrowException as error:
                     raise SourceError(f"{self.path}: column {name} cannot be {self._wanted(name)}: {error}") from error
             if name in self.fields and self._kind(name) == "float" and not pa.types.is_floating(values.type):
@@ -281,24 +281,21 @@ class ParquetColumns:
 
     def tag_values(self, batch: Any) -> dict[str, Any]:
         """Return the tag values of a record batch, as one array per tag key."""
-        tags = {key: (name, batch.column(name)) for name, key in self.tags.items()}
         return {
-            key: one if name in self.string_tags else self._strings_of(name, one) for key, (name, one) in tags.items()
+            key: batch.column(name) if name in self.string_tags else self._strings_of(name, batch.column(name))
+            for name, key in self.tags.items()
         }
 
     def field_values(self, batch: Any) -> dict[str, Any]:
         """Return the values of the fields that are not adapted, as one array per field key."""
         return {
-            key: self._field(name, _decoded(batch.column(name)))
+            key: self._cast(name, _decoded(batch.column(name)), self._kind(name))
             for name, key in self.fields.items()
             if name not in self.adapted
         }
 
     def _kind(self, name: str) -> str:
         return self._wanted(name) or _field_type(self._types[name]).replace("binary", "string")
-
-    def _field(self, name: str, values: Any) -> Any:
-        return self._cast(name, values, self._kind(name))
 
     def _cast(self, name: str, values: Any, kind: str) -> Any:
         missing = self._options.table.missing
