@@ -140,12 +140,19 @@ async def review(
     cancelled.points.used = points
     if warning and cancelled.options.summaries is SummaryUse.EXACT and not is_copy(plan):
         raise NeedsRawPoints(f"{warning}; {EXACT_ADVICE}")
-    is_aggregate = (
-        kind == "aggregates" or plan.demands.combines_rows or any(one.function != "raw" for one in plan.calls)
-    )
-    is_aggregate = is_aggregate or plan.demands.reads_points or plan.demands.reads_last_points
-    has_estimates = warning and not (is_aggregate or plan.demands.reads_stored or is_copy(plan))
-    return f"{warning}; {ESTIMATED_POINTS}" if has_estimates else warning
+    return f"{warning}; {ESTIMATED_POINTS}" if warning and _returns_estimates(plan, kind) else warning
+
+
+def _returns_estimates(plan: SelectPlan, kind: str) -> bool:
+    """Return True if the rows of a query would be estimated points, as opposed to aggregates or real readings."""
+    demands = plan.demands
+    assert demands is not None, "the plan may read summaries"
+    if kind == "aggregates" or demands.combines_rows or any(one.function != "raw" for one in plan.calls):
+        return False
+    if demands.reads_points or demands.reads_last_points or demands.reads_stored or is_copy(plan):
+        return False
+    types = {ref.type for ref in (*plan.refs, *(call.ref for call in plan.calls))} - {"tag", "unknown"}
+    return not (demands.reads_real and types and types <= {"string", "boolean"})
 
 
 def _without_estimates(plan: SelectPlan, kind: str) -> str:

@@ -25,11 +25,11 @@ CONVERSIONS = [
 
 
 @pytest.fixture(scope="module")
-def address(tmp_path_factory):
+def address(tmp_path_factory, eager_summaries):
     with InProcessCluster(tmp_path_factory.mktemp("data_frames")) as cluster:
         (node,) = cluster.grow(1, settings=history.SETTINGS)
         history.create(node)
-        history.write(node, (f"m v={value} {second}" for second, value in VALUES.items()))
+        history.write(node, (f"m v={value},door={second % HOUR < 600} {second}" for second, value in VALUES.items()))
         history.downsample(node)
         yield f"{node.address}/d"
 
@@ -79,9 +79,17 @@ def test_stored_points_are_real(db):
         ("sql", f"SELECT v FROM m WHERE time >= to_timestamp({RAW_FROM})"),
         ("influxql", f"SELECT mean(v) FROM m WHERE time > {BOUND}s AND time < {RAW_FROM}s GROUP BY time(10m)"),
         ("influxql", "SELECT mean(x) FROM (SELECT v + 1 AS x FROM m)"),
+        ("influxql", f"SELECT last(v) FROM m WHERE time < {BOUND}s"),
+        ("influxql", f"SELECT v FROM m WHERE time < {BOUND}s ORDER BY time DESC LIMIT 1"),
+        (
+            "sql",
+            f"SELECT time_bucket(INTERVAL 1 HOUR, time), last(v) FROM m WHERE time < to_timestamp({BOUND}) GROUP BY 1",
+        ),
+        ("influxql", "SELECT door FROM m"),
+        ("sql", "SELECT time, door FROM m"),
     ],
 )
-def test_aggregates_and_raw_points_need_no_option(db, language, text):
+def test_aggregates_and_real_points_need_no_option(db, language, text):
     assert len(getattr(db, language)(text).polars()) > 0
 
 

@@ -143,6 +143,16 @@ def test_first_and_last_are_real_next_to_other_aggregates(node, database):
 
 
 @with_each_format
+def test_first_and_last_are_real_in_other_dialects(node, database):
+    for points, _, in_sql in ranges():
+        real = {one["a"] for one in points.values()}
+        text = f"SELECT first(a, time), last(a ORDER BY time) FROM m WHERE {in_sql}"
+        assert real >= set(sql(node, text, database, "postgresql")[0]["rows"][0])
+        text = f"SELECT selector_last(a, time)['value'] AS x FROM m WHERE {in_sql}"
+        assert node.get("/api/v3/query_sql", q=text, db=database).json[0]["x"] in real
+
+
+@with_each_format
 @pytest.mark.parametrize("name", ["a", *STATES])
 def test_short_buckets_have_only_their_own_readings(node, database, name):
     functions = ["first", "last", *(["min", "max"] if name not in ("a", "mode") else [])]
