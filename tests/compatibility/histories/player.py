@@ -39,6 +39,7 @@ SETTINGS = {
 }
 _TIMEOUT_S = 120
 _FLUSH_TIMEOUT_S = 45
+_FLOAT = re.compile(r"-?\d+\.\d+")
 
 
 class Player:
@@ -185,7 +186,10 @@ def _exported(directory: Path) -> dict[str, Any]:
     found: defaultdict[str, list[dict[str, Any]]] = defaultdict(list)
     for path in sorted(directory.rglob("*.csv")):
         with path.open(newline="", encoding="utf-8") as file:
-            found[str(path.relative_to(directory).with_suffix(""))] += csv.DictReader(file)
+            found[str(path.relative_to(directory).with_suffix(""))] += (
+                {name: float(cell) if _FLOAT.fullmatch(cell) else cell for name, cell in row.items()}
+                for row in csv.DictReader(file)
+            )
     for path in sorted(directory.rglob("*.parquet")):
         name, _, day = re.split(r"(/day=|$)", str(path.parent.relative_to(directory)), maxsplit=1)
         table = pq.ParquetFile(path).read()
