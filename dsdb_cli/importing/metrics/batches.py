@@ -94,12 +94,15 @@ class Batcher:
         for start in range(0, len(descriptions), _DESCRIPTIONS_PER_BATCH):
             yield replace(self._empty, descriptions=descriptions[start : start + _DESCRIPTIONS_PER_BATCH])
 
-    def batches(self, all_series: Iterable[Series]) -> Iterator[MetricPoints | InputProblem]:
-        """Yield the samples in batches, and an error for each series that cannot be stored."""
+    def batches(self, all_series: Iterable[Series | InputProblem]) -> Iterator[MetricPoints | InputProblem]:
+        """Yield the samples in batches, and an error for each series that cannot be read or stored."""
         series: list[Series] = []
         targets: list[Target] = []
         size = 0
         for one in all_series:
+            if isinstance(one, InputProblem):
+                yield one
+                continue
             one = one._replace(labels=self._relabeled(one.labels))
             try:
                 target = target_of(one.labels)

@@ -1,4 +1,4 @@
-"""Encodes and decodes the protobuf fields for which the server declares no message."""
+"""Decodes the protobuf fields for which the server declares no message."""
 
 from __future__ import annotations
 
@@ -7,21 +7,6 @@ from typing import Any
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
-
-
-def varint(number: int) -> bytes:
-    """Encode a number that is not negative."""
-    encoded = bytearray()
-    while number > 0x7F:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)
-
-
-def nested(field: int, content: bytes) -> bytes:
-    """Encode a string or a message as a field with a number below 16."""
-    return b"%c%b%b" % (field << 3 | 2, varint(len(content)), content)
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:

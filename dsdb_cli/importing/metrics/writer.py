@@ -10,13 +10,13 @@ import pyarrow as pa
 
 from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.metrics.batches import SAMPLE_BYTES, MetricPoints
-from dsdb_cli.importing.metrics.wire import nested
 from dsdb_cli.importing.writes import TOO_LARGE, RefusedLine, WriteResult, error_text
 from dsdb_cli.server.causes import Cause, has_cause, line_reason, rejected_count
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
+from dsdbd.model.histograms import messages
+from dsdbd.model.metric_description import METRIC_TYPES
 
-_TYPES = {"counter": 1, "gauge": 2, "histogram": 3, "gaugehistogram": 4, "summary": 5, "info": 6, "stateset": 7}
 _SHIFTS = np.arange(10, dtype=np.uint64) * np.uint64(7)
 
 
@@ -60,13 +60,16 @@ def encode(points: MetricPoints) -> bytes:
     rows[:, 3:11] = values.astype("<f8").view(np.uint8).reshape(-1, 8)
     rows[:, 12:] = (time_ms.view(np.uint64)[:, None] >> _SHIFTS).astype(np.uint8) | 0x80
     rows[:, -1] &= 0x7F
-    parts, at = [], 0
+    request, at = messages.WriteRequest(), 0
     for series in points.series:
-        fields = [nested(1, nested(1, name) + nested(2, value)) for name, value in series.labels]
-        fields += [nested(4, one) for one in series.histograms] or [rows[at : at + len(series.time_ms)].tobytes()]
-        parts.append(nested(1, b"".join(fields)))
+        message = messages.TimeSeries(histograms=map(messages.Histogram.FromString, series.histograms))
+        for name, value in series.labels:
+            message.labels.add(name=name, value=value)
+        samples = b"" if series.histograms else rows[at : at + len(series.time_ms)].tobytes()
+        request.timeseries.append(message.SerializeToString() + samples)
         at += len(series.time_ms)
     for one in points.descriptions:
-        texts = nested(2, one.name.encode()) + nested(4, one.help.encode()) + nested(5, one.unit.encode())
-        parts.append(nested(3, bytes([0x08, _TYPES.get(one.type, 0)]) + texts))
-    return b"".join(parts)
+        kind = METRIC_TYPES.index(one.type) if one.type in METRIC_TYPES else 0
+        texts = {"metric_family_name": one.name.encode(), "help": one.help.encode(), "unit": one.unit.encode()}
+        request.metadata.append(messages.MetricMetadata(type=kind, **texts).SerializeToString())
+    return bytes(request.SerializeToString())

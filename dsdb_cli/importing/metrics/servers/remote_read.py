@@ -19,12 +19,12 @@ from dsdb_cli.importing.metrics.series import Labels, Series
 from dsdb_cli.importing.metrics.servers import chunks
 from dsdb_cli.importing.metrics.servers.api import Api, Results, Window
 from dsdb_cli.importing.metrics.servers.connection import ERROR_BYTES, Connection, TooLarge
-from dsdb_cli.importing.metrics.wire import fields, nested, read_varint
+from dsdb_cli.importing.metrics.wire import fields, read_varint
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import NAME_LABEL
 
 _STREAMED, _DECODED = "application/x-streamed-protobuf", "application/x-protobuf"
-_PREFER_CHUNKS = nested(2, b"\x01\x00")
+_PREFER_CHUNKS = b"\x12\x02\x01\x00"  # accepted_response_types: streamed chunks, then samples
 _CHECKSUM_BYTES = 4
 _PART_SAMPLES = 10_000
 
@@ -69,7 +69,7 @@ class RemoteRead(Api):
         query = messages.Query(start_timestamp_ms=window.start_ms, end_timestamp_ms=window.end_ms - 1)
         for name, operator, value in self.complete(selector):
             query.matchers.add(type=OPERATORS.index(operator), name=name.encode(), value=value.encode())
-        request = nested(1, query.SerializeToString()) + (_PREFER_CHUNKS if self.streams else b"")
+        request = messages.ReadRequest(queries=[query]).SerializeToString() + (_PREFER_CHUNKS if self.streams else b"")
         with self.connection.stream("read", pa.compress(request, codec="snappy", asbytes=True)) as (kind, body):
             if kind == _STREAMED:
                 for frame in self._frames(body):

@@ -6,15 +6,13 @@ import json
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import groupby
-from typing import cast
 
 from dsdb_cli.errors import BadResponse, RequestRejected
 from dsdb_cli.importing.metrics.batches import Batcher
 from dsdb_cli.importing.metrics.selectors import parse_selector
-from dsdb_cli.importing.metrics.series import MAX_MS, MS, Series, time_text
+from dsdb_cli.importing.metrics.series import MAX_MS, MS, time_text
 from dsdb_cli.importing.metrics.servers.api import Api, Window
-from dsdb_cli.importing.metrics.servers.windows import Fetched, WindowReader
+from dsdb_cli.importing.metrics.servers.windows import WindowReader
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Checkpoint, InputProblem, Item, Note, Points, SourceError
 from dsdb_cli.output.table import counted
@@ -53,7 +51,7 @@ class MetricServer:
             with reader.fetch(start_ms, end_ms) as fetched:
                 window, done = fetched.window, 0
                 first = copied[0] if copied else window
-                for item in self._items(fetched):
+                for item in self._batcher.batches(fetched):
                     if isinstance(item, Points):
                         done += item.count
                         at_ms = start_ms + (window.end_ms - start_ms) * done / fetched.samples
@@ -75,15 +73,8 @@ class MetricServer:
             start_ms = max(start_ms, self._oldest_ms())
             while start_ms < end_ms:
                 with reader.fetch(start_ms, end_ms) as fetched:
-                    yield from (item for item in self._items(fetched) if isinstance(item, Points))
+                    yield from (item for item in self._batcher.batches(fetched) if isinstance(item, Points))
                 start_ms = fetched.window.end_ms
-
-    def _items(self, fetched: Fetched) -> Iterator[Points | InputProblem]:
-        for kind, run in groupby(fetched, type):
-            if kind is Series:
-                yield from self._batcher.batches(cast("Iterator[Series]", run))
-            else:
-                yield from cast("Iterator[InputProblem]", run)
 
     def _oldest_ms(self) -> int:
         """Return the earliest time that the target keeps for long enough to write and verify it."""

@@ -16,7 +16,6 @@ import numpy as np
 
 from dsdb_cli.importing.implausible_times import implausible_time
 from dsdb_cli.importing.kinds import Input
-from dsdb_cli.importing.lines import MAX_LINE_BYTES
 from dsdb_cli.importing.metrics.batches import Batcher
 from dsdb_cli.importing.metrics.selectors import parse_selector, selects
 from dsdb_cli.importing.metrics.series import MS, Labels, Series, time_text
@@ -24,6 +23,7 @@ from dsdb_cli.importing.metrics.text import grammar
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import OUTSIDE_TIME_RANGE, InputProblem, Item, Note, Points, Skipped, SourceError
 from dsdb_cli.importing.text_input import open_text
+from dsdbd.limits import MAX_LINE_BYTES
 from dsdbd.model.metric_description import MetricDescription
 from dsdbd.model.timestamps import PRECISION_NS
 
