@@ -140,7 +140,7 @@ class LineFile:
         start = count = lines = 0
         for line in each_line(block):
             heading = _HEADING.fullmatch(line.text) if line.text.startswith(b"#") else None
-            is_statement = not place.in_points and self._is_statement(line.text)
+            is_statement = not place.in_points and _STATEMENT.match(line.text) and not _is_point(line.text)
             is_declaration = line.text.startswith(PREFIX)
             if heading is not None or is_statement or is_declaration:
                 yield from self._points(block[start : line.start], count, lines, share)
@@ -159,8 +159,9 @@ class LineFile:
             lines += line.newlines
         yield from self._points(block[start:], count, lines, share)
 
-    def _is_statement(self, text: bytes) -> bool:
-        return _STATEMENT.match(text) is not None and not _is_point(text)
+    def _is_selected(self, database: str, policy: str) -> bool:
+        options = self._options
+        return not options.selects or (options.database in ("", database) and options.retention_policy in ("", policy))
 
     def _wants(self, statement: str) -> bool:
         """Return False if a statement defines a database that -database excludes, or a retention policy in one."""
@@ -170,17 +171,14 @@ class LineFile:
 
     def _read_heading(self, name: bytes, value: bytes) -> Iterator[Definition]:
         text = name_in_heading(value.decode("utf-8", errors="replace"))
-        place, options = self._place, self._options
+        place = self._place
         if name in (b"DDL", b"DML"):
             self._place.in_points = name == b"DML"
         elif name == b"CONTEXT-DATABASE":
             place.database, place.declaration = text, ""
         elif name == b"CONTEXT-RETENTION-POLICY":
             place.retention_policy, place.declaration = text, ""
-        elif text.isalnum() and (
-            not options.selects
-            or (options.database in ("", place.database) and options.retention_policy in ("", place.retention_policy))
-        ):
+        elif text.isalnum() and self._is_selected(place.database, place.retention_policy):
             yield Definition(alter_shard_duration(place.database, place.retention_policy, text))
 
     def _read_declaration(self, text: bytes) -> Iterator[InputProblem]:
@@ -214,10 +212,7 @@ class LineFile:
                 f"{self._path}:{number} contains a point, but no target database is specified: use -database, or "
                 'add a line "# CONTEXT-DATABASE: <name>" before it.'
             )
-        if options.selects and (
-            (options.database and database != options.database)
-            or (options.retention_policy and policy != options.retention_policy)
-        ):
+        if not self._is_selected(database, policy):
             self._others.add(f"{database}.{policy}" if policy else database)
             yield Skipped(NOT_SELECTED, count)
             return

@@ -7,13 +7,12 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from dsdbd.errors import DSDBError
+from dsdbd.limits import MAX_LINE_BYTES
 from dsdbd.model.columns import Points
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.point_sets import times_of
 from dsdbd.text.scanning import match_token
 
-MAX_LINE_BYTES = 1 << 20
-"""The maximum line length that the server accepts."""
 MAX_INTEGER = (1 << 63) - 1
 TOO_LARGE = f"above the maximum integer {MAX_INTEGER}"
 

@@ -12,11 +12,11 @@ from itertools import chain
 from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.source import Note
 from dsdbd.model.line_protocol.grammar import LineProblem, ScannedPoint, scan_point
+from dsdbd.model.line_protocol.writer import escaped_field_key
 from dsdbd.model.series import Series
 
 _UNUSUAL = re.compile(r"[\\\n\r\t\0]|\A[#\ufeff]")
 """Matches every name that a line protocol parser might misread."""
-_FIELD_ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\=", '"': r"\""})
 _CAUSE = "cannot be written as line protocol, so its values are not copied"
 
 
@@ -46,16 +46,11 @@ def recoding_note(example: str) -> Note:
     return Note(f'Names or strings that are not valid UTF-8 were read as Windows-1252, such as "{example[:80]}".')
 
 
-def field_key(name: str) -> str:
-    """Escape a field key for line protocol. A backslash is not escaped, because servers would keep both."""
-    return name.translate(_FIELD_ESCAPES)
-
-
 def field_problem(name: str) -> str:
     """Return why a field key cannot be imported as line protocol, or an empty string if it can."""
     if not _UNUSUAL.search(name):
         return ""
-    point = _parsed(f"m {field_key(name)}=1")
+    point = _parsed(f"m {escaped_field_key(name)}=1")
     return "" if point and point.cells == [(name, 1.0)] else f'the field key "{name}" {_CAUSE}'
 
 

@@ -96,21 +96,18 @@ class SavedPosition:
         except (OSError, ValueError, KeyError, TypeError):
             return Progress()
 
-    def save(self, progress: Progress, *, at_once: bool = False) -> bool:
-        """Save the progress, at most once a second unless ``at_once`` is true. Return False if the write fails."""
+    def save(self, progress: Progress, *, at_once: bool = False) -> None:
+        """Save the progress, at most once a second unless ``at_once`` is true. A failed write is ignored."""
         now_s = time.monotonic()
         if not at_once and now_s - self._saved_s < SAVE_INTERVAL_S:
-            return True
+            return
         self._saved_s = now_s
         fresh = self.path.with_suffix(".new")
-        try:
+        with contextlib.suppress(OSError):
             self.path.parent.mkdir(mode=0o700, exist_ok=True)
             # Replace the file atomically, so that a crash leaves either the old or the new version.
             fresh.write_text(json.dumps({"import": self._key, "progress": asdict(progress)}) + "\n", encoding="utf-8")
             fresh.replace(self.path)
-        except OSError:
-            return False
-        return True
 
     def clear(self) -> None:
         """Delete the checkpoint file, unless its directory is read-only or inaccessible."""

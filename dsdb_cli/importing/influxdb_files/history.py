@@ -268,7 +268,7 @@ def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Ord
 
 def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockLocation]]]:
     with suppress(CorruptTsmFile):  # The corruption is reported when the file's points are read.
-        yield from ((key, blocks) for key, blocks in file.fields() if blocks)
+        yield from ((key, blocks) for key, _, blocks in file.fields() if blocks)
 
 
 def _delete(file: TsmFile, deleted: Deleted) -> None:

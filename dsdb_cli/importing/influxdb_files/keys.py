@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from dsdb_cli.importing.names import field_key, field_problem, series_problem, text_of
+from dsdb_cli.importing.names import field_problem, series_problem, text_of
 from dsdbd.errors import CorruptData
+from dsdbd.model.line_protocol.writer import escaped_field_key
 from dsdbd.model.series import Series, parse_key
 
 _UNUSUAL = re.compile(rb"\\(?! )|[\n\r\t\0]|\A#")
@@ -47,4 +48,6 @@ def series_name(key: bytes) -> Name:
 def field_name(key: bytes) -> Name:
     """Convert a TSM field key, which is stored unescaped, to line protocol."""
     name = text_of(key)
-    return Name(field_key(name).encode() + b"=", name, field_problem(name), "" if name.encode() == key else name)
+    return Name(
+        escaped_field_key(name).encode() + b"=", name, field_problem(name), "" if name.encode() == key else name
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -161,16 +162,14 @@ def bodies(lines: Any, done: int) -> Iterator[Body]:
 def _split_keys(keys: Sequence[bytes]) -> tuple[list[Name], list[Name], NDArray[np.int64]]:
     """Split TSM keys into series and field. Return the distinct series, and each key's field and series index."""
     series: list[Name] = []
-    converted: dict[bytes, Name] = {}
+    converted = cache(field_name)
     fields, numbers, previous = [], [], None
     for key in keys:
         one, _, name = key.partition(FIELD_SEPARATOR)
         if one != previous:
             series.append(series_name(one))
             previous = one
-        if name not in converted:
-            converted[name] = field_name(name)
-        fields.append(converted[name])
+        fields.append(converted(name))
         numbers.append(len(series) - 1)
     return series, fields, np.array(numbers, np.int64)
 

@@ -50,7 +50,10 @@ def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: in
     found = set()
     for layer in layers:
         with suppress(CorruptTsmFile):  # The corruption is reported when the points are copied.
-            for key, kind, start_ns, end_ns in layer.keys():  # noqa: SIM118 - not a dictionary
+            for key, kind, blocks in layer.fields():
+                if not blocks:
+                    continue
+                start_ns, end_ns = blocks[0].first_ns, blocks[-1].last_ns
                 deleted = layer.deleted.get(key)
                 if deleted and any(first <= start_ns and end_ns <= last for first, last in deleted):
                     continue

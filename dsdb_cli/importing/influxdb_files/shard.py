@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
 from itertools import groupby
 from typing import Any, NamedTuple, Protocol
 
@@ -23,6 +22,7 @@ from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, Deleted
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockLocation, BlockType, CorruptTsmFile
 from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, decode_floats, decode_strings
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal_blocks
+from dsdbd.model.timestamps import format_rfc3339nano
 
 BATCH_POINTS = 500_000
 """The number of values decoded per batch. A batch and its line protocol use about 200 MB."""
@@ -37,15 +37,8 @@ class Layer(Protocol):
     deleted: Deleted
     size_bytes: int  # the total size of all blocks
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each TSM key (series and field) with the locations of its blocks, in key order.
-
-        Raises CorruptTsmFile if the index is corrupt.
-        """
-        ...
-
-    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each TSM key (series and field) with its value type and its first and last timestamp.
+    def fields(self) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
+        """Yield each TSM key (series and field) with its value type and the locations of its blocks, in key order.
 
         Raises CorruptTsmFile if the index is corrupt.
         """
@@ -140,7 +133,7 @@ class ShardReader:
 
     def _fields(self, layer: int) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
         try:
-            for key, places in self._layers[layer].fields():
+            for key, _, places in self._layers[layer].fields():
                 yield key, layer, places
         except CorruptTsmFile as error:
             self._report(self._layers[layer].name, error.offset, str(error))
@@ -177,9 +170,9 @@ class ShardReader:
 
     def _report_block(self, layer: int, key: bytes, place: BlockLocation, cause: str) -> None:
         series, _, field = key.partition(FIELD_SEPARATOR)
-        lost = f"{field.decode(errors='replace')} of {series.decode(errors='replace')}"
-        span = f"from {_rfc3339(place.first_ns)} to {_rfc3339(place.last_ns)}"
-        self._report(self._layers[layer].name, place.offset, f"a block is corrupt: {cause}. It contained {lost} {span}")
+        first, last = (format_rfc3339nano(time_ns - time_ns % 10**9) for time_ns in (place.first_ns, place.last_ns))
+        lost = f"{field.decode(errors='replace')} of {series.decode(errors='replace')} from {first} to {last}"
+        self._report(self._layers[layer].name, place.offset, f"a block is corrupt: {cause}. It contained {lost}")
 
     # --- decoding
 
@@ -242,10 +235,3 @@ def _decode_blocks(blocks: Sequence[Block], counts: NDArray[np.int64]) -> tuple[
     if not times:
         return decode_wal_blocks(kind, values, counts)
     return decode_times(times, counts), _VALUE_DECODERS[kind](values, counts)
-
-
-def _rfc3339(time_ns: int) -> str:
-    try:
-        return datetime.fromtimestamp(time_ns // 10**9, UTC).isoformat().replace("+00:00", "Z")
-    except (ValueError, OverflowError, OSError):
-        return str(time_ns)

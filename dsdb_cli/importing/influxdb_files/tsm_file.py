@@ -86,24 +86,11 @@ class TsmFile:
             raise CorruptTsmFile("it is truncated, and its series index is missing", size)
         self.size_bytes = self._index_start - len(_HEADER)
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each key (a series and a field) in the index with the locations of its blocks, in key order.
+    def fields(self) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
+        """Yield each key (a series and a field) with its value type and the locations of its blocks, in key order.
 
         Raises CorruptTsmFile if the index is corrupt.
         """
-        for key, _, entries in self._index():
-            yield key, list(map(BlockLocation._make, _ENTRY.iter_unpack(entries)))
-
-    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each TSM key (series and field) with its value type and its first and last timestamp.
-
-        Raises CorruptTsmFile if the index is corrupt.
-        """
-        for key, kind, entries in self._index():
-            if entries:
-                yield key, kind, _ENTRY.unpack_from(entries)[0], _ENTRY.unpack_from(entries, -_ENTRY.size)[1]
-
-    def _index(self) -> Iterator[tuple[bytes, int, bytes]]:
         start, data, place = self._index_start, b"", 0
         while start + place < self._index_end:
             try:
@@ -116,7 +103,7 @@ class TsmFile:
                     raise CorruptTsmFile("its series index is corrupt", start) from None
                 data, place = chunk, 0
             else:
-                yield key, kind, entries
+                yield key, kind, list(map(BlockLocation._make, _ENTRY.iter_unpack(entries)))
                 place = following
 
     def block(self, place: BlockLocation) -> Block:

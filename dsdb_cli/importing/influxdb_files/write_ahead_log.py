@@ -7,10 +7,11 @@ applies to the points that precede it.
 
 from __future__ import annotations
 
+import io
 import os
 import struct
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import ExitStack
 from typing import IO, Any, NamedTuple, TypeAlias
 
@@ -64,7 +65,7 @@ class _Entry(NamedTuple):
     kind: int
     file_name: str
     offset: int
-    content: Callable[[], bytes]
+    content: bytes
 
 
 class _Deletion(NamedTuple):
@@ -74,46 +75,37 @@ class _Deletion(NamedTuple):
 
 
 class WalGroup:
-    """The points of consecutive WAL entries, exposed through the same interface as a TSM file."""
+    """The points of consecutive WAL entries, exposed through the same interface as a TSM file.
+
+    The values are stored in ``file``, which must be empty. The constructor raises OSError if the write fails.
+    """
 
     name = "the write-ahead log"
 
-    def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]]) -> None:
+    def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]], file: IO[bytes]) -> None:
         self.deleted: Deleted = {}  # empty, because the WAL's deletes were already applied to ``records``
         self.size_bytes = 0
         self._index: list[tuple[bytes, BlockType, int, BlockLocation]] = []
-        self._blocks: list[bytes] = []
         self._offsets: list[int] = []
-        self._file: IO[bytes] | None = None
+        self._file = file
         for key, kind in sorted(records):
             if found := records.pop((key, kind)):
                 times = [_TIME.unpack_from(record)[0] for record in found]
-                self._blocks.append(b"".join(found))
-                place = BlockLocation(min(times), max(times), len(self._index), len(self._blocks[-1]))
+                place = BlockLocation(min(times), max(times), len(self._index), file.write(b"".join(found)))
                 self._index.append((key, kind, len(found), place))
                 self._offsets.append(self.size_bytes)
                 self.size_bytes += place.size_bytes
-
-    def move_to(self, file: IO[bytes]) -> None:
-        """Spill the values from memory to an empty file. Raises OSError if the write fails."""
-        file.writelines(self._blocks)
         file.flush()
-        self._file, self._blocks = file, []
 
-    def fields(self) -> Iterator[tuple[bytes, list[BlockLocation]]]:
-        """Yield each TSM key (series and field) with the location of the single block that holds its values."""
-        return ((key, [place]) for key, _, _, place in self._index)
-
-    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each TSM key (series and field) with its value type and its first and last timestamp."""
-        return ((key, kind, place.first_ns, place.last_ns) for key, kind, _, place in self._index)
+    def fields(self) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
+        """Yield each TSM key (series and field) with its value type and the location of its single block."""
+        return ((key, kind, [place]) for key, kind, _, place in self._index)
 
     def block(self, place: BlockLocation) -> Block:
         """Return the block that contains the timestamps and values of one field of one series."""
         _, kind, length, _ = self._index[place.offset]
-        if self._file is None:
-            return Block(kind, length, None, self._blocks[place.offset])
-        return Block(kind, length, None, os.pread(self._file.fileno(), place.size_bytes, self._offsets[place.offset]))
+        self._file.seek(self._offsets[place.offset])
+        return Block(kind, length, None, self._file.read(place.size_bytes))
 
 
 class WriteAheadLog:
@@ -131,11 +123,9 @@ class WriteAheadLog:
         deletions = self._deletions()
         found: dict[tuple[bytes, BlockType], list[bytes]] = {}
         size_bytes = 0
-        for entry in self._entries(self._report):
-            if entry.kind != _WRITE:
-                continue
+        for entry in self._entries((_WRITE,), self._report):
             try:
-                content = decompress_snappy(entry.content())
+                content = decompress_snappy(entry.content)
                 for key, kind, records in _written(content):
                     alive = _without(records, deletions[key], entry.number) if key in deletions else records
                     found.setdefault((key, kind), []).extend(alive)
@@ -145,18 +135,16 @@ class WriteAheadLog:
                 continue
             size_bytes += len(content)
             if size_bytes > GROUP_BYTES:
-                yield _spill(WalGroup(found), opened)
+                yield _spill(found, opened)
                 found, size_bytes = {}, 0
         if found:
-            yield WalGroup(found)
+            yield WalGroup(found, io.BytesIO())
 
     def _deletions(self) -> dict[bytes, list[_Deletion]]:
         found: dict[bytes, list[_Deletion]] = {}
-        for entry in self._entries(lambda *_: None):
-            if entry.kind == _WRITE:
-                continue
+        for entry in self._entries((_DELETE, _DELETE_RANGE), lambda *_: None):
             try:
-                keys, first_ns, last_ns = _deleted(entry.kind, decompress_snappy(entry.content()))
+                keys, first_ns, last_ns = _deleted(entry.kind, decompress_snappy(entry.content))
             except CorruptBlock as error:
                 self._report(entry.file_name, entry.offset, str(error))
                 continue
@@ -164,8 +152,8 @@ class WriteAheadLog:
                 found.setdefault(key, []).append(_Deletion(entry.number, first_ns, last_ns))
         return found
 
-    def _entries(self, report: Report) -> Iterator[_Entry]:
-        """Yield the header of each WAL entry. After an incomplete entry, the rest of that file is skipped."""
+    def _entries(self, kinds: Container[int], report: Report) -> Iterator[_Entry]:
+        """Yield the WAL entries of the given kinds. After an incomplete entry, the rest of that file is skipped."""
         number = 0
         for name, file in self._files:
             descriptor, size = file.fileno(), os.fstat(file.fileno()).st_size
@@ -177,20 +165,20 @@ class WriteAheadLog:
                 if kind not in (_WRITE, _DELETE, _DELETE_RANGE) or start + length > size:
                     report(name, offset, "the write-ahead log ends in the middle of an entry")
                     break
-                yield _Entry(number, kind, name, offset, lambda: os.pread(descriptor, length, start))  # noqa: B023
+                if kind in kinds:
+                    yield _Entry(number, kind, name, offset, os.pread(descriptor, length, start))
                 number += 1
                 offset = start + length
 
 
-def _spill(group: WalGroup, opened: ExitStack) -> WalGroup:
+def _spill(records: dict[tuple[bytes, BlockType], list[bytes]], opened: ExitStack) -> WalGroup:
     try:
-        group.move_to(opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory())))  # noqa: SIM115 - closed with the shard
+        return WalGroup(records, opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory())))
     except OSError as error:
         raise SourceError(
             f"Cannot sort the write-ahead log of a shard in {scratch_directory()}: {error.strerror}. "
             "Set TMPDIR to a directory with more free space."
         ) from error
-    return group
 
 
 def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:

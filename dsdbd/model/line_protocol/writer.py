@@ -71,6 +71,11 @@ def joined(lines: Any) -> bytes:
     return bytes(memoryview(data)[int(bounds[lines.offset]) : int(bounds[lines.offset + len(lines)])])
 
 
+def escaped_field_key(name: str) -> str:
+    """Escape a field key for line protocol. A backslash is not escaped, because servers would keep both."""
+    return name.translate(_FIELD_KEY_ESCAPES)
+
+
 def _keys(points: Points, start: int, stop: int) -> Any:
     """Return the series key of each row. Series keys are already escaped as line protocol."""
     places, rows = np.unique(points.series_index[start:stop], return_inverse=True)
@@ -80,7 +85,7 @@ def _keys(points: Points, start: int, stop: int) -> Any:
 
 def _cells(key: str, column: Column) -> tuple[str, Any, str]:
     """Return a field's values as strings (null if missing), with the prefix and suffix that surround each value."""
-    values, prefix = column.to_arrow(), field_of(key).translate(_FIELD_KEY_ESCAPES) + "="
+    values, prefix = column.to_arrow(), escaped_field_key(field_of(key)) + "="
     if column.type is FieldType.STRING:
         return f'{prefix}"', pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"'), '"'
     if column.type is FieldType.INTEGER:

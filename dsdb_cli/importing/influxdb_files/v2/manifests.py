@@ -85,10 +85,7 @@ class Manifest(NamedTuple):
 
 def read_manifest(file: Path) -> Manifest:
     """Read a manifest of either format. Raises ValueError or OSError."""
-    try:
-        document = msgspec.json.decode(file.read_bytes(), type=_Document)
-    except msgspec.DecodeError as error:
-        raise ValueError(str(error)) from error
+    document = msgspec.json.decode(file.read_bytes(), type=_Document)
     buckets = [*map(_saved_bucket, document.buckets or ()), *_old_buckets(document.files or [])]
     return Manifest(file.parent / Path(document.kv.file_name).name, buckets, document.buckets is not None)
 
