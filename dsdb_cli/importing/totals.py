@@ -6,14 +6,16 @@ import math
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
+from itertools import groupby
 
 from dsdb_cli.importing.running_server.catalog import read_measurements
 from dsdb_cli.importing.running_server.connection import QueryFailed, Server
 from dsdb_cli.importing.running_server.counts import Counted, Sums, count_values
 from dsdb_cli.importing.running_server.plan import Measurement, Span
 from dsdb_cli.importing.source import Countable, Total
-from dsdb_cli.output.table import join_cells, padded_rows
+from dsdb_cli.output.table import counted, table_lines
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown
@@ -91,7 +93,7 @@ def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:
         counts = f"{source.count:,}", "?" if cluster.error else f"{cluster.fields.total():,}"
         sums = f"{source.sum:.15g}", "?" if cluster.error else f"{cluster.sum:.15g}"
         rows.append((name, *counts, *sums, "differs" if differences else ""))
-    table = [join_cells(cells) for cells in padded_rows(rows)] if len(rows) > 1 else []
+    table = table_lines(rows) if len(rows) > 1 else []
     return table + details, len(details)
 
 
@@ -105,8 +107,7 @@ def holds_earlier_part(client: Client, source: Countable, position: str) -> bool
 
 
 def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) -> list[Comparison]:
-    cluster = Server(client)
-    try:
+    with closing(Server(client)) as cluster:
         compared = _count(cluster, totals, "native")
         for wait_s in waits_s:
             again = [index for index, one in enumerate(compared) if one.is_incomplete and not one.source.error]
@@ -116,19 +117,12 @@ def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) 
             for index, one in zip(again, _count(cluster, [totals[index] for index in again], "float"), strict=True):
                 compared[index] = one
         return compared
-    finally:
-        cluster.close()
 
 
 def _count(cluster: Server, totals: Sequence[Total], sums: Sums) -> list[Comparison]:
-    by_policy: dict[tuple[str, str], list[int]] = {}
-    for index, total in enumerate(totals):
-        by_policy.setdefault((total.database, total.retention_policy), []).append(index)
-    counted: dict[int, Counted] = {}
-    for target, indexes in by_policy.items():
-        counts = _count_policy(cluster, target, [totals[index] for index in indexes], sums)
-        counted.update(zip(indexes, counts, strict=True))
-    return [Comparison(total, counted[index]) for index, total in enumerate(totals)]
+    by_policy = groupby(totals, lambda total: (total.database, total.retention_policy))
+    counts = [one for target, group in by_policy for one in _count_policy(cluster, target, list(group), sums)]
+    return [Comparison(total, one) for total, one in zip(totals, counts, strict=True)]
 
 
 def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total], sums: Sums) -> list[Counted]:
@@ -147,8 +141,8 @@ def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Tot
             for _ in totals
         ]
     return [
-        replace(counted, types={(name, kind) for name, types in measurement.types.items() for kind in types})
-        for (measurement, _), counted in zip(wanted, counts, strict=True)
+        replace(one, types={(name, kind) for name, types in measurement.types.items() for kind in types})
+        for (measurement, _), one in zip(wanted, counts, strict=True)
     ]
 
 
@@ -156,4 +150,4 @@ def _by_field(counts: Counter[str], noun: str) -> str:
     """Format per-field counts for a message, such as ``3 values (2 of "a", 1 of "b")``."""
     named = [f'{count:,} of "{name}"' for name, count in counts.most_common(_MAX_NAMED_FIELDS)]
     more = ", …" if len(counts) > len(named) else ""
-    return f"{counts.total():,} {noun}{'' if counts.total() == 1 else 's'} ({', '.join(named)}{more})"
+    return f"{counted(counts.total(), noun)} ({', '.join(named)}{more})"

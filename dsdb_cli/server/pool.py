@@ -12,7 +12,6 @@ class ClientPool:
     """A thread-safe pool of clients. Connections are kept open for reuse."""
 
     def __init__(self, client: Client) -> None:
-        self.endpoint = client.endpoint
         self._original = client
         self._idle: list[Client] = []
 

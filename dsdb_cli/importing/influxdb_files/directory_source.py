@@ -74,8 +74,7 @@ class Tally:
     def totals(self) -> Iterator[Total]:
         """Yield the value counts and sums of each measurement, sorted by database, retention policy and name."""
         for (database, policy, name), found in sorted(self._measured.items()):
-            spans = (self._spans[database, policy],)
-            yield Total(database, policy, name, dict(found.fields), found.sum, spans, frozenset(found.types))
+            yield found.total(database, policy, name, [self._spans[database, policy]])
 
 
 def recognise(found: Input) -> bool:

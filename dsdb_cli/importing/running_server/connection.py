@@ -42,13 +42,9 @@ class Server:
 
     def __init__(self, client: Client) -> None:
         self.client = client
+        self.url = client.endpoint.url
         self._clients = ClientPool(client)
         self.recoded = ""
-
-    @property
-    def url(self) -> str:
-        """The URL of the source server."""
-        return self._clients.endpoint.url
 
     def show(self, statement: str, database: str = "", policy: str = "") -> list[tuple[str, dict[str, Any]]]:
         """Return all rows of a statement, each with the name of its series. Raises QueryFailed."""

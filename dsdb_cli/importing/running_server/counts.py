@@ -12,6 +12,7 @@ from typing import Any, Literal
 from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS, Server
 from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
 from dsdb_cli.importing.running_server.selects import Chunk, Select, is_quotable, run_selects
+from dsdb_cli.importing.source import Total
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import is_marker
@@ -39,6 +40,11 @@ class Counted:
     types: set[tuple[str, FieldType]] = field(default_factory=set)
     error: str = ""
     times_ns: set[int] = field(default_factory=set)
+
+    def total(self, database: str, policy: str, name: str, spans: Sequence[tuple[int, int]]) -> Total:
+        """Return these counts as the totals of a measurement in a source."""
+        fields, types = dict(self.fields), frozenset(self.types)
+        return Total(database, policy, name, fields, self.sum, tuple(spans), types, self.error)
 
 
 def count_values(

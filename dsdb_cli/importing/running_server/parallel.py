@@ -6,16 +6,13 @@ import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import TypeVar
 
 _Job = TypeVar("_Job")
 _Item = TypeVar("_Item")
 _HELD_PER_THREAD = 2
 _POLL_S = 0.2
-
-
-class _Stopped(Exception):
-    """Raised in a worker thread when the consumer has stopped reading results."""
 
 
 def read_jobs(
@@ -28,22 +25,18 @@ def read_jobs(
     ready: queue.Queue[tuple[int, _Item | None, BaseException | None]] = queue.Queue(threads * _HELD_PER_THREAD)
     stopped = threading.Event()
 
-    def put(number: int, item: _Item | None, error: BaseException | None = None) -> None:
+    def put(number: int, item: _Item | None, error: BaseException | None = None) -> bool:
+        """Return False if the consumer has stopped reading results."""
         while not stopped.is_set():
-            try:
+            with suppress(queue.Full):
                 ready.put((number, item, error), timeout=_POLL_S)
-                return
-            except queue.Full:
-                continue
-        raise _Stopped
+                return True
+        return False
 
     def run(number: int, job: _Job) -> None:
         try:
-            for item in work(job):
-                put(number, item)
-            put(number, None)
-        except _Stopped:
-            pass
+            if all(put(number, item) for item in work(job)):
+                put(number, None)
         except BaseException as error:
             put(number, None, error)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Iterator, Sequence
-from typing import NamedTuple
 
 from dsdb_cli.importing.running_server.connection import Server
 from dsdb_cli.importing.running_server.overlaps import Casts, Overlaps
@@ -12,20 +11,12 @@ from dsdb_cli.importing.running_server.plan import Measurement, Read
 from dsdb_cli.importing.running_server.rows import Fields, Rows
 from dsdb_cli.importing.running_server.selects import Failure, Select, is_quotable, run_selects
 from dsdb_cli.importing.schema import Policy
-from dsdb_cli.importing.source import InputProblem
+from dsdb_cli.importing.source import InputProblem, Points
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import TYPES, MixedTypes, exact_cast
 from dsdbd.model.metric_storage import is_marker
 
 ROWS_PER_BATCH = 20_000
-
-
-class Batch(NamedTuple):
-    """A batch of line protocol. The count ``points`` excludes lines that are repeated because a query was retried."""
-
-    body: bytes
-    points: int
-    mixed_types: MixedTypes | None = None
 
 
 class PolicyReader:
@@ -42,8 +33,11 @@ class PolicyReader:
         self._cuts_ns = policy.boundaries_ns
         self._overlaps = Overlaps(server, database, policy)
 
-    def batches(self, reads: Sequence[Read]) -> Iterator[Batch | InputProblem]:
-        """Run the queries and yield their points in large batches, because each write has a per-shard overhead."""
+    def batches(self, reads: Sequence[Read]) -> Iterator[Points | InputProblem]:
+        """Run the queries and yield their points in large batches, because each write has a per-shard overhead.
+
+        The count of a batch excludes lines that are repeated because a query was retried. It has no position yet.
+        """
         bodies: list[bytes] = []
         size = points = 0
         names = {read.measurement.name for read in reads}
@@ -59,10 +53,10 @@ class PolicyReader:
                 bodies.append(body)
                 size, points = size + count, points + count
             if size >= ROWS_PER_BATCH:
-                yield Batch(b"".join(bodies), max(points, 0), mixed)
+                yield Points(*self._target, b"".join(bodies), max(points, 0), "", ordered=False, mixed_types=mixed)
                 bodies, size, points = [], 0, min(points, 0)
         if size:
-            yield Batch(b"".join(bodies), max(points, 0), mixed)
+            yield Points(*self._target, b"".join(bodies), max(points, 0), "", ordered=False, mixed_types=mixed)
 
     def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | InputProblem | int]:
         """Run the SELECT statements, and yield their rows and errors.

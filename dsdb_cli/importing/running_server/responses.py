@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import msgspec
 
 from dsdb_cli.importing.running_server import lenient_msgpack
+from dsdb_cli.output.chunk_file import ChunkFile
 
 MSGPACK = "application/x-msgpack"
 _DOCUMENT_START = b"\x81\xa7results"
@@ -24,7 +26,8 @@ def documents(
     Raises ValueError for a malformed document.
     """
     if content_type != MSGPACK:
-        yield from map(msgspec.json.decode, _lines(chunks))
+        lines = io.BufferedReader(ChunkFile(filter(None, chunks)))
+        yield from (msgspec.json.decode(line) for line in lines if not line.isspace())
         return
     held = b""
     for part in _split_msgpack(chunks):
@@ -55,12 +58,3 @@ def _split_msgpack(chunks: Iterable[bytes]) -> Iterator[bytes]:
         del held[:start]
     if held:
         yield bytes(held)
-
-
-def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    held = b""
-    for chunk in chunks:
-        *whole, held = (held + chunk).split(b"\n")
-        yield from filter(None, whole)
-    if held.strip():
-        yield held

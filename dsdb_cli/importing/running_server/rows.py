@@ -11,9 +11,9 @@ import pyarrow.compute as pc
 
 from dsdb_cli.importing.lines import MAX_INTEGER, TOO_LARGE
 from dsdb_cli.importing.names import field_problem, series_problem
+from dsdb_cli.output.table_points import lines_of
 from dsdbd.model.columns import ARROW_TYPES, Column, Points
 from dsdbd.model.field_type import FieldType, possible_keys
-from dsdbd.model.line_protocol.writer import format_lines, joined
 from dsdbd.model.series import Series
 
 Fields = Sequence[tuple[str, FieldType | None]]
@@ -87,11 +87,9 @@ class Rows:
                 column = Column.from_arrow(pc.coalesce(columns[key].to_arrow(), array))
             columns[key] = column
         index = np.repeat(np.arange(len(self._keys), dtype=np.int32), self._lengths)
-        parts = [
-            format_lines(Points(self.measurement, self._keys, index, np.array(times, np.int64), part), 0, len(times))
-            for part in (columns, *further)
-        ]
-        return b"".join(map(joined, parts)), sum(map(len, parts))
+        times_ns = np.array(times, np.int64)
+        parts = [lines_of(Points(self.measurement, self._keys, index, times_ns, part)) for part in (columns, *further)]
+        return b"".join(body for body, _ in parts), sum(count for _, count in parts)
 
     def _signed(self, name: str, values: Sequence[Any]) -> Sequence[Any]:
         """Replace and report the values of an unsigned field that do not fit in a signed integer."""

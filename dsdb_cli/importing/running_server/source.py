@@ -12,9 +12,9 @@ from __future__ import annotations
 import json
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import NamedTuple
 
 from dsdb_cli.errors import ShellError
@@ -25,7 +25,7 @@ from dsdb_cli.importing.running_server.connection import MAX_CONCURRENT_REQUESTS
 from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
 from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import CopyProgress, Measurement, Request, Span, Stage, plan, stages
-from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
+from dsdb_cli.importing.running_server.reader import PolicyReader
 from dsdb_cli.importing.running_server.selects import is_quotable
 from dsdb_cli.importing.schema import (
     Database,
@@ -54,40 +54,6 @@ _REWRITTEN = (
     "On the source, {} during the import. When that change has finished, import into an empty database, because the "
     "points that were already copied do not reflect it."
 )
-
-
-def policy_totals(
-    server: Server, database: str, policy: Policy, spans_of: Callable[[str], Sequence[Span]]
-) -> Iterator[Total]:
-    """Query a server for the value counts and sums of each measurement in a retention policy.
-
-    ``spans_of`` returns the time ranges to count for a measurement.
-    """
-    source = policy.queried_as(database)
-    try:
-        rows = server.show("SHOW MEASUREMENTS", source[0])
-    except QueryFailed:
-        if not policy.alias:
-            raise
-        rows = []  # InfluxDB 2.0 lists only the database's default bucket, and fails if the token cannot read that.
-    measurements = {row["name"]: Measurement(row["name"], {}) for _, row in rows}
-    measurements |= {one.name: one for one in read_measurements(server, *source)}
-    wanted = [
-        (one, [span for span in spans_of(name) if not span.is_empty]) for name, one in sorted(measurements.items())
-    ]
-    counts = count_values(server, source, wanted, cuts_ns=policy.boundaries_ns)
-    for (measurement, spans), result in zip(wanted, counts, strict=True):
-        if result.fields or result.error:
-            yield Total(
-                database,
-                policy.name,
-                measurement.name,
-                dict(result.fields),
-                result.sum,
-                tuple(spans),
-                frozenset(result.types),
-                result.error,
-            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,25 +149,45 @@ class RunningServer:
         Timestamps between the start of the import and now are excluded, because clients may still be writing.
         """
         spans = (Span(MIN_TIME_NS, self._started_ns), Span(time.time_ns() + _CLOCK_MARGIN_NS, MAX_TIME_NS + 1))
-        try:
+        with closing(self._server):
             for database, policy in self._policies(self._selected(self._databases())):
-                wanted = [span.within(self._wanted(policy)) for span in spans]
-                yield from policy_totals(self._server, database, policy, partial(_same_spans, wanted))
-        finally:
-            self._server.close()
+                yield from self._totals(database, policy, lambda _: spans)
 
     def totals_before(self, position: str) -> Iterator[Total]:
         """Return the counts and sums of the values that an interrupted import had copied when it saved ``position``."""
         end = _Position.parse(position)
         replace(self._watch, marker=end.marker).check(*self._selection)
-        try:
+        old = Span(MIN_TIME_NS, end.started_ns)
+        with closing(self._server):
             for database, policy in self._policies(self._selected(self._databases())):
-                if (database, policy.name) <= end.target:
-                    wanted = self._wanted(policy).within(Span(MIN_TIME_NS, end.started_ns))
-                    spans_of = partial(_copied_spans, wanted, end if (database, policy.name) == end.target else None)
-                    yield from policy_totals(self._server, database, policy, spans_of)
-        finally:
-            self._server.close()
+                if (database, policy.name) < end.target:
+                    yield from self._totals(database, policy, lambda _: [old])
+                elif (database, policy.name) == end.target:
+                    yield from self._totals(database, policy, lambda name: map(old.within, end.copied(name)))
+
+    def _totals(self, database: str, policy: Policy, spans_of: Callable[[str], Iterable[Span]]) -> Iterator[Total]:
+        """Query the server for the value counts and sums of each measurement in a retention policy.
+
+        ``spans_of`` returns the time ranges to count for a measurement. They are limited to the range that is copied.
+        """
+        source, copied = policy.queried_as(database), self._wanted(policy)
+        try:
+            rows = self._server.show("SHOW MEASUREMENTS", source[0])
+        except QueryFailed:
+            if not policy.alias:
+                raise
+            # InfluxDB 2.0 lists only the database's default bucket, and fails if the token cannot read that.
+            rows = []
+        measurements = {row["name"]: Measurement(row["name"], {}) for _, row in rows}
+        measurements |= {one.name: one for one in read_measurements(self._server, *source)}
+        wanted = [
+            (one, [span for span in map(copied.within, spans_of(name)) if not span.is_empty])
+            for name, one in sorted(measurements.items())
+        ]
+        counts = count_values(self._server, source, wanted, cuts_ns=policy.boundaries_ns)
+        for (measurement, spans), result in zip(wanted, counts, strict=True):
+            if result.fields or result.error:
+                yield result.total(database, policy.name, measurement.name, spans)
 
     def _read(self, after: _Position | None) -> Iterator[Item]:
         self._started_ns = after.started_ns if after else time.time_ns()
@@ -303,18 +289,12 @@ class RunningServer:
                 # Resume from the saved position, unless the server has gained shard groups before the time range in
                 # which the import was interrupted.
                 resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
+                done = after.done if after and resumes else None
                 start = _Position(
                     self._started_ns, content.target, finished, stage.span, CopyProgress(stage.span), self._watch.marker
                 )
                 yield from durations.switch_to(stage.shard_duration_ns)
-                for item in self._stage(
-                    content, reader, stage, start, share, after.done if after and resumes else None
-                ):
-                    yield (
-                        replace(item, read=min(values + item.read, content.values))
-                        if isinstance(item, Points)
-                        else item
-                    )
+                yield from self._stage(content, reader, stage, start, share, values, done)
             finished += (stage.span,)
             values += share * content.values
         yield from durations.restore()
@@ -326,29 +306,26 @@ class RunningServer:
         stage: Stage,
         start: _Position,
         share: float,
+        values: float,
         done: CopyProgress | None,
     ) -> Iterator[Points | InputProblem]:
         """Yield the points in the time ranges of ``stage``, which are imported with one shard duration.
 
-        ``share`` is the estimated fraction of the retention policy's values that lie in these ranges.
+        ``share`` is the estimated fraction of the retention policy's values that lie in these ranges. ``values`` is
+        the number of values in the earlier stages.
         """
-        requests: list[Request] = []
+        measurements = [replace(one, values=max(1, int(one.values * share))) for one in content.measurements]
+        requests = list(plan(measurements, stage.spans, done))
 
-        def planned() -> Iterator[Request]:
-            measurements = [replace(one, values=max(1, int(one.values * share))) for one in content.measurements]
-            for request in plan(measurements, stage.spans, done):
-                requests.append(request)
-                yield request
-
-        def batches(request: Request) -> Iterator[Batch | InputProblem]:
+        def batches(request: Request) -> Iterator[Points | InputProblem]:
             wanted = self._wanted(content.policy)
             reads = [replace(read, span=read.span.within(wanted)) for read in request.reads]
             return reader.batches([read for read in reads if not read.span.is_empty])
 
-        position, values = start._replace(done=done or start.done).text(), 0
+        position = start._replace(done=done or start.done).text()
         complete, finished = 0, set()
         given: Counter[int] = Counter()
-        for number, item in read_jobs(planned(), batches, MAX_CONCURRENT_REQUESTS):
+        for number, item in read_jobs(requests, batches, MAX_CONCURRENT_REQUESTS):
             if item is None:
                 finished.add(number)
                 values += requests[number].values
@@ -356,41 +333,27 @@ class RunningServer:
                     position = start._replace(done=requests[complete].done).text()
                     del given[complete]
                     complete += 1
-            elif isinstance(item, Batch):
-                given[number] += item.points
-                points = Points(*content.target, item.body, item.points, position, mixed_types=item.mixed_types)
-                yield replace(points, read=values, ordered=False, read_again=given.total())
+            elif isinstance(item, Points):
+                given[number] += item.count
+                yield replace(item, position=position, read=min(values, content.values), read_again=given.total())
             elif item not in self._reported:
                 self._reported.add(item)
                 yield item
 
 
-def _same_spans(spans: Sequence[Span], _measurement: str) -> Sequence[Span]:
-    return spans
-
-
-def _copied_spans(wanted: Span, position: _Position | None, measurement: str) -> Sequence[Span]:
-    return [span.within(wanted) for span in position.copied(measurement)] if position else [wanted]
-
-
 def _ambiguous_numbers(content: _Content, server: Server) -> Iterator[Note]:
-    fields = [
-        f'"{name}" of {one.name}'
-        for one in content.measurements
-        for name, types in one.types.items()
-        if types >= NUMBERS
-    ]
+    mixed = [(one.name, name) for one in content.measurements for name, types in one.types.items() if types >= NUMBERS]
     # Of the servers without exact casts, only DSDB knows this statement.
-    if fields and not content.policy.alias and server.show_if_supported("SHOW SERVERS"):
+    if mixed and not content.policy.alias and server.show_if_supported("SHOW SERVERS"):
+        fields = [f'"{name}" of {measurement}' for measurement, name in mixed]
         yield Note(
             f"{'.'.join(content.target)}: where these fields have floats and integers in one shard group, the integers "
             f"are copied as floats: {', '.join(fields)}. To keep them, upgrade the source to DSDB 0.5.0 first."
         )
     where = "shard groups of an earlier duration" if content.policy.alias else "overlapping shard groups"
-    for measurement in content.measurements if content.policy.overlaps or content.policy.alias else ():
-        for name in (name for name, types in measurement.types.items() if types >= NUMBERS):
-            yield Note(
-                f'{".".join(content.target)}.{measurement.name}: the field "{name}" has floats and integers, which '
-                f"InfluxDB does not distinguish in {where}. Whole numbers in these groups may be "
-                "stored with the other type. To keep the exact types, import a backup instead."
-            )
+    for measurement, name in mixed if content.policy.overlaps or content.policy.alias else ():
+        yield Note(
+            f'{".".join(content.target)}.{measurement}: the field "{name}" has floats and integers, which '
+            f"InfluxDB does not distinguish in {where}. Whole numbers in these groups may be "
+            "stored with the other type. To keep the exact types, import a backup instead."
+        )
