@@ -261,6 +261,8 @@ class Demands(msgspec.Struct, frozen=True):
             state whose transitions are lost.
         derived: The fields whose first, last or mean value of each bucket is the input of another function.
         bounds_ns: The inclusive time range of the whole read, of which a plan may be one page.
+        compared: The fields whose first and last value are subtracted or divided. The nearest real points would
+            understate the change, so these values are estimated.
     """
 
     requirements: list[Requirement] = []
@@ -276,6 +278,7 @@ class Demands(msgspec.Struct, frozen=True):
     filters_states: bool = False
     derived: list[str] = []
     bounds_ns: tuple[int, int] | None = None
+    compared: list[str] = []
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]

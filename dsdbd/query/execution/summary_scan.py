@@ -83,6 +83,8 @@ class SummaryScan:
 
     def _is_real(self, call: CallPlan) -> bool:
         """Return False if another function reads a call's buckets, so that they must not be empty."""
+        if call.ref.name in self._demands.compared:
+            return False
         is_input = call.transforms or call.ref.name in self._demands.derived
         return not self._plan.interval_ns or (self._demands.reads_real and not is_input)
 

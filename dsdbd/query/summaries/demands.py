@@ -34,6 +34,7 @@ class Value(NamedTuple):
         origin: Empty for a value of one point, ``change`` for a difference, or the name of an aggregate.
         bucket_ns: The length of time that the value is aggregated over.
         size: The number of operations in ``expr``.
+        readings: The fields whose first or last value it is computed from.
     """
 
     fields: frozenset[str] = frozenset()
@@ -41,6 +42,7 @@ class Value(NamedTuple):
     origin: str = ""
     bucket_ns: int = 0
     size: int = 0
+    readings: frozenset[str] = frozenset()
 
     @staticmethod
     def of_field(name: str) -> Value:
@@ -89,6 +91,7 @@ class DemandBuilder:
         self._buckets: dict[str, dict[str, int]] = {}
         """For each field, the shortest bucket of each kind of use, or ``MAX_TIME_NS`` if it has no buckets."""
         self._derived: set[str] = set()
+        self._compared: set[str] = set()
 
     def demands(self) -> Demands:
         """Return the demands of all operations so far."""
@@ -111,6 +114,7 @@ class DemandBuilder:
             reads_real=True,
             filters_states=filters_states,
             derived=sorted(self._derived),
+            compared=sorted(self._compared),
         )
 
     def _final_shape(self, name: str, *, filters_states: bool) -> Shape:
@@ -186,6 +190,10 @@ class DemandBuilder:
     def operate(self, name: str, *operands: Value) -> Value:
         """Apply an InfluxQL operator or a scalar function. Pass the result of a comparison to ``select``."""
         found, exprs = Value.of_all(operands), [one.expr for one in operands]
+        found = found._replace(readings=frozenset().union(*(one.readings for one in operands)))
+        if name in ("-", "/") and len(operands) == 2 and operands[0].readings == operands[1].readings != frozenset():
+            self._compared |= found.readings
+            self._has_changes = True
         if len(found.fields) > 1 and not found.origin:
             self.require("rows", found, "an expression with several fields")
         with self.if_aggregated():
@@ -249,8 +257,10 @@ class DemandBuilder:
             self.require(
                 "values", value, f"{subject} of short time buckets or differences" if value.origin else subject
             )
+        readings = value.fields if function in READINGS else frozenset()
         if function == "count" or not bucket_ns:
-            return Value()
+            return Value(readings=readings)
         # A sum has the sign of its values.
         expr = value.expr if function in _LEVELS else Op("*", value.expr, MathCall("positive", []))
-        return Value(value.fields, expr, "change" if value.origin == "change" else function, bucket_ns, value.size)
+        origin = "change" if value.origin == "change" else function
+        return Value(value.fields, expr, origin, bucket_ns, value.size, readings)

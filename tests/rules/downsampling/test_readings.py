@@ -143,6 +143,21 @@ def test_first_and_last_are_real_next_to_other_aggregates(node, database):
 
 
 @with_each_format
+def test_difference_of_last_and_first_is_the_increase_of_a_counter(node, database):
+    for _, where, in_sql in ranges():
+        bucket = "time_bucket(INTERVAL 30 MINUTE, time)"
+        for read, text in (
+            (rows, f"SELECT last(total) - first(total) FROM m WHERE {where}"),
+            (rows, f"SELECT (last(total) - first(total)) / 2 FROM m WHERE {where} GROUP BY time(30m)"),
+            (rows, f"SELECT y - x FROM (SELECT first(total) AS x, last(total) * 1 AS y FROM m WHERE {where})"),
+            (sql_rows, f"SELECT last(total) - first(total) FROM m WHERE {in_sql}"),
+            (sql_rows, f"SELECT {bucket}, last(total) - first(total) FROM m WHERE {in_sql} GROUP BY 1 ORDER BY 1"),
+        ):
+            found, raw = ([row[-1] for row in read(node, one, text)] for one in (database, "raw"))
+            assert found == pytest.approx(raw, rel=0.15, abs=2_000), text
+
+
+@with_each_format
 def test_first_and_last_are_real_in_other_dialects(node, database):
     for points, _, in_sql in ranges():
         real = {one["a"] for one in points.values()}
