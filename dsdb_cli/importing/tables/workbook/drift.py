@@ -1,6 +1,5 @@
-"""Removes the rounding errors that accumulate in times such as "the cell above plus one hour".
+"""Rounds times to the precision that a workbook shows, because formulas such as "the cell above plus one hour" drift.
 
-Each addition can be off by 0.3 µs, so the error starts at zero and grows slowly. Measured fractions of a second do not.
 This module performs no I/O.
 """
 
@@ -10,19 +9,20 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta
+from itertools import accumulate, pairwise
 from typing import Any
 
 ODS_DURATION = re.compile(r"(-?)PT(\d\d+)H(\d\d)M(\d\d(?:\.\d+)?)S")
 """calamine leaves the time cells of an ods file in this form if they are negative, or 24:00 or later."""
 _SECOND, _DAY = timedelta(seconds=1), timedelta(days=1)
 _MAX_STEP = timedelta(milliseconds=5)
-"""The most by which the error of a cell differs from zero, or from the error of the cell before it."""
+"""The most by which a drift grows from row to row. Whole minutes are also off if their number has few decimals."""
 
 
-def rounded_times(values: Iterable[list[Any]]) -> dict[int, dict[int, Any]]:
-    """Return the correct value of each date, time of day or duration that has drifted, by row and column."""
+def rounded_times(values: Iterable[list[Any]], shown: timedelta) -> dict[int, dict[int, Any]]:
+    """Return each date, time of day or duration that changes if it is rounded to ``shown``, by row and column."""
     columns: dict[int, list[tuple[int, Any]]] = defaultdict(list)
-    for index, row in enumerate(values):
+    for index, row in enumerate(values if shown else ()):
         for column, value in enumerate(row):
             if type(value) in (date, datetime, time, timedelta):
                 columns[column].append((index, value))
@@ -32,33 +32,30 @@ def rounded_times(values: Iterable[list[Any]]) -> dict[int, dict[int, Any]]:
     found: dict[int, dict[int, Any]] = defaultdict(dict)
     for column, cells in columns.items():
         times = [_elapsed(value) for _, value in cells]
-        clocks = {one % _DAY for one in times}
-        if not any(one.microseconds for one in clocks) or min(clocks) == max(clocks) > _DAY - _SECOND:
-            continue  # A constant 23:59:59.999 marks the end of each day.
-        for at in _drifted(times) or [~at for at in _drifted(times[::-1])]:
-            (index, value), whole = cells[at], _whole(times[at])
-            found[index][column] = datetime.min + whole if isinstance(value, date) else whole
+        for (index, value), own, whole in zip(cells, times, _rounded(times, shown), strict=True):
+            if own != whole and whole <= datetime.max - datetime.min:
+                found[index][column] = datetime.min + whole if isinstance(value, date) else whole
     return found
 
 
-def _drifted(times: list[timedelta]) -> list[int]:
-    """Return the positions of the times that have drifted, unless many others have a fraction of a second too."""
-    found, drift = [], timedelta()
-    inexact = [at for at, own in enumerate(times) if own.microseconds and own < datetime.max - datetime.min - _SECOND]
-    for at in inexact:
-        own, whole = times[at], _whole(times[at])
-        is_alone = all(one == own or _whole(one) != whole for one in times[max(at - 1, 0) : at + 2])
-        if is_alone and min(abs(own - whole), abs(own - whole - drift)) <= _MAX_STEP:
-            found.append(at)
-            drift = own - whole
-    return found if 4 * len(found) > 3 * len(inexact) else []
+def _rounded(times: list[timedelta], shown: timedelta) -> list[timedelta]:
+    """Round a column if its hidden part changes gradually, unlike that of measured times, and no rows would merge."""
+    clocks = {one % _DAY for one in times}
+    if not any(one.microseconds for one in clocks) or min(clocks) == max(clocks) > _DAY - _SECOND:
+        return times  # A constant 23:59:59.999 marks the end of each day.
+    # Times of day repeat with another error on each day.
+    days = list(accumulate((after < one < _DAY for one, after in pairwise(times)), initial=0))
+    for unit in (shown, _SECOND):
+        wholes = [(one + unit / 2) // unit * unit for one in times]
+        errors = (own - whole for own, whole in zip(times, wholes, strict=True))
+        most = _MAX_STEP if any(whole.seconds % 60 for whole in wholes) else _SECOND
+        is_gradual = 10 * sum(abs(one - after) >= most for one, after in pairwise(errors)) < len(times)
+        if is_gradual and len(set(zip(days, wholes, strict=True))) == len(set(zip(days, times, strict=True))):
+            return wholes
+    return times
 
 
 def _elapsed(value: date | time | timedelta) -> timedelta:
     if isinstance(value, time):
         value = datetime.combine(date.min, value)
     return value if isinstance(value, timedelta) else value - type(value).min
-
-
-def _whole(elapsed: timedelta) -> timedelta:
-    return (elapsed + _SECOND / 2) // _SECOND * _SECOND

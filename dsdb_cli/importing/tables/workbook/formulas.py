@@ -9,6 +9,7 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from datetime import timedelta
 from functools import reduce
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -17,17 +18,20 @@ from zipfile import ZipFile
 _WORKBOOK = "xl/workbook.xml"
 _FORMULA_END = re.compile(rb"[/:]f>")
 _ALMOST_ONE = re.compile(rb">(?:0\.9{8}|9\.9{7})")
-_MILLISECONDS = re.compile(rb'(?i)[:\[]ss?\]?\.00|:seconds[^>]*decimal-places="[2-9]')
+_FRACTIONS = re.compile(rb'(?i)[:\[]ss?\]?\.0|:seconds[^>]*decimal-places="[1-9]|numFmtId="47"')
+_SECONDS = re.compile(rb'(?i)formatCode="[^"]*s|:seconds|numFmtId="(?:19|21|33|45|46)"')
 _ROW = re.compile(rb'<(?:\w+:)?row\b(?:[^>]*? r="(\d+))?')
 _REFERENCE = re.compile(rb'(<(?:\w+:)?(?:row|c|mergeCell)\b[^>]*? r(?:ef)?="[A-Z]*)(\d+)(?:(:[A-Z]+)(\d+))?')
 _MAX_EMPTY_ROWS = 10_000
 
 
-def shows_milliseconds(path: Path, archive: ZipFile | None) -> bool:
-    """Return whether a workbook in any file format has a number format with hundredths of a second, or finer."""
+def shown_precision(path: Path, archive: ZipFile | None) -> timedelta:
+    """Return a minute or a second, whichever the number formats of a workbook show, or 0 if they show fractions."""
     names = [name for name in archive.namelist() if re.search("(?i)styles|^content", name)] if archive else []
-    parts = map(archive.read, names) if archive else [path.read_bytes()]
-    return any(_MILLISECONDS.search(part.replace(b"\0", b"")) for part in parts)  # Binary formats use UTF-16.
+    content = b"".join(map(archive.read, names)) if archive else path.read_bytes()
+    if _FRACTIONS.search(content.replace(b"\0", b"")):  # Binary formats use UTF-16, and hide their built-in formats.
+        return timedelta()
+    return timedelta(seconds=60 if content.startswith(b"<") and not _SECONDS.search(content) else 1)
 
 
 def without_empty_rows(archive: ZipFile, sheet: str) -> tuple[io.BytesIO, list[int]] | None:

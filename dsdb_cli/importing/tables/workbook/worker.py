@@ -23,7 +23,7 @@ from dsdb_cli.importing.tables.workbook.cell_text import corrected, text_rows
 from dsdb_cli.importing.tables.workbook.drift import rounded_times
 from dsdb_cli.importing.tables.workbook.formulas import (
     almost_whole_days,
-    shows_milliseconds,
+    shown_precision,
     uncalculated_cells,
     without_empty_rows,
 )
@@ -104,7 +104,7 @@ def _sheet(path: Path, book: calamine.CalamineWorkbook, name: str, archive: ZipF
     def batches(times: dict[int, dict[int, Any]]) -> list[bytes]:
         return pack(text_rows(corrected(values(), times, clocks, rounded), numbers, merges, uncalculated))
 
-    if (times := rounded_times(values())) and not shows_milliseconds(path, archive):
+    if times := rounded_times(values(), shown_precision(path, archive)):
         return Sheet(name, batches(times), batches({}))
     return Sheet(name, batches({}))
 

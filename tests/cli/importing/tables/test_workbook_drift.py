@@ -80,30 +80,57 @@ def after(milliseconds):
     return [START + timedelta(milliseconds=one) for one in milliseconds]
 
 
+def rounded(cells, shown_s):
+    changes = rounded_times(([one] for one in cells), timedelta(seconds=shown_s))
+    return [changes[row][0] if row in changes else one for row, one in enumerate(cells)]
+
+
 @pytest.mark.parametrize(
     "cells",
     [
         after(range(0, 600_000, 7_000)),
+        after(range(17_000, 6_000_000, 300_000)),
         after(range(3_000)),
         after(range(0, 9_000, 100)),
-        after(range(250, 90_000, 1_000)),
         after([0, 2, 60_000]),
         after(second * 1_000 + random.Random(second).randrange(-40, 40) for second in range(900)),
-        after(range(0, 900_000, 1_003)),
+        after(sorted(random.Random(1).sample(range(10**9), 50))),
         after(range(-1, 10**9, 86_400_000)),
         [date(2026, 1, 1), datetime.max, time(1)],
     ],
 )
 def test_measured_times_are_not_changed(cells):
-    assert not rounded_times([one] for one in cells)
+    assert rounded(cells, 60) == cells
 
 
 @pytest.mark.parametrize("step", [1, -1])
-def test_a_large_drift_is_removed_in_either_order_beside_a_measured_time(step):
-    cells = [*after(minute * 60_000 - minute // 10 for minute in range(1_000)), *after([10**9 + 678])][::step]
-    rounded = rounded_times([one] for one in cells)
-    found = [rounded[row][0] if row in rounded else one for row, one in enumerate(cells)]
-    assert found[::step] == after([*range(0, 60_000_000, 60_000), 10**9 + 678])
+def test_a_drift_is_removed_in_either_order_beside_a_measured_time(step):
+    cells = after([*(second * 1_000 - second // 10 for second in range(1_000)), 10**9 + 678])[::step]
+    assert rounded(cells, 1)[::step] == after([*range(0, 1_000_000, 1_000), 10**9 + 1_000])
+
+
+@pytest.mark.parametrize("shown", ["yyyy-mm-dd hh:mm", "m/d/yy h:mm"])
+@pytest.mark.parametrize(
+    ("serials", "step_s"),
+    [
+        ([46023 + hour * 0.0416667 for hour in range(1_000)], 3_600),
+        ([46023 + hour / 24 - 0.058 / 86_400 for hour in range(50)], 3_600),
+        ([round(46023 + step / 144, 5) for step in range(200)], 600),
+    ],
+    ids=["drift of seconds", "continued column", "five decimals"],
+)
+def test_times_are_those_that_the_sheet_shows(tmp_path, shown, serials, step_s):
+    lines, _, _ = read(saved(tmp_path, {"time": (shown, serials), "v": ("0", serials)}))
+    assert times_of(lines) == [START_NS + row * step_s * 10**9 for row in range(len(serials))]
+
+
+@pytest.mark.parametrize(
+    ("shown", "last_ms"), [("yyyy-mm-dd hh:mm:ss", 3_000), ("h:mm:ss", 3_000), ("yyyy-mm-dd hh:mm:ss.0", 2_877)]
+)
+def test_seconds_that_the_sheet_shows_are_kept(tmp_path, shown, last_ms):
+    serials = [46023 + hour * 0.0416667 for hour in range(1_000)]
+    lines, _, _ = read(saved(tmp_path, {"time": (shown, serials), "v": ("0", serials)}))
+    assert times_of(lines)[-1] == START_NS + 999 * HOUR_NS + last_ms * 10**6
 
 
 class Stored:
