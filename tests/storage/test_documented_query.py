@@ -61,6 +61,24 @@ def test_rows_that_stand_for_others_fail(tmp_path: Path, is_shared: bool, fields
         query(tmp_path)
 
 
+@pytest.mark.parametrize("other", ["Region=Z", "HOST=q", "Series=s", "Time=t"])
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_tags_whose_columns_have_other_names(tmp_path: Path, other: str, is_shared: bool) -> None:
+    text = f"cpu,{other} usage_idle={{0}} 1\ncpu,host=a,region=x usage_idle={{0}} 1"
+    write(tmp_path, 1, 1, text.format(1), is_shared=is_shared)
+    write(tmp_path, 2, 2, text.format(2), is_shared=False)
+    write(tmp_path, 3, 3, "cpu,host=a,region=x usage_idle=3 1", is_shared=False)
+    assert query(tmp_path) == [("a", "x", 1, 3.0), (None, None, 1, 2.0)]
+
+
+@pytest.mark.parametrize("line", ["cpu,Region=x usage_idle=1", 'cpu usage_idle=1,region="x"', "cpu Usage_idle=1"])
+def test_different_keys_with_one_column_name_fail(tmp_path: Path, line: str) -> None:
+    write(tmp_path, 1, 1, "cpu,region=x usage_idle=1 1", is_shared=False)
+    write(tmp_path, 2, 2, f"{line} 2", is_shared=False)
+    with pytest.raises(duckdb.Error, match="several spellings or roles"):
+        query(tmp_path)
+
+
 def test_no_other_page_reads_segments_with_duckdb() -> None:
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
     assert [page.name for page in pages if "read_parquet('" in page.read_text()] == ["segment.md"]
