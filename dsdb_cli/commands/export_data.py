@@ -203,7 +203,7 @@ def _export(client: Client, options: ExportOptions, report: Report) -> int:
 def _target(options: ExportOptions) -> Iterator[Target]:
     if options.output_format == "lines":
         with new_file(options.target, overwrite=options.overwrite) as file:
-            lines = LineFile(file, packed=options.target.endswith(".gz"))
+            lines = LineFile(file, packed=options.target.endswith(".gz"), adds_buckets=options.histograms == "classic")
             try:
                 yield lines
             except BaseException:
@@ -212,9 +212,10 @@ def _target(options: ExportOptions) -> Iterator[Target]:
             if lines.skipped:
                 lines.mark_incomplete()
     else:
+        adds_buckets = options.histograms != "native"
         with new_directory(options.target) as directory:
             yield (
-                ParquetFiles(directory, adds_buckets=not options.histograms)
+                ParquetFiles(directory, adds_buckets=adds_buckets)
                 if options.output_format == "parquet"
-                else CsvFiles(directory, escaped=options.escape_formulas, adds_buckets=not options.histograms)
+                else CsvFiles(directory, escaped=options.escape_formulas, adds_buckets=adds_buckets)
             )

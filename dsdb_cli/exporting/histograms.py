@@ -1,4 +1,4 @@
-"""Adds the buckets that queries derive from stored histograms to the rows of a Parquet or CSV export.
+"""Adds the buckets that queries derive from stored histograms to the rows of an export.
 
 The last column, ``DERIVED``, lists the fields of a row that are not stored, so that an import can leave them out.
 """
@@ -28,15 +28,21 @@ _SLICE_CHARS = 1 << 16
 
 def with_buckets(measurement: Measurement, batches: Iterable[Any]) -> Iterator[Any]:
     """Yield record batches of the time, the tags and the fields with their derived buckets, still in time order."""
-    keys = [*((key, "tag") for key in measurement.tags), *measurement.typed_fields]
-    fields = [(_name(key, kind), ARROW_TYPES.get(kind, pa.string())) for key, kind in keys]
-    for rows in _whole_timestamps(_cast(batch, fields) for batch in batches):
+    for rows in _whole_timestamps(_cast(batch, measurement) for batch in batches):
         table = _with_bucket_fields(rows, measurement.bucket_fields)
         for part in _with_bucket_rows(table, measurement) if measurement.has_bucket_series else [table]:
             yield from part.to_batches()
 
 
-def _cast(batch: Any, fields: list[tuple[str, Any]]) -> Any:
+def completed_columns(measurement: Measurement, batch: Any) -> list[Any]:
+    """Return the tag and field columns of a batch that starts with the time, with completed bucket fields."""
+    table = _with_bucket_fields(pa.table(_cast(batch, measurement)), measurement.bucket_fields)
+    return [column.combine_chunks() for column in table.columns[1:-1]]
+
+
+def _cast(batch: Any, measurement: Measurement) -> Any:
+    keys = [*((key, "tag") for key in measurement.tags), *measurement.typed_fields]
+    fields = [(_name(key, kind), ARROW_TYPES.get(kind, pa.string())) for key, kind in keys]
     return pa.RecordBatch.from_arrays(batch.columns, schema=pa.schema([("time", batch.column(0).type), *fields]))
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, BinaryIO
 
 from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
+from dsdb_cli.exporting.histograms import completed_columns
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.importing.database_options import alter_database
 from dsdb_cli.importing.exports.manifest import Period
@@ -29,16 +30,18 @@ class LineFile:
     """An export target that writes all points to one line protocol file.
 
     A compressed file consists of many gzip members, so that several threads can compress concurrently. ``skipped``
-    counts, by cause, the points that line protocol cannot represent.
+    counts, by cause, the points that line protocol cannot represent. If ``adds_buckets`` is true, the bucket fields of
+    OpenTelemetry histograms are completed as in queries.
     """
 
     in_sequence = False
     takes_parts = True
 
-    def __init__(self, file: BinaryIO, *, packed: bool) -> None:
+    def __init__(self, file: BinaryIO, *, packed: bool, adds_buckets: bool = False) -> None:
         self.skipped: Counter[str] = Counter()
         self._file = file
         self._compressed = packed
+        self._adds_buckets = adds_buckets
         self._lock = threading.Lock()
         self._policy: Policy | None = None
         self._periods: dict[tuple[str, str], Sequence[Period]] = {}
@@ -81,6 +84,8 @@ class LineFile:
         written = 0
         for batch in batches:
             names, times, *columns = batch.columns
+            if self._adds_buckets and measurements[0].bucket_fields:
+                columns = completed_columns(measurements[0], batch.remove_column(0))
             tags = dict(zip(tag_keys, columns[: len(tag_keys)], strict=True))
             fields = list(zip(keys, columns[len(tag_keys) :], strict=True))
             lines = exact_lines(names, tags, times.view("int64"), fields)

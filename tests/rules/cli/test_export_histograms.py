@@ -112,6 +112,21 @@ def test_one_form(node, tmp_path, output_format, form):
         ]
 
 
+@pytest.mark.parametrize("output_format", ["lines", "csv", "parquet"])
+def test_classic_form_has_the_completed_bucket_fields(node, tmp_path, output_format):
+    target, (columns, rows) = tmp_path / "out", queried(node, "latency")
+    export(node, target, "-format", output_format, "-histograms", "classic")
+    if output_format == "lines":  # Without the marker, DSDB returns only the written fields, as InfluxDB does.
+        target.write_text(target.read_text().replace("__histogram__", "marker"))
+        reimport(node, target)
+        names, found = queried(node, "latency")
+        assert sorted(([row[names.index(name)] for name in columns] for row in found), key=repr) == sorted(
+            rows, key=repr
+        )
+    else:
+        assert exported(target, "latency", columns) == rows
+
+
 def test_line_protocol_names_the_option_and_invalid_histograms_are_kept(node, tmp_path):
     assert "-histograms=classic" in export(node, tmp_path / "out.lp")
     assert node.write('wait_bucket,le=+Inf value=1,__native__="?" 5', db="d").status == 204
