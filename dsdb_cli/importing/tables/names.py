@@ -36,7 +36,8 @@ def require_columns(file: object, flag: str, names: Sequence[str], wanted: Seque
     """Return the positions of the columns that a flag lists. Raises SourceError if one does not exist."""
     found, unknown = find_columns(names, wanted)
     if unknown:
-        raise SourceError(f'{file} has no column "{unknown[0]}" for {flag}. Its columns are: {", ".join(names)}.')
+        name, show = (", ".join(unknown), '"{}"'.format) if "," in "".join(names) else (unknown[0], str)
+        raise SourceError(f'{file} has no column "{name}" for {flag}. Its columns are: {", ".join(map(show, names))}.')
     return found
 
 

@@ -262,6 +262,8 @@ class Fields:
         if not column.kind:
             if column.may_have_states and not continued:
                 column.remarks.append(f"unless you use {existing.types_flag(key, 'string')}")
+            if self._options.typed_flags is not None and not column.wanted:
+                column.remarks.append("and not in the flags (if later files can have values, add it to -types)")
             # Cells such as NA are values if the other tables make this a string field.
             return existing.claim(*field, "")
         if continued == "boolean" and column.kind != "boolean" and not column.wanted:

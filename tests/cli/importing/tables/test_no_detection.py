@@ -136,3 +136,19 @@ def test_the_recipe_for_other_layouts_gives_an_ordinary_table(tmp_path):
         "long,meter=hall kwh=0.4 1769731200000000000",
         "long,meter=hall kwh=0.5 1769817600000000000",
     ]
+
+
+def test_dry_run_names_an_empty_column_that_the_flags_omit(tmp_path: Path) -> None:
+    (path := tmp_path / "t.csv").write_text("time,a,note\n2026-03-01 00:00,0.5,\n")
+    assert "note: no values, not imported, and not in the flags" in read(path, "-dry-run")[2]
+    assert "not in the flags" not in read(path)[2]
+    notes = read(path, "-dry-run", "-types", "note=string")[2]
+    assert "not in the flags" not in notes
+    path.write_text("time,a,note\n2026-03-01 00:00,0.5,x\n")
+    assert read(path, *printed_flags(notes)[str(path)])[0] == ['t a=0.5,note="x" 1772323200000000000']
+
+
+def test_missing_column_with_a_comma_is_named_in_full(tmp_path: Path) -> None:
+    (path := tmp_path / "t.csv").write_text('"Date Time, GMT-04:00",v\n2026-03-01 00:00,0.5\n')
+    with pytest.raises(SourceError, match=r'no column "Date Time, GMT-05:00" .* are: "Date Time, GMT-04:00", "v"\.$'):
+        read(path, "-time", "Date Time, GMT-05:00")
