@@ -15,7 +15,7 @@ from dsdb_cli.errors import UsageError
 from dsdb_cli.importing.node_directories import data_directory_next_to
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Source, SourceError
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import first_bytes, text_chunks
 from dsdbd.text.import_command import import_command
 from dsdbd.text.typed_text import TextError
 
@@ -163,13 +163,9 @@ def _is_archive(raw: bytes) -> bool:
 
 def _head(path: Path) -> bytes:
     """Return the first bytes of a text file as UTF-8, or empty bytes if the file is not text."""
-    head = b""
-    with open_text(path) as text:
-        try:
-            while len(head) < HEAD_BYTES and (chunk := text.read()):
-                head += chunk
-        except SourceError as error:
-            if not isinstance(error.__cause__, TextError):
-                raise
-            return b""
-    return head[:HEAD_BYTES]
+    try:
+        return first_bytes(text_chunks(path), HEAD_BYTES)[:HEAD_BYTES]
+    except SourceError as error:
+        if not isinstance(error.__cause__, TextError):
+            raise
+        return b""

@@ -48,7 +48,7 @@ from dsdb_cli.importing.source import (
     SourceError,
 )
 from dsdb_cli.importing.tables.csv.delimiters import looks_like_table
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import text_chunks
 from dsdbd.errors import RequestError
 from dsdbd.model.columns import Points as Columns
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
@@ -117,14 +117,12 @@ class LineFile:
         """Yield the statements and points of the file, resuming after the position ``after``."""
         self._place = _ReadPosition(*json.loads(after)) if after else _ReadPosition()
         self._has_warned = False
-        with open_text(self._path) as text:
-            text.skip(self._place.offset)
-            rest = b""
-            while chunk := text.read():
-                block, rest = complete_lines(rest + chunk)
-                yield from self._items(block, text.share_read)
-            if rest:
-                yield from self._items(rest + b"\n", 1.0)
+        rest = b""
+        for chunk, share in text_chunks(self._path, self._place.offset):
+            block, rest = complete_lines(rest + chunk)
+            yield from self._items(block, share)
+        if rest:
+            yield from self._items(rest + b"\n", 1.0)
         if self._others and not self._found and not after:
             wanted = ".".join(filter(None, (self._options.database, self._options.retention_policy)))
             others = ", ".join(sorted(self._others))

@@ -7,7 +7,6 @@ import gzip
 import re
 import zlib
 from collections.abc import Iterator
-from io import BufferedReader
 from pathlib import Path
 
 from dsdb_cli.importing.source import SourceError
@@ -19,46 +18,30 @@ _LINE_MARK = b"\n" + codecs.BOM_UTF8
 _PARTIAL_BOM = re.compile(rb"\n(\xef\xbb?)\Z")
 
 
-class TextInput:
-    """Reads a text file as UTF-8 bytes without byte-order marks. Invalid UTF-8 is passed through unchanged."""
+def text_chunks(path: Path, skipped_bytes: int = 0) -> Iterator[tuple[bytes, float]]:
+    """Yield a file's text in chunks of about 1 MB, each with the fraction of the file that has been read.
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
-        self._file: BufferedReader = path.open("rb")
-        self._size_bytes = path.stat().st_size
-        self._text = gzip.GzipFile(fileobj=self._file) if self._file.peek(2).startswith(_GZIP) else self._file
-        self._chunks = _without_boms(utf8_chunks(iter(lambda: self._text.read(_CHUNK_BYTES), b"")))
-        self._ahead = b""
-
-    def __enter__(self) -> TextInput:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._text.close()
-        self._file.close()
-
-    @property
-    def share_read(self) -> float:
-        """The fraction of the file that has been read, from 0 to 1."""
-        return min(1.0, self._file.tell() / self._size_bytes) if self._size_bytes else 1.0
-
-    def read(self) -> bytes:
-        """Return the next chunk of about 1 MB, or b"" at the end. Raise SourceError if the file is corrupt."""
-        if self._ahead:
-            chunk, self._ahead = self._ahead, b""
-            return chunk
+    Invalid UTF-8 is passed through unchanged. Raises OSError, or SourceError if the file is corrupt.
+    """
+    with path.open("rb") as file, gzip.open(file) if file.peek(2).startswith(_GZIP) else file as text:
+        size_bytes = path.stat().st_size
         try:
-            return next(self._chunks, b"")
+            for chunk in _without_boms(utf8_chunks(iter(lambda: text.read(_CHUNK_BYTES), b""))):
+                if rest := chunk[skipped_bytes:]:
+                    yield rest, min(1.0, file.tell() / size_bytes) if size_bytes else 1.0
+                skipped_bytes = max(0, skipped_bytes - len(chunk))
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-            raise SourceError(f"{self._path} is a corrupt gzip file: {error}. Copy the file again.") from error
+            raise SourceError(f"{path} is a corrupt gzip file: {error}. Copy the file again.") from error
         except TextError as error:
-            raise SourceError(f"{self._path}:{error.line}: {error.cause}.") from error
+            raise SourceError(f"{path}:{error.line}: {error.cause}.") from error
 
-    def skip(self, size_bytes: int) -> None:
-        """Skip ``size_bytes`` bytes of the decoded text."""
-        while size_bytes > 0 and (chunk := self.read()):
-            self._ahead = chunk[size_bytes:]
-            size_bytes -= len(chunk)
+
+def first_bytes(chunks: Iterator[tuple[bytes, float]], size_bytes: int) -> bytes:
+    """Join the first chunks until they have at least ``size_bytes``."""
+    head = b""
+    while len(head) < size_bytes and (chunk := next(chunks, None)):
+        head += chunk[0]
+    return head
 
 
 def _without_boms(chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -77,8 +60,3 @@ def _without_boms(chunks: Iterator[bytes]) -> Iterator[bytes]:
             yield text
     if held:
         yield held
-
-
-def open_text(path: Path) -> TextInput:
-    """Open a text file as a context manager. Raises OSError if it cannot be opened."""
-    return TextInput(path)

@@ -9,15 +9,13 @@ import pytest
 
 from dsdb_cli.importing import text_input
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import text_chunks
 
 TEXT = "m,raum=Küche t=1 1\r\nm v=2 2\n"
 
 
 def read(path: Path, skip: int = 0) -> bytes:
-    with open_text(path) as text:
-        text.skip(skip)
-        return b"".join(iter(text.read, b""))
+    return b"".join(chunk for chunk, _ in text_chunks(path, skip))
 
 
 @pytest.mark.parametrize("packed", [False, True])

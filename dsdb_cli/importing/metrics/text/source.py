@@ -22,7 +22,7 @@ from dsdb_cli.importing.metrics.series import MS, Labels, Series, time_text
 from dsdb_cli.importing.metrics.text import grammar
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import OUTSIDE_TIME_RANGE, InputProblem, Item, Note, Points, Skipped, SourceError
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import text_chunks
 from dsdbd.limits import MAX_LINE_BYTES
 from dsdbd.model.metric_description import MetricDescription
 from dsdbd.model.timestamps import PRECISION_NS
@@ -70,18 +70,16 @@ class MetricFile:
         yield Note(f"{self._path}: {kind}, timestamps in {self._precision}")
         offset, number, family = json.loads(after) if after else (0, 1, self._family)
         self._notes, self._family, rest = {}, MetricDescription(*family), b""
-        with open_text(self._path) as text:
-            text.skip(offset)
-            while chunk := text.read():
-                *lines, rest = (rest + chunk).split(b"\n")
-                items = list(self._items(lines, number))
-                offset, number = offset + sum(map(len, lines)) + len(lines), number + len(lines)
-                batches = [replace(one, read=text.share_read, ordered=True) for one in items if isinstance(one, Points)]
-                yield from (item for item in items if not isinstance(item, Points))
-                yield from batches[:-1]
-                yield from (replace(one, position=json.dumps([offset, number, self._family])) for one in batches[-1:])
-                if len(rest) > MAX_LINE_BYTES:
-                    raise SourceError(f"{self._path}:{number}: the line exceeds 1 MB. Check the file's line endings.")
+        for chunk, share in text_chunks(self._path, offset):
+            *lines, rest = (rest + chunk).split(b"\n")
+            items = list(self._items(lines, number))
+            offset, number = offset + sum(map(len, lines)) + len(lines), number + len(lines)
+            batches = [replace(one, read=share, ordered=True) for one in items if isinstance(one, Points)]
+            yield from (item for item in items if not isinstance(item, Points))
+            yield from batches[:-1]
+            yield from (replace(one, position=json.dumps([offset, number, self._family])) for one in batches[-1:])
+            if len(rest) > MAX_LINE_BYTES:
+                raise SourceError(f"{self._path}:{number}: the line exceeds 1 MB. Check the file's line endings.")
         if (rest := rest.strip()) and rest != grammar.END:
             cause = f"the last line does not end with a line break, so {_TRUNCATED}"
             if b"\r" in rest:
@@ -161,10 +159,9 @@ class MetricFile:
 def _find_end(path: Path) -> tuple[bool, bool]:
     """Return whether a file has the line ``# EOF``, and whether it ends with it. Concatenated files have several."""
     has_end, is_last, tail = False, False, b"\n"
-    with open_text(path) as text:
-        while chunk := text.read():
-            tail = tail[-len(grammar.END) - 1 :] + chunk
-            has_end = has_end or b"\n" + grammar.END in tail
-            if chunk.strip():
-                is_last = tail.rstrip().endswith(grammar.END)
+    for chunk, _ in text_chunks(path):
+        tail = tail[-len(grammar.END) - 1 :] + chunk
+        has_end = has_end or b"\n" + grammar.END in tail
+        if chunk.strip():
+            is_last = tail.rstrip().endswith(grammar.END)
     return has_end or is_last, is_last

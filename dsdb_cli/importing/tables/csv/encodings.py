@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.csv.reader import WINDOWS, CsvText
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import first_bytes, text_chunks
 
 _ENCODINGS = ("cp1251", "gb18030", "cp932", "cp949", "big5", "cp1250", "cp1253", "cp1256", "cp874")
 _RUN = re.compile(rb"[\x80-\xff]{3,}")
@@ -19,8 +19,7 @@ def reject_other_script(text: CsvText, first_line: int) -> None:
     """Raise SourceError if the lines from ``first_line`` on would be garbled, because the encoding is a wrong guess."""
     if not text.is_encoding_guessed:
         return
-    with open_text(text.path) as file:
-        head = b"\n".join(file.read().splitlines()[first_line - 1 :][:_EXAMINED_LINES])
+    head = b"\n".join(first_bytes(text_chunks(text.path), 1).splitlines()[first_line - 1 :][:_EXAMINED_LINES])
     if 3 * sum(map(len, _RUN.findall(head))) <= sum(byte > 0x7F for byte in head):
         return
     word = next(word for word in re.findall(rb"[\x40-\xff]+", head) if _RUN.search(word))

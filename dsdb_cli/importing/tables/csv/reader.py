@@ -28,7 +28,7 @@ from dsdb_cli.importing.tables.cells.blocks import Block, default_measurement
 from dsdb_cli.importing.tables.cells.layout import Layout, header_flag, is_value, reject_stray_lines
 from dsdb_cli.importing.tables.cells.scanner import RowScanner, is_time
 from dsdb_cli.importing.tables.csv.delimiters import DELIMITER_NAMES, csv_reader, find_layout
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import first_bytes, text_chunks
 
 WINDOWS = "cp1252"
 _HEAD_BYTES = 1 << 19
@@ -56,12 +56,7 @@ class CsvText:
 
     def head(self) -> bytes:
         """Return the first complete lines."""
-        head = b""
-        for chunk, _ in self.chunks():
-            head += chunk
-            if len(head) >= _HEAD_BYTES:
-                break
-        return head
+        return first_bytes(self.chunks(), _HEAD_BYTES)
 
     def chunks(self) -> Iterator[tuple[bytes, float]]:
         """Yield chunks of complete lines in UTF-8, each with the fraction of the file that has been read."""
@@ -69,18 +64,17 @@ class CsvText:
             yield _WRAPPED_ROW.sub(lambda row: row[1].replace(b'""', b'"'), chunk) if self._is_wrapped else chunk, share
 
     def _raw_chunks(self) -> Iterator[tuple[bytes, float]]:
-        with open_text(self.path) as text:
-            decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
-            rest = b""
-            while chunk_bytes := text.read():
-                rest += chunk_bytes if self.encoding == "utf-8" else decoder.decode(chunk_bytes).encode()
-                end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
-                if end:
-                    yield rest[:end], text.share_read
-                    rest = rest[end:]
-            # DOS programs end a file with Ctrl-Z, and an interrupted logger leaves zero bytes.
-            if rest := rest.rstrip(b"\x1a\0"):
-                yield rest + b"\n", 1.0
+        decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
+        rest = b""
+        for chunk_bytes, share in text_chunks(self.path):
+            rest += chunk_bytes if self.encoding == "utf-8" else decoder.decode(chunk_bytes).encode()
+            end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
+            if end:
+                yield rest[:end], share
+                rest = rest[end:]
+        # DOS programs end a file with Ctrl-Z, and an interrupted logger leaves zero bytes.
+        if rest := rest.rstrip(b"\x1a\0"):
+            yield rest + b"\n", 1.0
 
 
 class CsvReader:
@@ -257,10 +251,9 @@ def _has_wrapped_rows(head: bytes) -> bool:
 def _encoding(path: Path) -> str:
     """Return UTF-8 if the whole file is valid UTF-8, and otherwise Windows-1252."""
     decoder = codecs.getincrementaldecoder("utf-8")()
-    with open_text(path) as text:
-        try:
-            while chunk_bytes := text.read():
-                decoder.decode(chunk_bytes)
-        except UnicodeDecodeError:
-            return WINDOWS
+    try:
+        for chunk_bytes, _ in text_chunks(path):
+            decoder.decode(chunk_bytes)
+    except UnicodeDecodeError:
+        return WINDOWS
     return "utf-8"

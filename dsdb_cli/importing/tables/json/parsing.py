@@ -21,7 +21,7 @@ import msgspec
 
 from dsdb_cli.importing.report import MAX_PRINTED_ERRORS
 from dsdb_cli.importing.source import InputProblem, SourceError
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import text_chunks
 
 MAX_VALUE_BYTES = 100_000_000
 _BATCH_CHARS = 1 << 20
@@ -75,19 +75,15 @@ class Parser:
 
     def batches(self) -> Iterator[Batch]:
         """Yield all values of the file. Raise SourceError if a document is invalid."""
-        chunks, head = self._chunks(), b""
+        chunks = (chunk for chunk, _ in text_chunks(self._path))
+        if self._encoding:
+            chunks = (text.encode() for text in codecs.iterdecode(chunks, self._encoding, "replace"))
+        head = b""
         while len(head) < _BATCH_CHARS and (chunk := next(chunks, None)) is not None:
             head += chunk
         self.is_lines = is_json_lines(head)
-        chunks = chain([head], chunks)
-        return self._lines(chunks) if self.is_lines else _Document(self._name, chunks, self._decoder).batches()
-
-    def _chunks(self) -> Iterator[bytes]:
-        with open_text(self._path) as text:
-            chunks = iter(text.read, b"")
-            yield from (
-                map(str.encode, codecs.iterdecode(chunks, self._encoding, "replace")) if self._encoding else chunks
-            )
+        text = chain([head], chunks)
+        return self._lines(text) if self.is_lines else _Document(self._name, text, self._decoder).batches()
 
     def _object(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found = dict(pairs)

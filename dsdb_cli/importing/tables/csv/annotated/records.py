@@ -12,7 +12,7 @@ from pathlib import Path
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.csv.annotated.columns import ANNOTATION, Declaration
 from dsdb_cli.importing.tables.csv.delimiters import SEPARATOR
-from dsdb_cli.importing.text_input import open_text
+from dsdb_cli.importing.text_input import text_chunks
 from dsdb_cli.output.chunk_file import ChunkFile
 
 _BATCH_ROWS = 20_000
@@ -40,14 +40,20 @@ def numbered_rows(lines: Iterable[str], delimiter: str = "") -> Iterator[tuple[i
 
 def batches(path: Path, encoding: str, delimiter: str) -> Iterator[Batch]:
     """Yield the data rows of a file. Raise SourceError if it is not valid CSV."""
-    state, batch, line = _State(), None, 0
-    with open_text(path) as text:
-        stream = io.BufferedReader(ChunkFile(iter(text.read, b"")))
+    state, batch, line, share = _State(), None, 0, 0.0
+
+    def chunks() -> Iterator[bytes]:
+        nonlocal share
+        for chunk, done in text_chunks(path):
+            share = done
+            yield chunk
+
+    with io.TextIOWrapper(io.BufferedReader(ChunkFile(chunks())), encoding, "replace", newline="") as text:
         try:
-            for line, row in numbered_rows(io.TextIOWrapper(stream, encoding, "replace", newline=""), delimiter):
+            for line, row in numbered_rows(text, delimiter):
                 is_data = state.is_data(row, f"{path}:{line}")
                 if batch and (not is_data or len(batch.rows) >= _BATCH_ROWS):
-                    yield replace(batch, share=text.share_read)
+                    yield replace(batch, share=share)
                     batch = None
                 if is_data:
                     batch = batch or Batch(state.declaration, state.zone, 1.0)
