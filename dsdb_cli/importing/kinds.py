@@ -26,27 +26,25 @@ _ARCHIVE = re.compile(rb"PK\x03\x04|PK\x05\x06|\xfd7zXZ\0|BZh[1-9]1AY&SY|.{257}u
 
 @dataclass(frozen=True, slots=True)
 class Input:
-    """One SOURCE argument of the command line: a URL, a file or a directory.
+    """One SOURCE argument of the command line that is a file or a directory.
 
     For a file, ``raw`` contains its first bytes unchanged, and ``head`` contains the start of its text, decompressed
     and converted to UTF-8. An archive, which may be a workbook, has no text.
     """
 
     location: str
-    path: Path | None = None
+    path: Path
     head: bytes = b""
     raw: bytes = b""
     is_archive: bool = False
 
 
-Recognise = Callable[[Input], bool]
 Open = Callable[[Input, SourceOptions], Source]
 
 _FOLDER = "dsdb_cli.importing.folders.source"
 _CSV = "dsdb_cli.importing.tables.csv.source"
 _METRICS = "dsdb_cli.importing.metrics.text.source"
 KINDS = (
-    "dsdb_cli.importing.running_server",
     # Each module defines `recognise` and `open_source`. The first module that recognises an input reads it.
     "dsdb_cli.importing.exports.source",
     "dsdb_cli.importing.tables.parquet.source",
@@ -63,15 +61,19 @@ KINDS = (
 def open_source(location: str, options: SourceOptions) -> Source:
     """Open the source for one SOURCE argument. Raise SourceError if its format is not recognised."""
     reject_deep_folders(location)
-    found = examine(location)
-    is_folder = found.path is not None and found.path.is_dir()
-    if options.excluded and not is_folder and not found.is_archive:
+    found = None if location.startswith(("http://", "https://")) else examine(location)
+    has_files = found is not None and (found.path.is_dir() or found.is_archive)
+    if options.excluded and not has_files:
         raise UsageError(f"-exclude applies only to folders and archives, not to {location}")
-    by_file = found.path is not None and (options.excluded or options.table.file_tag)
+    if found is None:
+        from dsdb_cli.importing.running_server.detection import open_url
+
+        return open_url(location, options)
+    by_file = options.excluded or options.table.file_tag
     if not by_file and (source := open_single(found, options)):
         return source
     _reject_storage(found)
-    if by_file or is_folder or found.is_archive:
+    if by_file or has_files:
         opener: Open = import_module(_FOLDER).open_source
         return opener(found, options)
     if b"\0" in found.head or not found.head.strip():
@@ -85,28 +87,19 @@ def open_source(location: str, options: SourceOptions) -> Source:
 
 def open_single(found: Input, options: SourceOptions) -> Source | None:
     """Open an input that has one of the formats in ``KINDS``. Return None for any other input."""
-    location = found.location
     is_table = bool(options.table.delimiter) or options.table.header is not None
-    for name in KINDS:
-        if found.is_archive and ".workbook." not in name:
-            continue
-        if location.endswith("Z.manifest") and ".tables." in name:  # An InfluxDB backup's manifest is not a table.
-            continue
-        module = import_module(name)
-        recognise: Recognise = module.recognise
-        if recognise(found) and not (name == _METRICS and is_table):
-            if found.path is not None and name != _METRICS:
-                options.metrics.reject_for(location)
-            if found.path is not None and ".influxdb_files." not in name:
-                options.buckets.reject_for(location)
-            opener: Open = module.open_source
-            return opener(found, options)
-    if found.head and is_table:
-        options.buckets.reject_for(location)
-        options.metrics.reject_for(location)
-        opener = import_module(_CSV).open_source
-        return opener(found, options)
-    return None
+    names = (name for name in KINDS if ".workbook." in name or not found.is_archive)
+    if found.location.endswith("Z.manifest"):  # An InfluxDB backup's manifest is not a table.
+        names = (name for name in names if ".tables." not in name)
+    matching = (name for name in names if import_module(name).recognise(found) and not (name == _METRICS and is_table))
+    if not (name := next(matching, _CSV if found.head and is_table else "")):
+        return None
+    if name != _METRICS:
+        options.metrics.reject_for(found.location)
+    if ".influxdb_files." not in name:
+        options.buckets.reject_for(found.location)
+    opener: Open = import_module(name).open_source
+    return opener(found, options)
 
 
 def reject_deep_folders(location: str) -> None:
@@ -125,12 +118,12 @@ def check_depth(root: Path, folder: Path) -> None:
 def _reject_storage(found: Input) -> None:
     """Raise SourceError for a directory of a database that cannot be imported file by file."""
     location = found.location
-    if found.path is not None and (data := data_directory_next_to(found.path)) is not None:
+    if (data := data_directory_next_to(found.path)) is not None:
         raise SourceError(
             f"{location} has no points to import. To import the node's data directory instead, run: "
             f"{import_command(data)}"
         )
-    if found.path is not None and any(any(found.path.glob(name)) for name in ("chunks_head", "*/chunks", "indexdb")):
+    if any(any(found.path.glob(name)) for name in ("chunks_head", "*/chunks", "indexdb")):
         raise SourceError(
             f"{location} cannot be imported: it is the storage of Prometheus or VictoriaMetrics; start that server, "
             "and import its URL."
@@ -139,8 +132,6 @@ def _reject_storage(found: Input) -> None:
 
 def examine(location: str) -> Input:
     """Read as much of a source as is needed to recognise its format."""
-    if location.startswith(("http://", "https://")):
-        return Input(location)
     path = Path(location).expanduser()
     try:
         if path.is_dir():

@@ -81,7 +81,6 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> LineFile:
     """Return the source for a line protocol file."""
-    assert found.path is not None
     return LineFile(found.path, options)
 
 

@@ -37,12 +37,11 @@ _PARQUET_MAGIC = b"PAR1"
 
 def recognise(found: Input) -> bool:
     """Return True if the input file or directory was written by `dsdb export`."""
-    return found.path is not None and is_export(found.path.resolve(), is_parquet=found.raw.startswith(_PARQUET_MAGIC))
+    return is_export(found.path.resolve(), is_parquet=found.raw.startswith(_PARQUET_MAGIC))
 
 
 def open_source(found: Input, options: SourceOptions) -> ExportSource:
     """Return the source for an exported file or directory."""
-    assert found.path is not None
     path = found.path.resolve()
     return ExportSource(path, read_contents(path, is_parquet=found.raw.startswith(_PARQUET_MAGIC)), options)
 

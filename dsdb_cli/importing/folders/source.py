@@ -39,7 +39,6 @@ _MAX_LISTED = 20
 
 def open_source(found: Input, options: SourceOptions) -> FolderSource:
     """Return the source for a folder or an archive, or for a single file that needs ``-file-tag``."""
-    assert found.path is not None
     options = sharing_types(replace(options, table=replace(options.table, columns={})))
     members = Members(found.path, options)
     is_counted = len(members.files) == 1 and isinstance(members.files[0].source, Countable) and not members.failures

@@ -79,8 +79,6 @@ class Tally:
 
 def recognise(found: Input) -> bool:
     """Return True if the input is an InfluxDB data or backup directory. Raise SourceError if it is inside one."""
-    if found.path is None:
-        return False
     with suppress(OSError):  # The next check reports an unreadable directory.
         if found.path.is_dir() and (data_root(found.path) or has_backups(found.path)):
             return True
@@ -96,7 +94,6 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> DirectorySource:
     """Return the source for an InfluxDB data directory or backup directory."""
-    assert found.path is not None
     return DirectorySource(found.path, options, time.time_ns())
 
 

@@ -1,15 +1,17 @@
-"""Connects to a source server, and distinguishes the major versions of InfluxDB."""
+"""Connects to a source server, and distinguishes metric servers and the major versions of InfluxDB."""
 
 from __future__ import annotations
 
 from contextlib import closing
 
+from dsdb_cli.errors import BadResponse, ConnectionFailed
 from dsdb_cli.importing.metrics.servers.connection import Connection
+from dsdb_cli.importing.metrics.servers.detection import answers_promql, open_server
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.connection import Server
 from dsdb_cli.importing.running_server.source import RunningServer
 from dsdb_cli.importing.running_server.v2.source import BucketServer
-from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.source import Source, SourceError
 from dsdb_cli.server.client import PING_TIMEOUT_S, Client, Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_address
@@ -19,6 +21,33 @@ _VERSION_3 = (
     "--format parquet --output TABLE.parquet 'SELECT * FROM \"TABLE\"'. Then run: dsdb import -database DB -tags "
     "TAG1,TAG2 TABLE.parquet"
 )
+
+
+def open_url(location: str, options: SourceOptions) -> Source:
+    """Return the source for the server at a URL. Raise ShellError if the server is unreachable."""
+    try:
+        metrics = Connection(location, options)
+    except ValueError:  # The port is invalid, or an InfluxDB password has characters that a URL would escape.
+        metrics = None
+    if metrics is not None and metrics.has_path:
+        return open_server(metrics, options)
+    try:
+        influxdb = connect_source(location, options)
+    except (BadResponse, ConnectionFailed) as error:
+        if metrics is None:
+            raise
+        if isinstance(error, BadResponse):
+            _reject_version_3(metrics)
+        try:
+            return open_server(metrics, options)
+        except ConnectionFailed:
+            if metrics.has_port:
+                raise
+            raise error from None
+    if metrics is not None and metrics.has_port and answers_promql(metrics):
+        return open_server(metrics, options)
+    options.metrics.reject_for("InfluxDB or DSDB")
+    return influxdb
 
 
 def connect_source(location: str, options: SourceOptions) -> RunningServer:
@@ -46,7 +75,7 @@ def connect_source(location: str, options: SourceOptions) -> RunningServer:
     return RunningServer(Server(client), options)
 
 
-def reject_version_3(connection: Connection) -> None:
+def _reject_version_3(connection: Connection) -> None:
     """Raise SourceError if a server that refused the ping is InfluxDB 3, which requires a token for every route."""
     if b'"the request was not authenticated"' in connection.probe(PING_TIMEOUT_S)[1]:
         raise SourceError(_VERSION_3.format(connection.url))

@@ -47,7 +47,6 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> MetricFile:
     """Return the source for a file of metrics."""
-    assert found.path is not None
     return MetricFile(found.path, options)
 
 

@@ -20,7 +20,7 @@ _SUFFIXES = (".csv", ".tsv", ".txt", ".tab", ".dat")
 
 def recognise(found: Input) -> bool:
     """Return True if the file has a table suffix such as ``.csv``, or if its first lines look like a table."""
-    if found.path is None or found.path.is_dir() or b"\0" in found.head.rstrip(b"\0"):
+    if found.path.is_dir() or b"\0" in found.head.rstrip(b"\0"):
         return False
     if any(suffix.lower() in _SUFFIXES for suffix in found.path.suffixes):
         return True
@@ -30,7 +30,6 @@ def recognise(found: Input) -> bool:
 def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a CSV file."""
     path = found.path
-    assert path is not None
     return TableSource(
         path, options, lambda: rare_layouts().csv_table(CsvText(path, options.table), options, _PlainTable)
     )

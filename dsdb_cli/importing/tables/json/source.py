@@ -20,8 +20,6 @@ _START = re.compile(rb'[\s\x1e]*(?:(?:\[\s*)*\{\s*"(?:[^"\\\n]|\\.)*"\s*:|\[\s*\
 
 def recognise(found: Input) -> bool:
     """Return True if the text starts like JSON records. A bracket is not enough, as in the CSV title ``[Data]``."""
-    if found.path is None:
-        return False
     if any(suffix.lower() in _SUFFIXES for suffix in found.path.suffixes) and _LOOSE_START.match(found.head):
         return True
     return is_json_lines(found.head) or (bool(_START.match(found.head)) and not _is_title(found.head))
@@ -38,6 +36,4 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
     from dsdb_cli.importing.tables.json.table import JsonTable
     from dsdb_cli.importing.tables.table_source import TableSource
 
-    path = found.path
-    assert path is not None
-    return TableSource(path, options, lambda: JsonTable(path, options))
+    return TableSource(found.path, options, lambda: JsonTable(found.path, options))

@@ -34,14 +34,13 @@ _BATCH_CELLS = 150_000
 
 def recognise(found: Input) -> bool:
     """Return whether the input is a Parquet file, or a directory that contains only such files."""
-    if found.path is None or not found.path.is_dir():
+    if not found.path.is_dir():
         return found.raw.startswith(_MAGIC)
     return has_parquet(found.path) and all(map(is_parquet, visible_files(found.path)))
 
 
 def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a Parquet file or directory."""
-    assert found.path is not None
     return open_files(found.path, visible_files(found.path) if found.path.is_dir() else [found.path], options)
 
 

@@ -16,7 +16,7 @@ _SUFFIXES = (".xlsx", ".xlsm", ".xlsb", ".ods")
 
 def recognise(found: Input) -> bool:
     """Return True if the content of a file is a workbook. A damaged one is recognized by its suffix."""
-    if found.path is None or not found.raw.startswith(b"PK\x03\x04"):
+    if not found.raw.startswith(b"PK\x03\x04"):
         return found.raw.startswith(_COMPOUND_FILE)
     try:
         with zipfile.ZipFile(found.path) as archive:
@@ -31,6 +31,5 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
     from dsdb_cli.importing.tables.workbook.selection import open_workbook
 
     path = found.path
-    assert path is not None
     options = sharing_types(options)
     return TableSource(path, options, lambda: open_together(options, lambda: open_workbook(path, options)))

@@ -34,7 +34,6 @@ def recognise(found: Input) -> bool:
 def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a file. Flags that describe it as an ordinary table make it one."""
     path, table, line = found.path, options.table, _query_header(found)
-    assert path is not None
     has_roles = line and {*options.tags, table.time} & {*QUERY_COLUMNS[1:], "_field", "_measurement"}
     if has_roles or (table.header is not None and not found.head.startswith((b"#datatype,", b"#group,", b"#default,"))):
         return plain.open_source(found, options)
