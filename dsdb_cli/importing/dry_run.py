@@ -29,32 +29,31 @@ def dry_run(location: str, options: SourceOptions) -> bool:
     """Print a source's notes, time range, sample points and row counts. Return True if there were no errors."""
     source = open_source(location, options)
     is_file = not isinstance(source, Countable)
-    report, progress, preview = Report(), Progress(), _Preview()
+    report, progress, preview, ledger = Report(), Progress(), _Preview(), Ledger()
     points = 0
-    with Ledger() as ledger:
-        for item in source.read():
-            if isinstance(item, Points):
-                batch = replace(item, parsed=item.columns())
-                preview.add(batch)
-                valid = ledger.add(batch) if is_file else item.count
-                progress.accepted += valid
-                progress.rejected += item.count - valid
-                if valid < item.count:
-                    _report_malformed(report, item, item.count - valid)
-                report.progress(progress.accepted, item.read, 0.0)
-            elif isinstance(item, Checkpoint):
-                points += ledger.count_distinct()
-                ledger.clear()
-            elif isinstance(item, InputProblem):
-                progress.reject(item.rows)
-                report.print_error(item.place, item.cause, item.text, max(1, item.rows))
-            elif isinstance(item, Definition):
-                report.say(without_password(item.statement))
-            elif isinstance(item, Note):
-                report.say(item.text)
-            else:
-                progress.skip(item.reason, item.rows)
-        points += ledger.count_distinct()
+    for item in source.read():
+        if isinstance(item, Points):
+            batch = replace(item, parsed=item.columns())
+            preview.add(batch)
+            valid = ledger.add(batch) if is_file else item.count
+            progress.accepted += valid
+            progress.rejected += item.count - valid
+            if valid < item.count:
+                _report_malformed(report, item, item.count - valid)
+            report.progress(progress.accepted, item.read, 0.0)
+        elif isinstance(item, Checkpoint):
+            points += ledger.count_distinct()
+            ledger.clear()
+        elif isinstance(item, InputProblem):
+            progress.reject(item.rows)
+            report.print_error(item.place, item.cause, item.text, max(1, item.rows))
+        elif isinstance(item, Definition):
+            report.say(without_password(item.statement))
+        elif isinstance(item, Note):
+            report.say(item.text)
+        else:
+            progress.skip(item.reason, item.rows)
+    points += ledger.count_distinct()
     report.finish()
     for line in preview.lines():
         report.say(line)

@@ -51,8 +51,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     # If the user may not read the duration, the cluster rejects expired points instead.
     metrics = replace(options.metrics, retention_ns=functools.partial(policy_duration_ns, client, options, "duration"))
     source = open_source(location, replace(options, now_ns=start.started_ns, metrics=metrics))
-    with Ledger() as ledger:
-        return _Run(client, name, source, saved, ledger).run(start, copy, target.save_readings)
+    return _Run(client, name, source, saved).run(start, copy, target.save_readings)
 
 
 class _Run:
@@ -62,12 +61,12 @@ class _Run:
     points that were sent.
     """
 
-    def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
+    def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition) -> None:
         self._client = client
         self._name = name
         self._source = source
         self._saved = saved
-        self._ledger = ledger
+        self._ledger = Ledger()
         self._report = Report()
 
     def run(self, start: Progress, options: CopyOptions, after_writes: Callable[[], None]) -> bool:

@@ -39,7 +39,7 @@ def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedSh
         history = reconstruct(shard.archives, opened, report)
         return OpenedShard([*history.files], history)
     tsm_files, log = sort_files(_open_files(shard, opened, report), report)
-    return OpenedShard([*tsm_files, *WriteAheadLog(log, report).layers(opened)], History())
+    return OpenedShard([*tsm_files, *WriteAheadLog(log, report).layers()], History())
 
 
 def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: int = LAST_NS) -> set[ListedField]:

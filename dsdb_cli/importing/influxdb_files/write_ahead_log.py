@@ -10,9 +10,8 @@ from __future__ import annotations
 import io
 import os
 import struct
-import tempfile
+from bisect import bisect_left
 from collections.abc import Callable, Container, Iterator, Sequence
-from contextlib import ExitStack
 from typing import IO, Any, NamedTuple, TypeAlias
 
 import numpy as np
@@ -23,8 +22,7 @@ from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
 from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockLocation, BlockType
 from dsdb_cli.importing.influxdb_files.value_blocks import decompress_snappy
-from dsdb_cli.importing.source import SourceError
-from dsdb_cli.scratch import scratch_directory
+from dsdb_cli.importing.scratch_file import ScratchFile
 
 GROUP_BYTES = 256 << 20
 """The memory limit for the points of an InfluxDB WAL that are sorted at a time.
@@ -77,25 +75,21 @@ class _Deletion(NamedTuple):
 class WalGroup:
     """The points of consecutive WAL entries, exposed through the same interface as a TSM file.
 
-    The values are stored in ``file``, which must be empty. The constructor raises OSError if the write fails.
+    The values are stored in ``file``, which must be empty. The constructor raises SourceError if the write fails.
     """
 
     name = "the write-ahead log"
 
-    def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]], file: IO[bytes]) -> None:
+    def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]], file: ScratchFile) -> None:
         self.deleted: Deleted = {}  # empty, because the WAL's deletes were already applied to ``records``
-        self.size_bytes = 0
         self._index: list[tuple[bytes, BlockType, int, BlockLocation]] = []
-        self._offsets: list[int] = []
         self._file = file
         for key, kind in sorted(records):
             if found := records.pop((key, kind)):
-                times = [_TIME.unpack_from(record)[0] for record in found]
-                place = BlockLocation(min(times), max(times), len(self._index), file.write(b"".join(found)))
+                times, values = [_TIME.unpack_from(record)[0] for record in found], b"".join(found)
+                place = BlockLocation(min(times), max(times), file.append(values), len(values))
                 self._index.append((key, kind, len(found), place))
-                self._offsets.append(self.size_bytes)
-                self.size_bytes += place.size_bytes
-        file.flush()
+        self.size_bytes = file.size_bytes
 
     def fields(self) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
         """Yield each TSM key (series and field) with its value type and the location of its single block."""
@@ -103,9 +97,8 @@ class WalGroup:
 
     def block(self, place: BlockLocation) -> Block:
         """Return the block that contains the timestamps and values of one field of one series."""
-        _, kind, length, _ = self._index[place.offset]
-        self._file.seek(self._offsets[place.offset])
-        return Block(kind, length, None, self._file.read(place.size_bytes))
+        _, kind, length, _ = self._index[bisect_left(self._index, place.offset, key=lambda one: one[3].offset)]
+        return Block(kind, length, None, self._file.read(place.offset, place.size_bytes))
 
 
 class WriteAheadLog:
@@ -115,7 +108,7 @@ class WriteAheadLog:
         self._files = files
         self._report = report
 
-    def layers(self, opened: ExitStack) -> Iterator[WalGroup]:
+    def layers(self) -> Iterator[WalGroup]:
         """Yield the WAL's points in groups of bounded size, except for points that a later WAL entry deletes.
 
         Corrupt entries are reported and skipped.
@@ -135,10 +128,10 @@ class WriteAheadLog:
                 continue
             size_bytes += len(content)
             if size_bytes > GROUP_BYTES:
-                yield _spill(found, opened)
+                yield WalGroup(found, ScratchFile())
                 found, size_bytes = {}, 0
         if found:
-            yield WalGroup(found, io.BytesIO())
+            yield WalGroup(found, ScratchFile(io.BytesIO()))
 
     def _deletions(self) -> dict[bytes, list[_Deletion]]:
         found: dict[bytes, list[_Deletion]] = {}
@@ -169,16 +162,6 @@ class WriteAheadLog:
                     yield _Entry(number, kind, name, offset, os.pread(descriptor, length, start))
                 number += 1
                 offset = start + length
-
-
-def _spill(records: dict[tuple[bytes, BlockType], list[bytes]], opened: ExitStack) -> WalGroup:
-    try:
-        return WalGroup(records, opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory())))
-    except OSError as error:
-        raise SourceError(
-            f"Cannot sort the write-ahead log of a shard in {scratch_directory()}: {error.strerror}. "
-            "Set TMPDIR to a directory with more free space."
-        ) from error
 
 
 def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:

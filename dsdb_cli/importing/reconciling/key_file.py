@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 from collections.abc import Iterator
 from itertools import pairwise
-from typing import IO
 
 import numpy as np
 
-from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.reconciling.point_keys import Keys
-from dsdb_cli.scratch import scratch_directory
+from dsdb_cli.importing.scratch_file import ScratchFile
 from dsdbd.model.columns import Int64s
 
 RUN_ROWS = 1 << 17
@@ -30,28 +26,14 @@ class KeyFile:
 
     def __init__(self, *, values: int = 0) -> None:
         self._width = 1 + values
-        self._file: IO[bytes] | None = None
+        self._file = ScratchFile()
         self._run_bounds: list[Int64s] = []
         self._buffered: list[Keys] = []
         self._written = 0
         self.count = 0
 
-    def __enter__(self) -> KeyFile:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Close the temporary file, which deletes it."""
-        if self._file is not None:
-            self._file.close()
-
     def add(self, *columns: Keys) -> None:
-        """Add an array of keys, and an array for each of their values.
-
-        Raises ShellError if the disk is full.
-        """
+        """Add an array of keys, and an array for each of their values. Raises SourceError if the disk is full."""
         self._buffered.append(np.column_stack(columns))
         self.count += len(columns[0])
         if self.count - self._written >= RUN_ROWS:
@@ -70,9 +52,8 @@ class KeyFile:
         for start, stop in pairwise(np.linspace(0, len(_RANGE_STARTS), count + 1).astype(int).tolist()):
             rows = [last[last_bounds[start] : last_bounds[stop]]]
             for bounds in self._run_bounds:
-                assert self._file is not None
                 size, offset = int(bounds[stop] - bounds[start]), int(bounds[start])
-                data = os.pread(self._file.fileno(), size * row_bytes, offset * row_bytes)
+                data = self._file.read(offset * row_bytes, size * row_bytes)
                 rows.append(np.frombuffer(data, np.uint64).reshape(size, self._width))
             yield _sorted(np.concatenate(rows))
 
@@ -83,18 +64,7 @@ class KeyFile:
 
     def _write_run(self) -> None:
         rows, bounds = self._sorted_buffer()
-        try:
-            self._file = self._file or tempfile.TemporaryFile(  # noqa: SIM115 - closed by close()
-                dir=scratch_directory(), prefix="dsdb-import-", buffering=0
-            )
-            unwritten = rows.data.cast("B")
-            while unwritten:
-                unwritten = unwritten[self._file.write(unwritten) :]
-        except OSError as error:
-            raise ShellError(
-                f"Cannot write a temporary file in {scratch_directory()}: {error.strerror}. An import needs 16 bytes "
-                "per row to verify its result. Set TMPDIR to a directory with more space."
-            ) from error
+        self._file.append(rows.data.cast("B"))
         self._run_bounds.append(bounds + self._written)
         self._written, self._buffered = self.count, []
 

@@ -40,15 +40,8 @@ class Ledger:
         self._keys = KeyFile()
         self._extents: dict[tuple[str, str], Extent] = {}
 
-    def __enter__(self) -> Ledger:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._keys.close()
-
     def clear(self) -> None:
         """Forget all points."""
-        self._keys.close()
         self._keys, self._extents = KeyFile(), {}
 
     def add(self, points: Points) -> int:
@@ -90,14 +83,14 @@ class Ledger:
 
     def _count(self, client: Client) -> Count:
         sent = found = 0
-        with KeyFile() as stored:
-            warnings = [read_keys(client, extent, stored.add) for extent in self._extents.values()]
-            total = max(stored.count, self._keys.count)
-            for ours, theirs in zip(self._keys.parts(total), stored.parts(total), strict=True):
-                keys, returned = distinct(ours[:, 0]), theirs[:, 0]
-                sent += len(keys)
-                if np.array_equal(keys, returned):
-                    found += len(keys)
-                elif len(returned):
-                    found += int(np.count_nonzero(returned.take(returned.searchsorted(keys), mode="clip") == keys))
+        stored = KeyFile()
+        warnings = [read_keys(client, extent, stored.add) for extent in self._extents.values()]
+        total = max(stored.count, self._keys.count)
+        for ours, theirs in zip(self._keys.parts(total), stored.parts(total), strict=True):
+            keys, returned = distinct(ours[:, 0]), theirs[:, 0]
+            sent += len(keys)
+            if np.array_equal(keys, returned):
+                found += len(keys)
+            elif len(returned):
+                found += int(np.count_nonzero(returned.take(returned.searchsorted(keys), mode="clip") == keys))
         return Count(sent, found, next(filter(None, warnings), ""))

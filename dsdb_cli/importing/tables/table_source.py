@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pyarrow as pa
@@ -77,20 +76,19 @@ class TableSource:
                     "with the same time and tags. The summary counts merged rows as duplicates."
                 )
         items = _in_utc(table, local_times, with_fields=True)
-        with ExitStack() as stack:
-            if self._options.table.keeps_all:
-                occurrences = Occurrences(
-                    lambda: _only_rows(_in_utc(table, local_times, with_fields=True)),
-                    lambda rows: rows.have_values() & self._are_in_range(rows),
-                    self._options.table,
-                )
-                items = stack.enter_context(closing(occurrences)).tagged(items)
-                if not after:
-                    yield from (Note(f"{self._path}: {text}") for text in occurrences.notes())
-            if self._options.table.typed_flags is not None:
-                tables = {**table.settings(), **({} if self._is_whole else {"": ()})}
-                yield from map(Note, flag_notes(str(self._path), tables, self._options.table))
-            yield from self._points(items, int(after or 0))
+        if self._options.table.keeps_all:
+            occurrences = Occurrences(
+                lambda: _only_rows(_in_utc(table, local_times, with_fields=True)),
+                lambda rows: rows.have_values() & self._are_in_range(rows),
+                self._options.table,
+            )
+            items = occurrences.tagged(items)
+            if not after:
+                yield from (Note(f"{self._path}: {text}") for text in occurrences.notes())
+        if self._options.table.typed_flags is not None:
+            tables = {**table.settings(), **({} if self._is_whole else {"": ()})}
+            yield from map(Note, flag_notes(str(self._path), tables, self._options.table))
+        yield from self._points(items, int(after or 0))
 
     def _points(self, table: Iterable[TableItem], done: int) -> Iterator[Item]:
         # Arrow releases the GIL, so batches are formatted while the next rows are read.

@@ -356,8 +356,8 @@ def test_match_selects_by_the_labels_that_are_imported(tmp_path, method):
                 if selects(selector, tuple((k.encode(), v.encode()) for k, v in (external | labels).items()))
             }
             for start in (START, START + HOUR):  # The second request uses what the first response has shown.
-                with reader.fetch(reader.skip_empty(start, start + 1) if wanted else start, start + 1) as fetched:
-                    found = [dict(one.labels)[b"__name__"].decode() for one in fetched]
+                fetched = reader.fetch(reader.skip_empty(start, start + 1) if wanted else start, start + 1)
+                found = [dict(one.labels)[b"__name__"].decode() for one in fetched]
                 assert sorted(found) == sorted(wanted), condition
 
 

@@ -48,15 +48,15 @@ class MetricServer:
         yield from self._descriptions()
         last_ms = reader.estimate_end(start_ms, end_ms)
         while start_ms < end_ms:
-            with reader.fetch(start_ms, end_ms) as fetched:
-                window, done = fetched.window, 0
-                first = copied[0] if copied else window
-                for item in self._batcher.batches(fetched):
-                    if isinstance(item, Points):
-                        done += item.count
-                        at_ms = start_ms + (window.end_ms - start_ms) * done / fetched.samples
-                        item = replace(item, read=min(1.0, (at_ms - first.start_ms) / max(1, last_ms - first.start_ms)))
-                    yield item
+            fetched = reader.fetch(start_ms, end_ms)
+            window, done = fetched.window, 0
+            first = copied[0] if copied else window
+            for item in self._batcher.batches(fetched):
+                if isinstance(item, Points):
+                    done += item.count
+                    at_ms = start_ms + (window.end_ms - start_ms) * done / fetched.samples
+                    item = replace(item, read=min(1.0, (at_ms - first.start_ms) / max(1, last_ms - first.start_ms)))
+                yield item
             if fetched.samples:
                 copied = [first, window]
                 yield Checkpoint(json.dumps(copied))
@@ -72,8 +72,8 @@ class MetricServer:
         for start_ms, end_ms in dict.fromkeys(_windows(position)):
             start_ms = max(start_ms, self._oldest_ms())
             while start_ms < end_ms:
-                with reader.fetch(start_ms, end_ms) as fetched:
-                    yield from (item for item in self._batcher.batches(fetched) if isinstance(item, Points))
+                fetched = reader.fetch(start_ms, end_ms)
+                yield from (item for item in self._batcher.batches(fetched) if isinstance(item, Points))
                 start_ms = fetched.window.end_ms
 
     def _oldest_ms(self) -> int:
@@ -99,9 +99,9 @@ class MetricServer:
     def _has_samples(self, start_ms: int, end_ms: int) -> bool:
         reader = WindowReader(self._api, self._selector)
         while (start_ms := reader.skip_empty(start_ms, end_ms)) < end_ms:
-            with reader.fetch(start_ms, end_ms) as fetched:
-                if fetched.samples:
-                    return True
+            fetched = reader.fetch(start_ms, end_ms)
+            if fetched.samples:
+                return True
             start_ms = fetched.window.end_ms
         return False
 

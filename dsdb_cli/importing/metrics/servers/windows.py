@@ -6,11 +6,9 @@ slowly the cluster writes, and a request that fails halfway can be divided witho
 
 from __future__ import annotations
 
-import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
-from typing import IO
+from contextlib import closing
 
 import msgspec
 
@@ -19,8 +17,8 @@ from dsdb_cli.importing.metrics.series import MS, Series
 from dsdb_cli.importing.metrics.servers import partitions
 from dsdb_cli.importing.metrics.servers.api import Api, Window
 from dsdb_cli.importing.metrics.servers.connection import TooLarge
+from dsdb_cli.importing.scratch_file import ScratchFile
 from dsdb_cli.importing.source import InputProblem, SourceError
-from dsdb_cli.scratch import scratch_directory
 from dsdb_cli.server.causes import Cause, has_cause
 
 _SHORT_MS = 15 * 60_000
@@ -40,16 +38,17 @@ _RECORD = msgspec.msgpack.Decoder(Series | InputProblem)
 class Fetched:
     """The samples of a window, in a temporary file."""
 
-    def __init__(self, file: IO[bytes], window: Window) -> None:
+    def __init__(self, file: ScratchFile, window: Window) -> None:
         self.file = file
         self.window = window
         self.samples = self.series = 0
 
     def __iter__(self) -> Iterator[Series | InputProblem]:
-        end = self.file.tell()
-        self.file.seek(0)
-        while self.file.tell() < end:
-            yield _RECORD.decode(self.file.read(int.from_bytes(self.file.read(4))))
+        at = 0
+        while at < self.file.size_bytes:
+            size_bytes = int.from_bytes(self.file.read(at, 4))
+            yield _RECORD.decode(self.file.read(at + 4, size_bytes))
+            at += 4 + size_bytes
 
 
 class WindowReader:
@@ -61,6 +60,7 @@ class WindowReader:
         self._partitions: list[partitions.Partition] = [{}]
         self._length_ms = _SHORT_MS
         self._steady = self._timeouts = 0
+        self._file = ScratchFile()
 
     @property
     def _request(self) -> Selector:
@@ -106,24 +106,21 @@ class WindowReader:
         found = self._first(start_ms, middle_ms)
         return self._first(middle_ms, end_ms) if found is None else found
 
-    @contextmanager
-    def fetch(self, start_ms: int, end_ms: int) -> Iterator[Fetched]:
-        """Provide the samples of a window that starts at ``start_ms`` and ends no later than ``end_ms``."""
-        with tempfile.TemporaryFile(dir=scratch_directory(), prefix="dsdb-import-", buffering=0) as file:
-            while True:
-                fetched = Fetched(file, Window(start_ms, min(end_ms, start_ms + self._length_ms)))
-                file.seek(0)
-                if self._fill(fetched):
-                    break
-                self._length_ms, self._steady = (fetched.window.end_ms - start_ms) // 2, _STEADY_WINDOWS
-            self._adapt(fetched)
-            yield fetched
+    def fetch(self, start_ms: int, end_ms: int) -> Fetched:
+        """Read a window that starts at ``start_ms`` and ends by ``end_ms``. It is valid until the next call."""
+        while True:
+            self._file.size_bytes = 0
+            fetched = Fetched(self._file, Window(start_ms, min(end_ms, start_ms + self._length_ms)))
+            if self._fill(fetched):
+                self._adapt(fetched)
+                return fetched
+            self._length_ms, self._steady = (fetched.window.end_ms - start_ms) // 2, _STEADY_WINDOWS
 
     def _adapt(self, fetched: Fetched) -> None:
         wanted = max(_WINDOW_SAMPLES, _SAMPLES_PER_SERIES * fetched.series)
         if self._steady:
             self._steady -= 1
-        elif 2 * fetched.samples <= wanted and 2 * fetched.file.tell() < _MAX_WINDOW_BYTES:
+        elif 2 * fetched.samples <= wanted and 2 * self._file.size_bytes < _MAX_WINDOW_BYTES:
             # An empty window says nothing about the density of the next samples.
             if fetched.samples or self._length_ms < 8 * _SHORT_MS:
                 self._length_ms = min(2 * self._length_ms, _MONTH_MS if self._api.streams else _DAY_MS)
@@ -138,7 +135,7 @@ class WindowReader:
             self._partitions = partitions.by_name(self._api, self._request, window)
         at = 0
         while at < len(self._partitions):
-            partition, offset = self._partitions[at], fetched.file.tell()
+            partition, offset = self._partitions[at], self._file.size_bytes
             try:
                 self._read(fetched, partitions.selector_of(self._request, partition))
                 at, self._timeouts = at + 1, 0
@@ -155,7 +152,7 @@ class WindowReader:
                         f"{error.message} The request cannot be divided further. Raise this limit on the server."
                     ) from error
                 self._partitions[at : at + 1] = halves
-                fetched.file.seek(offset)
+                self._file.size_bytes = offset
         return True
 
     def _count_timeout(self, error: TooLarge) -> None:
@@ -173,21 +170,9 @@ class WindowReader:
                 item = result.within(*window) if isinstance(result, Series) else result
                 if count := len(item.time_ms) if isinstance(item, Series) else item.rows:
                     samples, series = samples + count, series + 1
-                    _append(fetched.file, item)
-                if window.end_ms - window.start_ms > _SHORT_MS and fetched.file.tell() > _MAX_WINDOW_BYTES:
+                    record = msgspec.msgpack.encode(item)
+                    self._file.append(len(record).to_bytes(4) + record)
+                if window.end_ms - window.start_ms > _SHORT_MS and self._file.size_bytes > _MAX_WINDOW_BYTES:
                     raise TooLarge("The window is too large.")
         fetched.samples += samples
         fetched.series += series
-
-
-def _append(file: IO[bytes], item: Series | InputProblem) -> None:
-    record = msgspec.msgpack.encode(item)
-    data = len(record).to_bytes(4) + record
-    try:
-        while data:
-            data = data[file.write(data) :]
-    except OSError as error:
-        raise SourceError(
-            f"Cannot write a temporary file in {scratch_directory()}: {error.strerror}. Set TMPDIR to a directory "
-            "with more space."
-        ) from error

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack
 from dataclasses import replace
 
 import numpy as np
@@ -39,11 +38,9 @@ class Occurrences:
         self._spacing = np.uint64((2**64 - 1) // (outline.total + 1))
         self._numbers = KeyFile(values=1)
         self._largest, self._repeated, self._added = 1, 0, 0
-        with KeyFile(values=2) as stored, ExitStack() as on_error:
-            on_error.callback(self.close)
-            self._is_compared = self._load(stored)
-            self._number(stored, is_imported)
-            on_error.pop_all()
+        stored = KeyFile(values=2)
+        self._is_compared = self._load(stored)
+        self._number(stored, is_imported)
 
     def _load(self, stored: KeyFile) -> bool:
         """Collect the target's events in the time range of the table. Return False if they may not be read."""
@@ -58,23 +55,22 @@ class Occurrences:
         return True
 
     def _number(self, stored: KeyFile, is_imported: Callable[[Rows], Bools]) -> None:
-        with KeyFile(values=3 if stored.count else 1) as events:
-            start = 0
-            for rows in self._read():
-                keys = rows.keys() ^ hashes(rows.fields) if self._outline.is_narrow else rows.keys()
-                columns = [keys, np.arange(start, start + len(rows), dtype=np.uint64)]
-                if stored.count:
-                    columns += [contents(rows.fields, len(rows)), self._outline.are_edges(rows).astype(np.uint64)]
-                chosen = is_imported(rows)
-                events.add(*(column[chosen] for column in columns))
-                start += len(rows)
-            total = events.count + stored.count
-            for part, old in zip(events.parts(total), stored.parts(total), strict=True):
-                numbers = (np.arange(len(part)) - np.searchsorted(part[:, 0], part[:, 0]) + 1).astype(np.uint64)
-                if len(old):
-                    self._continue(np.asfortranarray(part), numbers, np.asfortranarray(old))
-                self._numbers.add(part[numbers > 1, 1] * self._spacing, numbers[numbers > 1])
-                self._largest = int(numbers.max(initial=self._largest))
+        events, start = KeyFile(values=3 if stored.count else 1), 0
+        for rows in self._read():
+            keys = rows.keys() ^ hashes(rows.fields) if self._outline.is_narrow else rows.keys()
+            columns = [keys, np.arange(start, start + len(rows), dtype=np.uint64)]
+            if stored.count:
+                columns += [contents(rows.fields, len(rows)), self._outline.are_edges(rows).astype(np.uint64)]
+            chosen = is_imported(rows)
+            events.add(*(column[chosen] for column in columns))
+            start += len(rows)
+        total = events.count + stored.count
+        for part, old in zip(events.parts(total), stored.parts(total), strict=True):
+            numbers = (np.arange(len(part)) - np.searchsorted(part[:, 0], part[:, 0]) + 1).astype(np.uint64)
+            if len(old):
+                self._continue(np.asfortranarray(part), numbers, np.asfortranarray(old))
+            self._numbers.add(part[numbers > 1, 1] * self._spacing, numbers[numbers > 1])
+            self._largest = int(numbers.max(initial=self._largest))
 
     def _continue(self, new: Keys, numbers: Keys, old: Keys) -> None:
         """Change ``numbers`` so that none of the ``new`` events overwrites a different ``old`` one."""
@@ -119,10 +115,6 @@ class Occurrences:
             )
         if not self._is_compared:
             yield "warning: without the READ privilege, -keep-all overwrites stored events with the same time and tags."
-
-    def close(self) -> None:
-        """Delete the temporary file."""
-        self._numbers.close()
 
     def tagged(self, table: Iterable[TableItem]) -> Iterator[TableItem]:
         """Add the tag to the rows of the whole table."""

@@ -57,13 +57,13 @@ class Overwrites:
         self._may_repeat = np.zeros(1 << _FILTER_BITS, np.bool_)
         self.has_duplicates = False
         self.merged = 0
-        with KeyFile() as keys:
-            for rows in keyed:
-                keys.add(rows.keys())
-            for part in keys.parts():
-                repeated = part[1:, 0][part[1:, 0] == part[:-1, 0]]
-                self._may_repeat[repeated >> _FILTER_SHIFT] = True
-                self.has_duplicates |= len(repeated) > 0
+        keys = KeyFile()
+        for rows in keyed:
+            keys.add(rows.keys())
+        for part in keys.parts():
+            repeated = part[1:, 0][part[1:, 0] == part[:-1, 0]]
+            self._may_repeat[repeated >> _FILTER_SHIFT] = True
+            self.has_duplicates |= len(repeated) > 0
 
     def groups(self) -> Groups:
         """Return a sample of the groups of rows that overwrite each other. It is empty only if there are none."""
@@ -74,25 +74,25 @@ class Overwrites:
         """The number of rows with a value that differs from the one that remains if the last row wins."""
         if not self.has_duplicates:
             return 0
-        with KeyFile(values=2) as cells, KeyFile() as losers, KeyFile() as adders, KeyFile() as points:
-            start = 0
-            for rows in self._read():
-                keys = rows.keys()
-                chosen = self._may_repeat[keys >> _FILTER_SHIFT] & rows.have_values()
-                points.add(keys[chosen])
-                keys, places = keys[chosen], (start + np.flatnonzero(chosen)).astype(np.uint64)
-                start += len(rows)
-                for name, column in rows.filter(chosen).fields.items():
-                    at, values = present(column)
-                    cells.add(_cell_keys(keys[at], name), places[at], value_hashes(values))
-            for part in cells.parts():
-                keys, places, values = part.T
-                is_lost = values != values[np.searchsorted(keys, keys, "right") - 1]
-                adders.add(scramble(places[np.searchsorted(keys, distinct(keys))]))
-                losers.add(scramble(places[is_lost]))
-                self._cells = np.concatenate([self._cells, distinct(keys[is_lost])])[:_MAX_SAMPLED_KEYS]
-            self.merged = _count_distinct(adders) - _count_distinct(points)
-            return _count_distinct(losers)
+        cells, losers, adders, points = KeyFile(values=2), KeyFile(), KeyFile(), KeyFile()
+        start = 0
+        for rows in self._read():
+            keys = rows.keys()
+            chosen = self._may_repeat[keys >> _FILTER_SHIFT] & rows.have_values()
+            points.add(keys[chosen])
+            keys, places = keys[chosen], (start + np.flatnonzero(chosen)).astype(np.uint64)
+            start += len(rows)
+            for name, column in rows.filter(chosen).fields.items():
+                at, values = present(column)
+                cells.add(_cell_keys(keys[at], name), places[at], value_hashes(values))
+        for part in cells.parts():
+            keys, places, values = part.T
+            is_lost = values != values[np.searchsorted(keys, keys, "right") - 1]
+            adders.add(scramble(places[np.searchsorted(keys, distinct(keys))]))
+            losers.add(scramble(places[is_lost]))
+            self._cells = np.concatenate([self._cells, distinct(keys[is_lost])])[:_MAX_SAMPLED_KEYS]
+        self.merged = _count_distinct(adders) - _count_distinct(points)
+        return _count_distinct(losers)
 
 
 def _count_distinct(keys: KeyFile) -> int:

@@ -20,7 +20,6 @@ from dsdb_cli.importing.tables.json.points import HEADER
 from dsdb_cli.importing.tables.json.record_set import RecordSet
 from dsdb_cli.importing.tables.json.records import KeyPath, RecordFinder
 from dsdb_cli.importing.tables.json.shapes import SAMPLE
-from dsdb_cli.importing.tables.json.spool import shared_spool
 from dsdb_cli.importing.tables.json.time_keys import END, LATER_TIME, START, name_rank
 from dsdb_cli.importing.tables.names import existing_tags, flag_value
 from dsdb_cli.importing.tables.sparse import Sparse
@@ -55,7 +54,6 @@ class JsonReader:
         self.layout = Layout(",", 0, skipped, tuple(names), flags={"records": _text(self._path)})
 
     def _read(self) -> None:
-        spool = shared_spool()
         pending: list[Sequence[int]] = []
         try:
             for batch in self._parser.batches():
@@ -64,7 +62,7 @@ class JsonReader:
                     if part.path not in self._sets:
                         if len(self._sets) == _MAX_PATHS:
                             raise self._several(self._sets)
-                        self._sets[part.path] = RecordSet(spool, lines[0])
+                        self._sets[part.path] = RecordSet(lines[0])
                     self._sets[part.path].add(part, lines)
                 if all(len(pending) >= records.block_scale for records in self._sets.values()):
                     for records in self._sets.values():
@@ -207,7 +205,7 @@ class JsonReader:
         """Yield all records in blocks."""
         done = 0
         inherited = tuple(at for at, key in enumerate(self._keys) if key in self.records.outer_times)
-        for found, lines in self.records.blocks():
+        for found, lines in self.records.spool.read():
             absent, columns, typed = cells_of({}, len(lines)), [], {}
             for position, key in enumerate(self._keys):
                 cells, mask, rows = found.get(key, absent)

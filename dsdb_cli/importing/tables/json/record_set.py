@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from dsdb_cli.importing.tables.json.columns import Record, ShapeError, cells_of, check_width, flatten, text_of
 from dsdb_cli.importing.tables.json.points import is_point
 from dsdb_cli.importing.tables.json.records import Part
-from dsdb_cli.importing.tables.json.spool import Columns, Spool
+from dsdb_cli.importing.tables.json.spool import Spool
 from dsdb_cli.importing.tables.json.time_keys import is_time, stated_zone, time_keys
 from dsdb_cli.importing.tables.times.stated_zone import is_zone_name
-from dsdbd.model.columns import Int64s
 
 _BLOCK_ROWS = 20_000
 _BLOCK_COLUMNS = 250
@@ -39,9 +38,8 @@ class RecordSet:
         problem: The line and the reason if the records cannot be represented as a table.
     """
 
-    def __init__(self, spool: Spool, line: int) -> None:
-        self._spool = spool
-        self._positions: list[range] = []
+    def __init__(self, line: int) -> None:
+        self.spool = Spool()
         self._records: list[Record] = []
         self._lines: list[int] = []
         self._last_line = 0
@@ -117,11 +115,7 @@ class RecordSet:
                 self.kinds.add(is_point(records[index]))
         cells = {name: cells_of(one, len(lines)) for name, one in columns.items()}
         self.numbers += sum(is_number.true_count for _, is_number, _ in cells.values())
-        self._positions.append(self._spool.write(cells, lines))
-
-    def blocks(self) -> Iterator[tuple[Columns, Int64s]]:
-        """Yield the cells and the lines of the records. A block has only the columns that occur in its records."""
-        return self._spool.read(self._positions)
+        self.spool.write(cells, lines)
 
 
 def _count_numbers(value: object) -> int:

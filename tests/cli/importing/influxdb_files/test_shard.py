@@ -148,13 +148,12 @@ def _read(files: list[OpenFile]) -> Rows:
     """Return the points that a server would store after receiving the batches in order."""
     tsm_files, log = sort_files(files, _no_damage)
     found: Rows = {}
-    with ExitStack() as opened:
-        layers = [*tsm_files, *WriteAheadLog(log, _no_damage).layers(opened)]
-        for batch in ShardReader(layers, *_EVER, _no_damage).batches(Start()):
-            for line in batch.cells.lines().to_pylist():
-                point = read_point(line.removesuffix(b"\n"), 1)
-                assert (point.series, point.time) not in found, "the fields of a point are in one line"
-                found[point.series, point.time] = dict(point.cells)
+    layers = [*tsm_files, *WriteAheadLog(log, _no_damage).layers()]
+    for batch in ShardReader(layers, *_EVER, _no_damage).batches(Start()):
+        for line in batch.cells.lines().to_pylist():
+            point = read_point(line.removesuffix(b"\n"), 1)
+            assert (point.series, point.time) not in found, "the fields of a point are in one line"
+            found[point.series, point.time] = dict(point.cells)
     return found
 
 

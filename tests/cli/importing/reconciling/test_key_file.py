@@ -14,10 +14,10 @@ def test_parts_contain_every_row_in_order(monkeypatch, count):
     generator = np.random.default_rng(count)
     pool = np.append(generator.integers(0, 2**64, count, np.uint64), np.array([0, 2**64 - 1], np.uint64))
     keys, values = generator.choice(pool, count), np.arange(count, dtype=np.uint64)
-    with KeyFile(values=1) as file:
-        for rows in np.array_split(np.arange(count), 37):
-            file.add(keys[rows], values[rows])
-        parts = list(file.parts())
+    file = KeyFile(values=1)
+    for rows in np.array_split(np.arange(count), 37):
+        file.add(keys[rows], values[rows])
+    parts = list(file.parts())
     rows = np.concatenate(parts)
     assert rows[:, 0].tolist() == sorted(keys.tolist())
     assert sorted(map(tuple, rows.tolist())) == sorted(zip(keys.tolist(), values.tolist(), strict=True))
@@ -26,5 +26,5 @@ def test_parts_contain_every_row_in_order(monkeypatch, count):
 
 def test_an_unusable_temporary_directory_is_reported(monkeypatch, tmp_path):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "absent"))
-    with KeyFile() as file, pytest.raises(ShellError, match="Set TMPDIR"):
-        file.add(np.zeros(key_file.RUN_ROWS, np.uint64))
+    with pytest.raises(ShellError, match="Set TMPDIR"):
+        KeyFile().add(np.zeros(key_file.RUN_ROWS, np.uint64))
