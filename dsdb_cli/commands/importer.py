@@ -17,7 +17,7 @@ from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.source import Definition, InputProblem, Item, Note, Points
-from dsdb_cli.importing.writes import BatchWriter
+from dsdb_cli.importing.writes import write_lines
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown_lines
 
@@ -40,7 +40,6 @@ class Importer:
 
     def __init__(self, client: Client, options: ImportOptions) -> None:
         self._client = client
-        self._writer = BatchWriter(client, options.consistency)
         self._options = options
         self._pace = RateLimiter(options.points_per_second)
         self._started_ns = time.monotonic_ns()
@@ -98,7 +97,7 @@ class Importer:
 
     def _insert(self, points: Points) -> None:
         try:
-            written = self._writer.write(points)
+            written = write_lines(self._client, points, self._options.consistency)
         except RequestRejected as refused:
             _log(f"error writing batch: {refused.message.strip() or f'HTTP status {refused.status}'}")
             lines = [line.text for line in each_line(points.body)]

@@ -19,7 +19,7 @@ from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
 from dsdb_cli.importing.source import Checkpoint, Definition, InputProblem, Note, Points, Skipped, Source, Windowed
-from dsdb_cli.importing.writes import BatchWriter, WriteResult, error_text, with_remedy
+from dsdb_cli.importing.writes import WriteResult, error_text, with_remedy, write_lines
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry_wait_s
@@ -175,7 +175,7 @@ class Copier:
             try:
                 if isinstance(points, MetricPoints):
                     return write_metrics(client, points, self._options.consistency, self._report_retry)
-                return BatchWriter(client, self._options.consistency, self._report_retry).write(points)
+                return write_lines(client, points, self._options.consistency, self._report_retry)
             except RequestRejected as rejection:
                 raise with_remedy(rejection, points) from rejection
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.lines import Line, each_line
@@ -17,6 +18,8 @@ from dsdbd.model.line_protocol.mixed_types import declaration
 MAX_LOCATED_LINES = 20
 """The maximum number of rejected lines per batch to identify individually. The server's count covers the rest."""
 TOO_LARGE = 413
+_Numbered = tuple[int, int, Line]
+"""A point, after the numbers of newlines and of points that precede it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,76 +41,61 @@ class WriteResult:
     lines: list[RefusedLine] = field(default_factory=list)
 
 
-class BatchWriter:
-    """Writes batches of points to one server, retrying transient failures and isolating the lines that it rejects."""
+def write_lines(
+    client: Client, points: Points, consistency: str, on_retry: Callable[[ShellError], object] = lambda _: None
+) -> WriteResult:
+    """Write a batch, retrying while the server is overloaded or unreachable, and isolate the lines that it rejects.
 
-    def __init__(
-        self, client: Client, consistency: str, on_retry: Callable[[ShellError], object] = lambda _: None
-    ) -> None:
-        self._client = client
-        self._on_retry = on_retry
-        self._consistency = consistency
+    Retries are safe because all points have timestamps. Raises RequestRejected if the server rejects the request as a
+    whole, for example because of the database or the user.
+    """
+    write = partial(
+        client.write,
+        database=points.database,
+        retention_policy=points.retention_policy,
+        precision="n" if points.precision == "ns" else points.precision,
+        consistency=consistency,
+        declaration=declaration(points.mixed_types) if points.mixed_types else b"",
+    )
+    written = WriteResult()
 
-    def write(self, points: Points) -> WriteResult:
-        """Write a batch, retrying while the server is overloaded or unreachable.
-
-        Retries are safe because all points have timestamps. Raises RequestRejected if the server rejects the request as
-        a whole, for example because of the database or the user.
-        """
+    def send(lines: list[_Numbered] | None) -> None:
+        """Send some lines, or else the whole batch. Bisect rejected lines until each invalid line is isolated."""
+        body = points.body if lines is None else b"".join(points.body[line.start : line.end] for *_, line in lines)
         try:
-            self._send(points, points.body)
+            retry(lambda: write(body), on_retry)
         except RequestRejected as rejection:
-            if not _is_about_lines(rejection):
+            text, is_too_large = error_text(rejection), rejection.status == TOO_LARGE
+            if not is_too_large and not (rejection.status == 400 and has_cause(text, Cause.REJECTED_LINES)):
                 raise
-            written = WriteResult()
-            lines: list[tuple[int, int, Line]] = []
-            number = 0
-            for line in each_line(points.body):
-                if line.text and not line.text.startswith(b"#"):
-                    lines.append((number, len(lines), line))
-                number += line.newlines
-            self._find(points, lines, rejection, written)
-            return written
-        return WriteResult(points.count)
-
-    def _find(
-        self, points: Points, lines: list[tuple[int, int, Line]], rejection: RequestRejected, written: WriteResult
-    ) -> None:
-        """Bisect and resend a rejected set of lines until each invalid line is isolated."""
+        else:
+            written.stored += points.count if lines is None else len(lines)
+            return
+        lines = _numbered(points.body) if lines is None else lines
         if len(lines) == 1:
             number, index, line = lines[0]
             written.refused += 1
-            written.lines.append(
-                RefusedLine(number, points.place(number, index), line.text, line_reason(error_text(rejection)))
-            )
-            return
-        if len(written.lines) >= MAX_LOCATED_LINES and rejection.status != TOO_LARGE:
-            refused = min(len(lines), rejected_count(error_text(rejection)))
+            written.lines.append(RefusedLine(number, points.place(number, index), line.text, line_reason(text)))
+        elif len(written.lines) >= MAX_LOCATED_LINES and not is_too_large:
+            refused = min(len(lines), rejected_count(text))
             written.refused += refused
             written.stored += len(lines) - refused
-            return
-        middle = len(lines) // 2
-        for half in (lines[:middle], lines[middle:]):
-            try:
-                self._send(points, b"".join(points.body[line.start : line.end] for *_, line in half))
-                written.stored += len(half)
-            except RequestRejected as again:
-                if not _is_about_lines(again):
-                    raise
-                self._find(points, half, again, written)
+        else:
+            send(lines[: len(lines) // 2])
+            send(lines[len(lines) // 2 :])
 
-    def _send(self, points: Points, body: bytes) -> None:
-        retry(
-            lambda: self._client.write(
-                body,
-                database=points.database,
-                retention_policy=points.retention_policy,
-                precision="n" if points.precision == "ns" else points.precision,
-                consistency=self._consistency,
-                declaration=declaration(points.mixed_types) if points.mixed_types else b"",
-            ),
-            self._on_retry,
-        )
+    send(None)
+    return written
+
+
+def _numbered(body: bytes) -> list[_Numbered]:
+    lines: list[_Numbered] = []
+    number = 0
+    for line in each_line(body):
+        if line.text and not line.text.startswith(b"#"):
+            lines.append((number, len(lines), line))
+        number += line.newlines
+    return lines
 
 
 def error_text(rejection: RequestRejected) -> str:
@@ -132,8 +120,3 @@ def with_remedy(rejection: RequestRejected, points: Points) -> RequestRejected:
     else:
         remedy = "Check the cluster with 'dsdb status'."
     return RequestRejected(rejection.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
-
-
-def _is_about_lines(rejection: RequestRejected) -> bool:
-    text = error_text(rejection)
-    return rejection.status == TOO_LARGE or (rejection.status == 400 and has_cause(text, Cause.REJECTED_LINES))
