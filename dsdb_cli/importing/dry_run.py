@@ -12,7 +12,7 @@ from dsdb_cli.importing.lines import each_line, parse_body
 from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.outcome import Outcome, summary
+from dsdb_cli.importing.reconciling.summary import summary
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.importing.source import Checkpoint, Countable, Definition, InputProblem, Note, Points
@@ -57,8 +57,9 @@ def dry_run(location: str, options: SourceOptions) -> bool:
     report.finish()
     for line in preview.lines():
         report.say(line)
-    outcome = Outcome(points, progress.accepted - points, 0) if is_file else None
-    report.say(f"{shown_location(location)}: {summary(progress, outcome, 'would be stored')} Nothing was written.")
+    progress.duplicates = progress.accepted - points
+    counts = summary(progress, "would be stored", is_verified=is_file)
+    report.say(f"{shown_location(location)}: {counts} Nothing was written.")
     return not progress.rejected and not progress.errors
 
 

@@ -15,7 +15,8 @@ from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source, reject_deep_folders
 from dsdb_cli.importing.options import BucketOptions, MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.outcome import Outcome, summary
+from dsdb_cli.importing.reconciling.summary import summary
+from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition, state_directory, table_key
 from dsdb_cli.importing.source import Countable, Points, Source, Windowed
@@ -94,11 +95,10 @@ class _Run:
         try:
             is_verified = self._verify(progress)
         except ShellError as error:
-            self._print(summary(progress, None, "accepted"))
+            self._print(summary(progress, "accepted"))
             self._print(f"warning: the stored points could not be verified: {error.message}")
             # Verification is optional: an import needs only the WRITE privilege, and the server may not support Arrow.
-            is_forbidden = isinstance(error, RequestRejected) and error.status in (401, 403)
-            is_verified = ledger is not None and (is_forbidden or isinstance(error, BadResponse))
+            is_verified = ledger is not None and isinstance(error, BadResponse)
         return is_verified and not progress.rejected and not progress.errors
 
     def _check_resume(self, start: Progress) -> Progress:
@@ -147,31 +147,27 @@ class _Run:
             verdict = (
                 f" The source and the cluster differ in {counted(different, 'measurement')}." if different else verdict
             )
-            self._print(summary(progress, None, "written") + verdict)
+            self._print(summary(progress, "written") + verdict)
             return not different
+        is_windowed = isinstance(self._source, Windowed)
+        warning = "" if is_windowed else verify_window(self._client, self._ledger, Progress(), progress)
         if progress.unverified:
             raise BadResponse(progress.unverified)
-        if isinstance(self._source, Windowed):
-            stored = progress.accepted - progress.duplicates - progress.missing
-            outcome, warning = Outcome(stored, progress.duplicates, progress.missing), ""
-        else:
-            count = self._ledger.count_stored(self._client, progress.rejected_points)
-            outcome, warning = Outcome.of(progress, count), count.warning
-        self._print(summary(progress, outcome))
+        self._print(summary(progress, "stored", is_verified=True))
         if warning:
             self._print(f"warning: {warning}.")
-        if outcome.missing:
+        if progress.missing:
             self._print(
-                f"the cluster accepted {counted(outcome.missing, 'point')} that queries do not return. They were "
+                f"the cluster accepted {counted(progress.missing, 'point')} that queries do not return. They were "
                 "deleted or expired during the import, or their nodes are down. Check 'dsdb status' and repeat "
                 "the import."
             )
-        return not outcome.missing
+        return not progress.missing
 
     def _report_stop(self, error: BaseException, copier: Copier) -> None:
         """Report what is stored after an import has stopped early."""
         self._report.say(error.message if isinstance(error, ShellError) else "Interrupted.")
-        self._print(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
+        self._print(f"the import is incomplete. {summary(copier.progress, 'written')}")
         if copier.unconfirmed and _may_have_written(error):
             rows_sent = counted(copier.unconfirmed, "more row")
             self._print(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")

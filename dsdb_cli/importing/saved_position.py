@@ -54,8 +54,8 @@ class Progress:
         rejected_points: The number of rejected rows that were well-formed points.
         errors: The number of errors that are not about rows, such as failed statements.
         skipped: The number of skipped rows for each reason.
-        duplicates: For a source with windows, the number of accepted rows that repeat another row.
-        missing: For a source with windows, the number of accepted rows that the cluster did not return.
+        duplicates: The number of verified rows that repeat another row.
+        missing: The number of verified rows that the cluster did not return.
         unverified: The reason why a window could not be verified, if any.
     """
 

@@ -1,10 +1,9 @@
-"""Verifies a ``Windowed`` source one window at a time, so that the disk space does not depend on its size."""
+"""Verifies a whole file, or one window of a ``Windowed`` source, whose size then does not affect the disk space."""
 
 from __future__ import annotations
 
 from dsdb_cli.errors import BadResponse, RequestRejected
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.outcome import Outcome
 from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.server.client import Client
 
@@ -14,11 +13,9 @@ def verify_window(client: Client, ledger: Ledger, before: Progress, progress: Pr
 
     Return the cluster's warning, if any. Raises ShellError.
     """
-    window = Progress(
-        accepted=progress.accepted - before.accepted, rejected_points=progress.rejected_points - before.rejected_points
-    )
+    accepted, rejected = progress.accepted - before.accepted, progress.rejected_points - before.rejected_points
     try:
-        count = ledger.count_stored(client, window.rejected_points)
+        count = ledger.count_stored(client, rejected)
     except (RequestRejected, BadResponse) as error:
         if isinstance(error, RequestRejected) and error.status not in (401, 403):
             raise
@@ -26,7 +23,8 @@ def verify_window(client: Client, ledger: Ledger, before: Progress, progress: Pr
         return ""
     finally:
         ledger.clear()
-    outcome = Outcome.of(window, count)
-    progress.duplicates += outcome.duplicates
-    progress.missing += outcome.missing
+    # ``count.sent`` also includes well-formed points that the cluster rejected, which are not missing.
+    missing = min(accepted, max(0, count.sent - count.found - rejected))
+    progress.duplicates += max(0, accepted - missing - count.found)
+    progress.missing += missing
     return count.warning
