@@ -262,8 +262,8 @@ class DirectorySource:
                 break
             first_ns = self._first_ns(selection.policies[shard.target[:2]], end.now_ns if end else self._now_ns)
             with ExitStack() as opened:
-                layers = open_shard(shard, opened, _ignore).layers
-                for batch in ShardReader(layers, first_ns, self._options.to_ns, _ignore).batches(Start()):
+                layers, _ = open_shard(shard, opened, lambda *_: None)  # The import has reported any corrupt files.
+                for batch in ShardReader(layers, first_ns, self._options.to_ns, lambda *_: None).batches(Start()):
                     is_last = end is not None and (shard.target, batch.start) >= (end.target, end.start)
                     tally.add(shard.database, shard.policy, batch.cells.totals(end.lines if end and is_last else None))
                     if end is None:  # Values that can never be stored must not prevent resuming.
@@ -295,10 +295,10 @@ class DirectorySource:
                 self._tally.add(shard.database, shard.policy, batch.cells.skipped)
                 self._remarks += _skipped_values(shard, batch.cells.skipped)
                 del batch  # Free the decoded values, which use more memory than the line protocol.
-                for body in bodies(lines, done):
-                    done += body.length
+                for body, count in bodies(lines, done):
+                    done += count
                     text = json.dumps(position._replace(lines=done))
-                    yield Points(*shard.target[:2], body.text, body.length, text, read=reader.share_read, ordered=False)
+                    yield Points(*shard.target[:2], body, count, text, read=reader.share_read, ordered=False)
                 done = 0
             if start_position.start == Start() and copied >= listed_fields(layers, first_ns, self._options.to_ns):
                 self._tallied[shard] = size_bytes
@@ -351,7 +351,3 @@ def _skipped_values(shard: ShardFiles, skipped: Totals) -> Iterator[InputProblem
             f"{shard.database}.{shard.policy}.{measurement}, shard {shard.number}",
             f'{counted(count, "value")} of the field "{name}" {"is" if count == 1 else "are"} {reason}',
         )
-
-
-def _ignore(_file: str, _offset: int, _cause: str) -> None:
-    """Ignore a corrupt file during verification, because it was already reported when its points were imported."""

@@ -22,7 +22,7 @@ from operator import itemgetter
 from dsdb_cli.importing.influxdb_files.archives import unpack
 from dsdb_cli.importing.influxdb_files.layers import Order, read_files
 from dsdb_cli.importing.influxdb_files.shard_files import Archive
-from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
+from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS
 from dsdb_cli.importing.influxdb_files.tsm_file import BlockLocation, CorruptTsmFile, TsmFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
@@ -164,7 +164,7 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
         for order, deleted in tombstones.items():
             # A delete also applies to the older files that held the same points before they were compacted.
             for file in (one for one in kept if one.order <= order):
-                _delete(file.tsm, deleted)
+                file.tsm.deleted |= {key: file.tsm.deleted.get(key, set()) | own for key, own in deleted.items()}
             if order not in tsm_files and order not in known:
                 orphans[order] = archive
         held = sorted([*kept, *newer.files], key=lambda file: (file.order, file.archive))
@@ -269,8 +269,3 @@ def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Ord
 def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockLocation]]]:
     with suppress(CorruptTsmFile):  # The corruption is reported when the file's points are read.
         yield from ((key, blocks) for key, _, blocks in file.fields() if blocks)
-
-
-def _delete(file: TsmFile, deleted: Deleted) -> None:
-    for key, ranges in deleted.items():
-        file.deleted[key] = file.deleted.get(key, set()) | ranges

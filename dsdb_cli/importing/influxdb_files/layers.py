@@ -10,7 +10,10 @@ from typing import TypeAlias
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.tombstones import Deleted, read_tombstones
 from dsdb_cli.importing.influxdb_files.tsm_file import CorruptTsmFile, TsmFile
-from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
+from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, WalGroup
+
+Layer = TsmFile | WalGroup
+"""A source of blocks in key order."""
 
 Order: TypeAlias = "tuple[int, int]"
 """The generation and the sequence number of a TSM file. A later file has newer values."""
@@ -22,16 +25,10 @@ _UNKNOWN_DATA = re.compile(r".*\.(tsm|tombstone|wal)\b(?!.*\.tmp$).*")
 """Matches files that may contain points or deletes. Temporary files are the incomplete output of a compaction."""
 
 
-def sort_files(files: Iterable[OpenFile], report: Report) -> tuple[list[TsmFile], list[OpenFile]]:
-    """Return the TSM files and the WAL segments. Unreadable files are reported and skipped."""
-    tsm_files, _, log = read_files(files, report)
-    return list(tsm_files.values()), log
-
-
 def read_files(
     files: Iterable[OpenFile], report: Report
 ) -> tuple[dict[Order, TsmFile], dict[Order, Deleted], list[OpenFile]]:
-    """Return the TSM files in order, all tombstones, and the WAL segments in order."""
+    """Return the TSM files in order, all tombstones, and the WAL segments in order. Unreadable files are reported."""
     tsm_files: dict[Order, OpenFile] = {}
     deleted: dict[Order, Deleted] = {}
     log: dict[int, OpenFile] = {}

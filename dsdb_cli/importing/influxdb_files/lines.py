@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from dsdb_cli.importing.influxdb_files.keys import Name, field_name, series_name
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, BlockType
 from dsdb_cli.importing.names import Recoded, text_of
+from dsdbd.model.line_protocol.writer import value_texts
 
 BODY_BYTES = 1 << 20
 
@@ -29,13 +30,6 @@ class Cells(NamedTuple):
     keys: NDArray[np.int64]
     times_ns: NDArray[np.int64]
     values: Any
-
-
-class Body(NamedTuple):
-    """The body of a write request, which consists of ``length`` consecutive lines of line protocol."""
-
-    text: bytes
-    length: int
 
 
 class KeyTotal(NamedTuple):
@@ -97,7 +91,7 @@ class MergedCells:
         if not len(self._order):
             return pa.array([], _BYTES)
         starts = self._line_starts()
-        values = pa.concat_arrays([_value_texts(each.type, self._as_utf8(each)) for each in self._cells])
+        values = pa.concat_arrays([value_texts(self._as_arrow(each)).cast(_BYTES) for each in self._cells])
         names = pa.array([field.text for field in self._fields], _BYTES)
         fields = pc.binary_join_element_wise(names.take(pa.array(self._key)), values.take(pa.array(self._order)), b"")
         rows = pa.ListArray.from_arrays(pa.array(np.append(starts, len(self._order)), _OFFSET), fields)
@@ -137,25 +131,23 @@ class MergedCells:
         ]
         return Totals(keys, int(times_ns.min()), int(times_ns.max()))
 
-    def _as_utf8(self, cells: Cells) -> Any:
+    def _as_arrow(self, cells: Cells) -> Any:
         """Return the values with all strings converted to UTF-8. InfluxDB allows arbitrary bytes, but DSDB does not."""
         try:
-            if cells.type is BlockType.STRING:
-                cells.values.cast(_TEXT)
+            return cells.values.cast(_TEXT) if cells.type is BlockType.STRING else pa.array(cells.values)
         except pa.ArrowInvalid:
             texts = [text_of(value) for value in cells.values.to_pylist()]
             self.recoded = self.recoded or next((text for text in texts if isinstance(text, Recoded)), "")
-            return pa.array([text.encode() for text in texts], _BYTES)
-        return cells.values
+            return pa.array(texts, _TEXT)
 
 
-def bodies(lines: Any, done: int) -> Iterator[Body]:
-    """Split line protocol into the bodies of write requests, skipping the first ``done`` lines."""
+def bodies(lines: Any, done: int) -> Iterator[tuple[bytes, int]]:
+    """Split line protocol into the bodies of write requests and their line counts, after the first ``done`` lines."""
     _, offsets, data = lines.buffers()
     stops = np.frombuffer(offsets, np.int32, len(lines) + 1) if len(lines) else np.zeros(1, np.int32)
     while done < len(lines):
         following = max(done + 1, int(np.searchsorted(stops, stops[done] + BODY_BYTES, "right")) - 1)
-        yield Body(bytes(memoryview(data)[stops[done] : stops[following]]), following - done)
+        yield bytes(memoryview(data)[stops[done] : stops[following]]), following - done
         done = following
 
 
@@ -182,15 +174,3 @@ def _expressible(cells: Cells) -> NDArray[np.bool_]:
     if cells.type is BlockType.FLOAT:
         return np.asarray(np.isfinite(cells.values))
     return np.asarray(cells.values >= 0) if cells.type is BlockType.UNSIGNED else np.ones(len(cells.keys), np.bool_)
-
-
-def _value_texts(kind: BlockType, values: Any) -> Any:
-    """Return the values as line protocol."""
-    if kind is BlockType.STRING:
-        escaped = pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"')
-        return pc.binary_join_element_wise(b'"', escaped, b'"', b"")
-    found = pa.array(values)
-    if kind is BlockType.BOOLEAN:
-        return pc.if_else(found, b"true", b"false").cast(_BYTES)
-    texts = found.cast(_TEXT).cast(_BYTES)
-    return texts if kind is BlockType.FLOAT else pc.binary_join_element_wise(texts, b"i", b"")

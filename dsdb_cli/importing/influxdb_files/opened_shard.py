@@ -5,12 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
-from typing import NamedTuple
 
 from dsdb_cli.importing.influxdb_files.history import History, reconstruct
 from dsdb_cli.importing.influxdb_files.keys import field_name, series_name
-from dsdb_cli.importing.influxdb_files.layers import sort_files
-from dsdb_cli.importing.influxdb_files.shard import Layer
+from dsdb_cli.importing.influxdb_files.layers import Layer, read_files
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile, ShardFiles
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, CorruptTsmFile
@@ -22,24 +20,16 @@ ListedField = tuple[str, str, int]
 _TAGS = re.compile(rb"(?<!\\),")
 
 
-class OpenedShard(NamedTuple):
-    """An open InfluxDB shard. ``layers`` holds its TSM files and groups of WAL entries, oldest first.
+def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> tuple[list[Layer], History]:
+    """Return the layers of an InfluxDB shard, oldest first, and how the files of any backups were combined.
 
-    ``history`` describes how the files of several backups were combined. It is empty unless the shard was read from
-    backups.
+    ``opened`` closes the files. Unreadable files are reported and skipped.
     """
-
-    layers: list[Layer]
-    history: History
-
-
-def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedShard:
-    """Open the files of an InfluxDB shard, to be closed by ``opened``. Unreadable files are reported and skipped."""
     if shard.archives:
         history = reconstruct(shard.archives, opened, report)
-        return OpenedShard([*history.files], history)
-    tsm_files, log = sort_files(_open_files(shard, opened, report), report)
-    return OpenedShard([*tsm_files, *WriteAheadLog(log, report).layers()], History())
+        return [*history.files], history
+    tsm_files, _, log = read_files(_open_files(shard, opened, report), report)
+    return [*tsm_files.values(), *WriteAheadLog(log, report).layers()], History()
 
 
 def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: int = LAST_NS) -> set[ListedField]:
@@ -68,7 +58,7 @@ def has_changed_types(shards: Iterable[ShardFiles]) -> bool:
     types: dict[tuple[str, str], int] = {}
     for shard in shards:
         with ExitStack() as opened:
-            fields = listed_fields(open_shard(shard, opened, lambda *_: None).layers)
+            fields = listed_fields(open_shard(shard, opened, lambda *_: None)[0])
         if any(types.setdefault((measurement, name), kind) != kind for measurement, name, kind in fields):
             return True
     return False

@@ -10,15 +10,16 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from dsdb_cli.importing.influxdb_files.layers import Layer
 from dsdb_cli.importing.influxdb_files.lines import Cells, MergedCells
 from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, decode_integers, decode_times
-from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, Deleted
+from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockLocation, BlockType, CorruptTsmFile
 from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, decode_floats, decode_strings
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal_blocks
@@ -28,25 +29,6 @@ BATCH_POINTS = 500_000
 """The number of values decoded per batch. A batch and its line protocol use about 200 MB."""
 
 _STRING_BYTES_PER_VALUE = 16  # for the batch size, this many compressed string bytes count as one value
-
-
-class Layer(Protocol):
-    """A sorted source of blocks in an InfluxDB shard: a TSM file or a group of WAL entries."""
-
-    name: str
-    deleted: Deleted
-    size_bytes: int  # the total size of all blocks
-
-    def fields(self) -> Iterator[tuple[bytes, int, list[BlockLocation]]]:
-        """Yield each TSM key (series and field) with its value type and the locations of its blocks, in key order.
-
-        Raises CorruptTsmFile if the index is corrupt.
-        """
-        ...
-
-    def block(self, place: BlockLocation) -> Block:
-        """Read the block of encoded values at the given location. Raise CorruptTsmFile if it is corrupt."""
-        ...
 
 
 class Start(NamedTuple):

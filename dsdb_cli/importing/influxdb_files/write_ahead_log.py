@@ -211,13 +211,8 @@ def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
 
 def _without(records: list[bytes], deletions: list[_Deletion], number: int) -> list[bytes]:
     """Return the (timestamp, value) records of WAL entry ``number`` that no later entry deletes."""
-    later = [deletion for deletion in deletions if deletion.number > number]
-    times = [_TIME.unpack_from(record)[0] for record in records]
-    return [
-        record
-        for record, time_ns in zip(records, times, strict=True)
-        if not any(deletion.first_ns <= time_ns <= deletion.last_ns for deletion in later)
-    ]
+    later = [(first_ns, last_ns) for deleted_by, first_ns, last_ns in deletions if deleted_by > number]
+    return [one for one in records if not any(first <= _TIME.unpack_from(one)[0] <= last for first, last in later)]
 
 
 def decode_wal_blocks(

@@ -27,7 +27,7 @@ def format_lines(points: Points, start: int, stop: int) -> Any:
     Line protocol cannot express NaN or infinity, so rows without any other value are omitted. Formatting a few thousand
     rows takes a few milliseconds.
     """
-    cells = [_cells(key, column.slice(start, stop)) for key, column in points.fields.items()]
+    cells = [_cells(_prefix(key), column.slice(start, stop)) for key, column in points.fields.items()]
     if not cells or stop <= start:
         return pa.array([], _TEXT)
     keys, times = _keys(points, start, stop), pa.array(points.time_ns[start:stop]).cast(_TEXT)
@@ -53,13 +53,17 @@ def format_sparse_lines(points: Points, fields: Mapping[str, tuple[Int64s, Any]]
 
     Every row must have a value, and floats must be finite. The cost follows the number of values.
     """
-    parts = (_cells(key, Column.from_arrow(values)) for key, (_, values) in fields.items())
-    cells = pa.concat_arrays([pc.binary_join_element_wise(*one, "") for one in parts])
+    cells = pa.concat_arrays([value_texts(values, _prefix(key)) for key, (_, values) in fields.items()])
     rows = np.concatenate([rows for rows, _ in fields.values()])
     order = rows.argsort(kind="stable")
     lists = pa.ListArray.from_arrays(rows[order].searchsorted(np.arange(len(points) + 1)), cells.take(order))
     keys, times = _keys(points, 0, len(points)), pa.array(points.time_ns).cast(_TEXT)
     return pc.binary_join_element_wise(keys, " ", pc.binary_join(lists, ","), " ", times, "\n", "")
+
+
+def value_texts(values: Any, prefix: str = "") -> Any:
+    """Format an Arrow array as field values, each after ``prefix``. NaN and infinity become null."""
+    return pc.binary_join_element_wise(*_cells(prefix, Column.from_arrow(values)), "")
 
 
 def joined(lines: Any) -> bytes:
@@ -83,9 +87,13 @@ def _keys(points: Points, start: int, stop: int) -> Any:
     return keys.cast(_TEXT).take(pa.array(rows))
 
 
-def _cells(key: str, column: Column) -> tuple[str, Any, str]:
+def _prefix(key: str) -> str:
+    return escaped_field_key(field_of(key)) + "="
+
+
+def _cells(prefix: str, column: Column) -> tuple[str, Any, str]:
     """Return a field's values as strings (null if missing), with the prefix and suffix that surround each value."""
-    values, prefix = column.to_arrow(), escaped_field_key(field_of(key)) + "="
+    values = column.to_arrow()
     if column.type is FieldType.STRING:
         return f'{prefix}"', pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"'), '"'
     if column.type is FieldType.INTEGER:

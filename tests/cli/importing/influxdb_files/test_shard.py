@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb_cli.importing.influxdb_files import shard, tsm_file, write_ahead_log
-from dsdb_cli.importing.influxdb_files.layers import sort_files
+from dsdb_cli.importing.influxdb_files.layers import read_files
 from dsdb_cli.importing.influxdb_files.shard import ShardReader, Start
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import WriteAheadLog
@@ -146,9 +146,9 @@ def test_later_files_take_precedence_and_deletes_apply(
 
 def _read(files: list[OpenFile]) -> Rows:
     """Return the points that a server would store after receiving the batches in order."""
-    tsm_files, log = sort_files(files, _no_damage)
+    tsm_files, _, log = read_files(files, _no_damage)
     found: Rows = {}
-    layers = [*tsm_files, *WriteAheadLog(log, _no_damage).layers()]
+    layers = [*tsm_files.values(), *WriteAheadLog(log, _no_damage).layers()]
     for batch in ShardReader(layers, *_EVER, _no_damage).batches(Start()):
         for line in batch.cells.lines().to_pylist():
             point = read_point(line.removesuffix(b"\n"), 1)
