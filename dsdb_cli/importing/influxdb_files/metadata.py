@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from dsdb_cli.importing.metrics.wire import fields
 from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.importing.source import InputProblem
+from dsdb_cli.importing.wire import fields
 
 Message: TypeAlias = "dict[int, list[int | bytes]]"
 """A decoded protobuf message: the values of each field, by field number."""

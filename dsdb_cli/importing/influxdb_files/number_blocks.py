@@ -22,21 +22,7 @@ _WORD_COUNTS = (240, 120, 60, 30, 20, 15, 12, 10, 8, 7, 6, 5, 4, 3, 2, 1)
 _WORD_WIDTHS = (0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 15, 20, 30, 60)
 _COUNT_BY_FIRST_BYTE = bytes(_WORD_COUNTS[byte >> 4] for byte in range(256))
 _MODULUS = 1 << 64
-
-
-class CorruptBlock(ValueError):
-    """A TSM block is corrupt. The message contains the reason."""
-
-
-def read_varint(data: bytes, start: int) -> tuple[int, int]:
-    """Decode the varint at ``start``, and return its value and the offset of the next byte. Raises CorruptBlock."""
-    value = shift = 0
-    for offset in range(start, min(start + 10, len(data))):
-        value |= (data[offset] & 0x7F) << shift
-        if data[offset] < 0x80:
-            return value % _MODULUS, offset + 1
-        shift += 7
-    raise CorruptBlock("a varint is not terminated")
+from dsdb_cli.importing.wire import CorruptBlock, read_varint
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:

@@ -18,11 +18,12 @@ from numpy.typing import NDArray
 
 from dsdb_cli.importing.influxdb_files.layers import Layer
 from dsdb_cli.importing.influxdb_files.lines import Cells, MergedCells
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, decode_integers, decode_times
+from dsdb_cli.importing.influxdb_files.number_blocks import decode_integers, decode_times
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockLocation, BlockType, CorruptTsmFile
 from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, decode_floats, decode_strings
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_wal_blocks
+from dsdb_cli.importing.wire import CorruptBlock
 from dsdbd.model.timestamps import format_rfc3339nano
 
 BATCH_POINTS = 500_000

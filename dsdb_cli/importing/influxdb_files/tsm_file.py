@@ -12,8 +12,9 @@ import zlib
 from collections.abc import Iterator
 from typing import IO, NamedTuple
 
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, count_numbers, read_varint
+from dsdb_cli.importing.influxdb_files.number_blocks import count_numbers
 from dsdb_cli.importing.influxdb_files.tombstones import Deleted
+from dsdb_cli.importing.wire import CorruptBlock, read_varint
 
 FIELD_SEPARATOR = b"#!~#"
 INDEX_CHUNK_BYTES = 1 << 20

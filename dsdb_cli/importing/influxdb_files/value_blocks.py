@@ -9,15 +9,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock, read_varint
+from dsdb_cli.importing.wire import CorruptBlock, decompress_snappy, read_varint
 
 _ONLY_ENCODING = 1  # the only encoding that InfluxDB uses for floats, booleans and strings
-_SNAPPY = pa.Codec("snappy")
-_MAX_SNAPPY_RATIO = 32
-"""The maximum Snappy compression ratio. A block that claims a higher ratio is corrupt.
-
-A Snappy copy element needs at least three bytes to produce at most 64.
-"""
 _CONTROL_BITS = np.array([1, 1, 2, 13])
 
 
@@ -121,17 +115,6 @@ def decode_strings(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> Any:
         if place != len(data):
             raise CorruptBlock("its string lengths do not match its size")
     return pa.array(texts, pa.binary())
-
-
-def decompress_snappy(data: bytes) -> bytes:
-    """Decompress a Snappy block, which starts with its uncompressed length. Raises CorruptBlock."""
-    size, _ = read_varint(data, 0)
-    if size > len(data) * _MAX_SNAPPY_RATIO:
-        raise CorruptBlock(f"{len(data)} compressed bytes cannot expand to {size} bytes")
-    try:
-        return bytes(_SNAPPY.decompress(data, size, asbytes=True))
-    except (OSError, ValueError) as error:
-        raise CorruptBlock("it cannot be decompressed") from error
 
 
 def _check_encoding(blocks: Sequence[bytes]) -> None:

@@ -18,11 +18,10 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
 from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockLocation, BlockType
-from dsdb_cli.importing.influxdb_files.value_blocks import decompress_snappy
 from dsdb_cli.importing.scratch_file import ScratchFile
+from dsdb_cli.importing.wire import CorruptBlock, decompress_snappy
 
 GROUP_BYTES = 256 << 20
 """The memory limit for the points of an InfluxDB WAL that are sorted at a time.

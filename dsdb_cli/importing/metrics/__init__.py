@@ -6,5 +6,4 @@
     writer              sends a batch to the cluster
     batches             applies the label options, and groups series into batches
     series, selectors   the samples of one series; label matchers
-    wire                the protobuf wire format
 """

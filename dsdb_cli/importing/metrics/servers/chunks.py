@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import accumulate
 from typing import Any
 
-from dsdb_cli.importing.metrics.wire import read_varint
+from dsdb_cli.importing.wire import read_varint
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.packing import CUSTOM_BOUNDS, GAUGE
 from dsdbd.model.metric_storage import STALE_NAN_BITS

@@ -19,7 +19,7 @@ from dsdb_cli.importing.metrics.series import Labels, Series
 from dsdb_cli.importing.metrics.servers import chunks
 from dsdb_cli.importing.metrics.servers.api import Api, Results, Window
 from dsdb_cli.importing.metrics.servers.connection import ERROR_BYTES, Connection, TooLarge
-from dsdb_cli.importing.metrics.wire import fields, read_varint
+from dsdb_cli.importing.wire import decompress_snappy, fields, read_varint
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import NAME_LABEL
 
@@ -115,15 +115,14 @@ class RemoteRead(Api):
                 raise TooLarge(f"{self.connection.url} uses the unknown chunk encoding {encoding}.")
 
     def _decoded(self, packed: bytes) -> Iterator[Series]:
-        size, _ = read_varint(packed, 0)
-        self.connection.check_size(size)
+        self.connection.check_size(read_varint(packed, 0)[0])
         try:
-            (result,) = messages.ReadResponse.FromString(pa.decompress(packed, size, "snappy", asbytes=True)).results
+            (result,) = messages.ReadResponse.FromString(decompress_snappy(packed)).results
             for series in map(messages.TimeSeries.FromString, result.timeseries):
                 labels, samples = tuple((one.name, one.value) for one in series.labels), series.samples
                 yield Series(labels, [one.timestamp for one in samples], [one.value for one in samples], [])
                 yield _histograms(labels, series.histograms)
-        except (OSError, messages.DecodeError) as error:
+        except messages.DecodeError as error:
             raise ValueError(error) from error
 
 

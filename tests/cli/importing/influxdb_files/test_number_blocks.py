@@ -11,12 +11,11 @@ from hypothesis import strategies as st
 
 from dsdb_cli.importing.influxdb_files.number_blocks import (
     MAX_BLOCK_POINTS,
-    CorruptBlock,
     count_numbers,
     decode_integers,
     decode_times,
-    read_varint,
 )
+from dsdb_cli.importing.wire import CorruptBlock, read_varint
 from tests.cli.importing.influxdb_files.encoders import REPEATED, integers_block, times_block, varint
 from tests.helpers.examples import examples
 

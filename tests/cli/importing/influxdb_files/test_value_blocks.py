@@ -11,13 +11,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.importing.influxdb_files.number_blocks import CorruptBlock
 from dsdb_cli.importing.influxdb_files.value_blocks import (
     decode_booleans,
     decode_floats,
     decode_strings,
-    decompress_snappy,
 )
+from dsdb_cli.importing.wire import CorruptBlock, decompress_snappy
 from tests.cli.importing.influxdb_files.encoders import booleans_block, floats_block, snappy, strings_block, varint
 from tests.helpers.examples import examples
 
