@@ -7,14 +7,15 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 from dsdb_cli.errors import RequestRejected, ShellError
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.readings import Reading, SavedReadings
+from dsdb_cli.importing.readings import Reading, load_readings, save_readings
 from dsdb_cli.importing.running_server.catalog import duration_ns
-from dsdb_cli.importing.saved_position import state_directory
 from dsdb_cli.importing.schema import YEAR_ONE_NS
+from dsdb_cli.importing.state_file import state_file
 from dsdb_cli.server.arrow_query import query_batches
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
@@ -131,20 +132,20 @@ class ClusterTarget:
     def save_readings(self) -> None:
         """Save the readings for later imports, once the points have been written."""
         if self._readings:
-            self._saved_readings().save(self._readings)
+            save_readings(self._readings_file(), self._readings)
 
     @cached_property
     def _earlier_readings(self) -> dict[tuple[str, str], Reading]:
-        return self._saved_readings().load()
+        return load_readings(self._readings_file())
 
-    def _saved_readings(self) -> SavedReadings:
+    def _readings_file(self) -> Path:
         client, options = self._connect(), self._options
         hosts = sorted(endpoint.url for endpoint in client.endpoints) if client else []
         policy = options.retention_policy
         with suppress(ShellError):
             if client and policy and _policy(client, options).get("default"):
                 policy = ""
-        return SavedReadings(state_directory(), (*hosts, options.database, policy))
+        return state_file((*hosts, options.database, policy), ".fields")
 
     def convertible_policies(self, measurement: str, key: str) -> list[str]:
         """See ``Target``."""

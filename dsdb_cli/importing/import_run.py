@@ -18,7 +18,7 @@ from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.reconciling.summary import summary
 from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report
-from dsdb_cli.importing.saved_position import Progress, SavedPosition, state_directory, table_key
+from dsdb_cli.importing.saved_position import Progress, SavedPosition, table_key
 from dsdb_cli.importing.source import Countable, Points, Source, Windowed
 from dsdb_cli.importing.totals import compare, holds_earlier_part
 from dsdb_cli.output.table import counted
@@ -45,7 +45,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
             f"{name} is the destination cluster itself: use -host to specify the cluster that receives the points"
         )
     reject_deep_folders(location)
-    saved = SavedPosition(state_directory(), _key(client, name, options))
+    saved = SavedPosition(_key(client, name, options))
     start = saved.load()
     target = ClusterTarget(lambda: client, options)
     options = target.source_options()

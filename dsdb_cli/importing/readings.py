@@ -5,13 +5,12 @@ The record is local and can be missing or outdated, so it never causes a convers
 
 from __future__ import annotations
 
-import contextlib
-import hashlib
 import json
-import os
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
+
+from dsdb_cli.importing.state_file import save_state
 
 
 @dataclass(slots=True)
@@ -43,26 +42,17 @@ class Reading:
         return not self.guessed or len({*self.guessed, *self.shown}) == 1
 
 
-class SavedReadings:
-    """The file with the readings of one target, by measurement and field key. ``key`` identifies the target."""
+def load_readings(path: Path) -> dict[tuple[str, str], Reading]:
+    """Return the saved readings of a target by measurement and field key, or nothing if there is no readable file."""
+    try:
+        return {(name, key): Reading(**one) for name, key, one in json.loads(path.read_bytes())}
+    except (OSError, ValueError, TypeError):
+        return {}
 
-    def __init__(self, directory: Path, key: tuple[str, ...]) -> None:
-        self._path = directory / f"{hashlib.sha256(json.dumps(key).encode()).hexdigest()[:16]}.fields"
 
-    def load(self) -> dict[tuple[str, str], Reading]:
-        """Return the saved readings, or nothing if there is no readable file."""
-        try:
-            return {(name, key): Reading(**one) for name, key, one in json.loads(self._path.read_bytes())}
-        except (OSError, ValueError, TypeError):
-            return {}
-
-    def save(self, readings: Mapping[tuple[str, str], Reading]) -> None:
-        """Replace the readings of the given fields, unless the directory is read-only."""
-        saved = self.load()
-        merged = {field: one for field, one in {**saved, **readings}.items() if one != Reading()}
-        if merged != saved:
-            fresh = self._path.with_suffix(f".{os.getpid()}")
-            with contextlib.suppress(OSError):
-                fresh.parent.mkdir(mode=0o700, exist_ok=True)
-                fresh.write_text(json.dumps([(*field, asdict(one)) for field, one in merged.items()]), encoding="utf-8")
-                fresh.replace(self._path)
+def save_readings(path: Path, readings: Mapping[tuple[str, str], Reading]) -> None:
+    """Replace the readings of the given fields, unless the directory is read-only."""
+    saved = load_readings(path)
+    merged = {field: one for field, one in {**saved, **readings}.items() if one != Reading()}
+    if merged != saved:
+        save_state(path, [(*field, asdict(one)) for field, one in merged.items()])

@@ -1,23 +1,21 @@
 """Saves the progress of an import, so that running the same command again resumes it.
 
-Each pair of source and cluster has one small checkpoint file in ``~/.dsdb_imports``. The file is kept in the home
-directory because the source may be a server or a read-only location. It is deleted when the import completes.
+Each pair of source and cluster has one small checkpoint file in ``~/.dsdb_imports``. It is deleted when the import
+completes.
 """
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import json
 import time
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields
-from pathlib import Path
 
+from dsdb_cli.importing.state_file import save_state, state_file
 from dsdb_cli.importing.table_options import TableOptions
 
 SAVE_INTERVAL_S = 1.0
-_DIRECTORY_NAME = ".dsdb_imports"
 _OPTIONS_OF_0_3 = (
     "time", "zone", "dates", "decimal", "types", "encoding", "keeps_last", "header", "names", "delimiter",
     "time_format", "missing",
@@ -32,14 +30,6 @@ def table_key(options: TableOptions) -> str:
     flags = sorted(one.name for one in fields(options) if one.repr and one.name not in _OPTIONS_OF_0_3)
     given = [name for name in flags if getattr(options, name) != getattr(TableOptions(), name)]
     return f"TableOptions({', '.join(f'{name}={getattr(options, name)!r}' for name in (*_OPTIONS_OF_0_3, *given))})"
-
-
-def state_directory() -> Path:
-    """Return the directory of the files that an import leaves for later imports."""
-    try:
-        return Path.home() / _DIRECTORY_NAME
-    except RuntimeError:  # the user has no home directory, so nothing can be saved
-        return Path("/nonexistent", _DIRECTORY_NAME)
 
 
 @dataclass(slots=True)
@@ -83,8 +73,8 @@ class Progress:
 class SavedPosition:
     """The checkpoint file of one import. ``key`` identifies the source, the destination and the options."""
 
-    def __init__(self, directory: Path, key: tuple[str, ...]) -> None:
-        self.path = directory / f"{hashlib.sha256(json.dumps(key).encode()).hexdigest()[:16]}.json"
+    def __init__(self, key: tuple[str, ...]) -> None:
+        self.path = state_file(key, ".json")
         self._key = list(key)
         self._saved_s = 0.0
 
@@ -99,15 +89,9 @@ class SavedPosition:
     def save(self, progress: Progress, *, at_once: bool = False) -> None:
         """Save the progress, at most once a second unless ``at_once`` is true. A failed write is ignored."""
         now_s = time.monotonic()
-        if not at_once and now_s - self._saved_s < SAVE_INTERVAL_S:
-            return
-        self._saved_s = now_s
-        fresh = self.path.with_suffix(".new")
-        with contextlib.suppress(OSError):
-            self.path.parent.mkdir(mode=0o700, exist_ok=True)
-            # Replace the file atomically, so that a crash leaves either the old or the new version.
-            fresh.write_text(json.dumps({"import": self._key, "progress": asdict(progress)}) + "\n", encoding="utf-8")
-            fresh.replace(self.path)
+        if at_once or now_s - self._saved_s >= SAVE_INTERVAL_S:
+            self._saved_s = now_s
+            save_state(self.path, {"import": self._key, "progress": asdict(progress)})
 
     def clear(self) -> None:
         """Delete the checkpoint file, unless its directory is read-only or inaccessible."""
