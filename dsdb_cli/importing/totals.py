@@ -15,7 +15,7 @@ from dsdb_cli.importing.running_server.connection import QueryFailed, Server
 from dsdb_cli.importing.running_server.counts import Counted, Sums, count_values
 from dsdb_cli.importing.running_server.plan import Measurement, Span
 from dsdb_cli.importing.source import Countable, Total
-from dsdb_cli.output.table import counted, table_lines
+from dsdb_cli.output.table import counted, listed, table_lines
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown
@@ -127,10 +127,10 @@ def _count(cluster: Server, totals: Sequence[Total], sums: Sums) -> list[Compari
 
 def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total], sums: Sums) -> list[Counted]:
     try:
-        listed = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
+        stored = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
         wanted = [
-            (listed[total.measurement], [Span(*span) for span in total.spans])
-            if total.measurement in listed
+            (stored[total.measurement], [Span(*span) for span in total.spans])
+            if total.measurement in stored
             else (Measurement(total.measurement, {}), [])
             for total in totals
         ]
@@ -148,6 +148,5 @@ def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Tot
 
 def _by_field(counts: Counter[str], noun: str) -> str:
     """Format per-field counts for a message, such as ``3 values (2 of "a", 1 of "b")``."""
-    named = [f'{count:,} of "{name}"' for name, count in counts.most_common(_MAX_NAMED_FIELDS)]
-    more = ", …" if len(counts) > len(named) else ""
-    return f"{counted(counts.total(), noun)} ({', '.join(named)}{more})"
+    named = [f'{count:,} of "{name}"' for name, count in counts.most_common()]
+    return f"{counted(counts.total(), noun)} ({listed(named, _MAX_NAMED_FIELDS)})"

@@ -32,7 +32,7 @@ from dsdb_cli.importing.tables.names import find_columns, flag_value, require_co
 from dsdb_cli.importing.tables.parquet.source import ParquetTable, reject_unused_flags
 from dsdb_cli.importing.tables.rows import Table
 from dsdb_cli.importing.tables.table_source import TableSource
-from dsdb_cli.output.table import counted
+from dsdb_cli.output.table import counted, listed
 
 _MAX_LISTED = 20
 
@@ -132,7 +132,7 @@ class FolderSource:
 
     def _describe(self, members: Members, tables: Sequence[Member]) -> Iterator[str]:
         if skipped := members.skipped:
-            names = ", ".join(map(str, skipped[:_MAX_LISTED])) + (", …" if len(skipped) > _MAX_LISTED else "")
+            names = listed(skipped, _MAX_LISTED)
             yield f"skipped {counted(len(skipped), 'file')} without data in a supported format: {names}"
         for name, error in members.failures.items():
             yield f"warning: {name} is not imported with the Parquet files: {error}"

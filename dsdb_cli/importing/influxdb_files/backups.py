@@ -20,12 +20,12 @@ from dsdb_cli.importing.influxdb_files.missing_shards import missing_shards, sha
 from dsdb_cli.importing.influxdb_files.shard_files import Archive, InfluxdbFiles, Remark, ShardFiles
 from dsdb_cli.importing.schema import is_copied
 from dsdb_cli.importing.source import InputProblem, Note, SourceError
+from dsdb_cli.output.table import listed
 
 _PORTABLE = re.compile(r"(\d{8}T\d{6}Z)\.s(\d+)\.tar\.gz")
 _LEGACY = re.compile(r".+\.(\d{5,20})\.(\d{2,})")
 _METADATA = re.compile(r"\d{8}T\d{6}Z\.meta|meta\.\d{2,}")
 _MANIFEST = ".manifest"
-_MAX_NAMED = 10
 
 
 def find_backups(path: Path) -> InfluxdbFiles | None:
@@ -92,17 +92,17 @@ def _shards(
     path: Path, archives: dict[int, list[Archive]], metadata: Metadata | None, remarks: list[Remark]
 ) -> list[ShardFiles]:
     """Return the shards that have files in a backup and that still existed at the time of the newest backup."""
-    listed = metadata.shard_places if metadata else {}
+    places = metadata.shard_places if metadata else {}
     shards: list[ShardFiles] = []
     empty: dict[tuple[str, str], list[int]] = {}
     dropped: dict[tuple[str, str], list[int]] = {}
     for number, found in archives.items():
         place, errors = _place(found)
         if place is None:
-            remarks += [Remark(error, *listed.get(number, ())) for error in errors]
-            if number in listed and not errors:
-                empty.setdefault(listed[number], []).append(number)
-        elif metadata is not None and number not in listed and number <= metadata.max_shard_id:
+            remarks += [Remark(error, *places.get(number, ())) for error in errors]
+            if number in places and not errors:
+                empty.setdefault(places[number], []).append(number)
+        elif metadata is not None and number not in places and number <= metadata.max_shard_id:
             dropped.setdefault(place, []).append(number)
         else:
             shards.append(ShardFiles(*place, number, archives=tuple(found)))
@@ -158,11 +158,11 @@ def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[InputProblem]
     for manifest in (name for name in names if name.endswith(_MANIFEST)):
         try:
             document = json.loads((path / manifest).read_bytes())
-            listed = [document["meta"]["fileName"], *(entry["fileName"] for entry in document["files"] or ())]
+            files = [document["meta"]["fileName"], *(entry["fileName"] for entry in document["files"] or ())]
         except (ValueError, KeyError, TypeError):
             yield InputProblem(str(path / manifest), "the manifest is corrupt, so files of the backup may be missing")
             continue
-        for name in map(str, listed):
+        for name in map(str, files):
             if name not in present:
                 yield InputProblem(str(path / name), "this backup file is missing")
 
@@ -177,5 +177,4 @@ def _ignored(path: Path) -> Iterator[Note]:
         )
     ]
     if names:
-        more = f" and {len(names) - _MAX_NAMED:,} more" if len(names) > _MAX_NAMED else ""
-        yield Note(f"Skipped in {path} because they are not part of a backup: {', '.join(names[:_MAX_NAMED])}{more}")
+        yield Note(f"Skipped in {path} because they are not part of a backup: {listed(names)}")

@@ -13,9 +13,9 @@ from dsdb_cli.importing.influxdb_files.metadata import Metadata
 from dsdb_cli.importing.influxdb_files.shard_files import Remark, ShardFiles
 from dsdb_cli.importing.schema import Policy, ShardGroup
 from dsdb_cli.importing.source import InputProblem, Note
+from dsdb_cli.output.table import listed
 
 MOUNT_ADVICE = "If a disk is not mounted or the copy is incomplete, correct that and repeat the import"
-_MAX_NAMED = 10
 
 
 def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is_complete: bool) -> Iterator[Remark]:
@@ -108,8 +108,7 @@ def _last_write_ns(group: ShardGroup, found: Mapping[int, ShardFiles]) -> float:
 def shard_list(numbers: Iterable[int]) -> str:
     """Format shard IDs for a message, such as ``shards 3, 4``."""
     ordered = sorted(numbers)
-    more = f" and {len(ordered) - _MAX_NAMED:,} more" if len(ordered) > _MAX_NAMED else ""
-    return f"shard{'' if len(ordered) == 1 else 's'} {', '.join(map(str, ordered[:_MAX_NAMED]))}{more}"
+    return f"shard{'' if len(ordered) == 1 else 's'} {listed(ordered)}"
 
 
 def _are_precreated(policy: Policy, found: Collection[int]) -> bool:

@@ -12,6 +12,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
+from dsdb_cli.importing.wire import CorruptBlock, read_varint
+
 RAW, PACKED, REPEATED = 0, 1, 2
 MAX_BLOCK_POINTS = 100_000
 """A sanity limit for the points in a block. InfluxDB writes 1,000 per block, or up to 10,000 since version 1.12."""
@@ -22,7 +24,6 @@ _WORD_COUNTS = (240, 120, 60, 30, 20, 15, 12, 10, 8, 7, 6, 5, 4, 3, 2, 1)
 _WORD_WIDTHS = (0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 15, 20, 30, 60)
 _COUNT_BY_FIRST_BYTE = bytes(_WORD_COUNTS[byte >> 4] for byte in range(256))
 _MODULUS = 1 << 64
-from dsdb_cli.importing.wire import CorruptBlock, read_varint
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:

@@ -31,47 +31,44 @@ _FIELDS = (VALUE, nonfinite_field(VALUE), STALE)
 class MetricPoints(Points):
     """A batch of samples or metric descriptions. It is sent as remote write, so ``body`` is empty.
 
-    ``targets`` contains the stored series for each of ``series``. For native histograms, that is their ``_count``.
+    Each of ``series`` has the series that stores it. For native histograms, that is their ``_count``.
     """
 
-    series: Sequence[Series] = ()
-    targets: Sequence[Target] = ()
+    series: Sequence[tuple[Series, Target]] = ()
     descriptions: Sequence[MetricDescription] = ()
 
     def arrays(self) -> tuple[Int64s, npt.NDArray[np.float64]]:
         """Return the timestamps, in milliseconds, and the values of all series."""
-        time_ms = np.fromiter(chain.from_iterable(one.time_ms for one in self.series), np.int64, self.count)
-        return time_ms, np.fromiter(chain.from_iterable(one.values for one in self.series), np.float64, self.count)
+        time_ms = np.fromiter(chain.from_iterable(one.time_ms for one, _ in self.series), np.int64, self.count)
+        return time_ms, np.fromiter(chain.from_iterable(one.values for one, _ in self.series), np.float64, self.count)
 
     def columns(self) -> Samples:
         """Return the series, field and timestamp under which the cluster stores each sample."""
         time_ms, values = self.arrays()
-        index = np.repeat(np.arange(len(self.series)), np.array([len(one.time_ms) for one in self.series], np.int64))
-        is_float = np.array([not one.histograms for one in self.series], np.bool_)[index]
+        index = np.repeat(np.arange(len(self.series)), np.array([len(one.time_ms) for one, _ in self.series], np.int64))
+        is_float = np.array([not one.histograms for one, _ in self.series], np.bool_)[index]
         field = np.where(values.view(np.int64) == STALE_NAN_BITS, 2, is_float & ~np.isfinite(values))
-        targets = [Target(one.measurement, one.series, name) for one in self.targets for name in _FIELDS]
+        targets = [Target(one.measurement, one.series, name) for _, one in self.series for name in _FIELDS]
         return Samples.of(targets, (index * len(_FIELDS) + field).astype(np.int32), time_ms * MS, values)
 
     def parts(self, size: int) -> Iterator[MetricPoints]:
         """Split the batch into parts of ``size`` samples. Only the last part carries the resume position."""
-        series: list[Series] = []
-        targets: list[Target] = []
+        series: list[tuple[Series, Target]] = []
         count = 0
-        for one, target in zip(self.series, self.targets, strict=True):
+        for one, target in self.series:
             at = 0
             while at < len(one.time_ms):
                 if count == size:
-                    yield replace(self, series=series, targets=targets, count=count, position="")
-                    series, targets, count = [], [], 0
+                    yield replace(self, series=series, count=count, position="")
+                    series, count = [], 0
                 taken = min(size - count, len(one.time_ms) - at)
-                series.append(one.part(at, at + taken))
-                targets.append(target)
+                series.append((one.part(at, at + taken), target))
                 at, count = at + taken, count + taken
-        yield replace(self, series=series, targets=targets, count=count)
+        yield replace(self, series=series, count=count)
 
     def examples(self) -> Iterator[str]:
         """Yield the first sample of each series as text."""
-        for one in self.series:
+        for one, _ in self.series:
             value = "(native histogram)" if one.histograms else one.values[0]
             yield f"{time_text(one.time_ms[0])} {labels_text(one.labels)} {value}"
 
@@ -96,9 +93,8 @@ class Batcher:
 
     def batches(self, all_series: Iterable[Series | InputProblem]) -> Iterator[MetricPoints | InputProblem]:
         """Yield the samples in batches, and an error for each series that cannot be read or stored."""
-        series: list[Series] = []
-        targets: list[Target] = []
-        size = 0
+        series: list[tuple[Series, Target]] = []
+        size = count = 0
         for one in all_series:
             if isinstance(one, InputProblem):
                 yield one
@@ -115,14 +111,14 @@ class Batcher:
             sample_bytes = SAMPLE_BYTES + max(map(len, one.histograms), default=0)
             step = _BATCH_BYTES // sample_bytes + 1
             for start in range(0, len(one.time_ms), step):
-                series.append(one.part(start, start + step))
-                targets.append(target)
-                size += _SERIES_BYTES + len(target.series) + sample_bytes * len(series[-1].time_ms)
+                series.append((part := one.part(start, start + step), target))
+                count += len(part.time_ms)
+                size += _SERIES_BYTES + len(target.series) + sample_bytes * len(part.time_ms)
                 if size >= _BATCH_BYTES:
-                    yield self._batch(series, targets)
-                    series, targets, size = [], [], 0
+                    yield replace(self._empty, series=series, count=count)
+                    series, size, count = [], 0, 0
         if series:
-            yield self._batch(series, targets)
+            yield replace(self._empty, series=series, count=count)
 
     def _with_stale_histograms(self, series: Series, metric: str) -> Series:
         """Convert the float stale markers of a native histogram as the cluster would, so that they can be verified."""
@@ -134,9 +130,6 @@ class Batcher:
             markers = (messages.Histogram(timestamp=time_ms, sum=series.values[0]) for time_ms in series.time_ms)
             return series._replace(histograms=[one.SerializeToString() for one in markers])
         return series
-
-    def _batch(self, series: list[Series], targets: list[Target]) -> MetricPoints:
-        return replace(self._empty, series=series, targets=targets, count=sum(len(one.time_ms) for one in series))
 
     def _relabeled(self, labels: Labels) -> Labels:
         own = {name: value for name, value in labels if value}

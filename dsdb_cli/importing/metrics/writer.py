@@ -61,7 +61,7 @@ def encode(points: MetricPoints) -> bytes:
     rows[:, 12:] = (time_ms.view(np.uint64)[:, None] >> _SHIFTS).astype(np.uint8) | 0x80
     rows[:, -1] &= 0x7F
     request, at = messages.WriteRequest(), 0
-    for series in points.series:
+    for series, _ in points.series:
         message = messages.TimeSeries(histograms=map(messages.Histogram.FromString, series.histograms))
         for name, value in series.labels:
             message.labels.add(name=name, value=value)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 
 import numpy as np
@@ -23,10 +23,9 @@ from dsdb_cli.importing.tables.json.shapes import SAMPLE
 from dsdb_cli.importing.tables.json.time_keys import END, LATER_TIME, START, name_rank
 from dsdb_cli.importing.tables.names import existing_tags, flag_value
 from dsdb_cli.importing.tables.sparse import Sparse
-from dsdb_cli.output.table import counted
+from dsdb_cli.output.table import counted, listed
 
 _MAX_PATHS = 1_000
-_MAX_LISTED = 12
 
 
 class JsonReader:
@@ -92,7 +91,7 @@ class JsonReader:
         ranked = sorted(paths, key=lambda path: -self._sets[path].count)
         message = (
             f"{self.name}:{max(self._sets[path].line for path in paths)}: the file has several sets of records: "
-            f"{_listed([self._counted(path) for path in ranked])}. "
+            f"{listed([self._counted(path) for path in ranked])}. "
         )
         times = {frozenset(keys[0] for keys in self._sets[path].time_keys) for path in paths}
         if len(set(map(len, paths))) == len(times) == 1:
@@ -119,7 +118,7 @@ class JsonReader:
         if records.varying:
             tags = [*self._options.tags, *(key for key in records.names if key in self._existing_tags)]
             raise SourceError(
-                f"{place}: the objects that enclose the records differ in {_listed(records.varying)}. To keep these "
+                f"{place}: the objects that enclose the records differ in {listed(records.varying)}. To keep these "
                 f"values, use -tags {flag_value([*tags, *records.varying])}. If they do not describe "
                 f"the records, like page numbers, use {_flag(self._path)}."
             )
@@ -183,15 +182,15 @@ class JsonReader:
     def notes(self) -> Iterator[str]:
         """Yield messages about the parts of the file that do not become ordinary columns."""
         if omitted := [name for name in self.records.omitted if name not in self.records.names]:
-            yield f"{self.name}: outside the records, and not imported unless -tags names them: {_listed(omitted)}."
+            yield f"{self.name}: outside the records, and not imported unless -tags names them: {listed(omitted)}."
         if others := [self._counted(path) for path in self._sets if not self._is_read(path)]:
-            yield f"{self.name}: without timestamps, and not imported: {_listed(others)}."
+            yield f"{self.name}: without timestamps, and not imported: {listed(others)}."
         if count := self._finder.unselected:
             yield f'{self.name}: skipped {counted(count, "object")} without records in "{_text(self._path)}".'
         if arrays := self.records.arrays:
             flags = [_flag((*self._path, name)) for name, is_nested in arrays.items() if is_nested]
             advice = f" If one of them contains the records, select it, as in {flags[0]}." if flags else ""
-            yield f"{self.name}: arrays are stored as JSON strings: {_listed(arrays)}.{advice}"
+            yield f"{self.name}: arrays are stored as JSON strings: {listed(arrays)}.{advice}"
         if key := self._parser.repeated_key:
             yield f"{self.name}: warning: an object repeats the key {key!r}, and only its last value is read."
 
@@ -232,8 +231,3 @@ def _text(path: KeyPath) -> str:
 
 def _flag(path: KeyPath) -> str:
     return f"-records {shlex.quote(_text(path))}" if path else "-records '.'"
-
-
-def _listed(names: Collection[str]) -> str:
-    more = f" and {len(names) - _MAX_LISTED:,} more" if len(names) > _MAX_LISTED else ""
-    return ", ".join(islice(names, _MAX_LISTED)) + more
