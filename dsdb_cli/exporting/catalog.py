@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from decimal import Decimal
 from itertools import islice
 
 from dsdb_cli.errors import ShellError
@@ -13,6 +11,7 @@ from dsdb_cli.exporting.ranges import TimeRange, periods_of
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.importing.definitions import policy_clauses
 from dsdb_cli.importing.exports.manifest import Period, create_statement
+from dsdb_cli.importing.running_server.catalog import duration_ns
 from dsdb_cli.output.results import Response, Series
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.server.client import Client
@@ -20,7 +19,7 @@ from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.metric_storage import BOUND_TAG, HISTOGRAM, NATIVE, VALUE, is_bound_field
 from dsdbd.model.summary_fields import is_summary_field
-from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse_time
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
@@ -158,18 +157,13 @@ def _policies(client: Client, database: str) -> list[Policy]:
             f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {row['replicaN']} "
             f"SHARD DURATION {_literal(shard_duration)}{policy_clauses(row)}"
         )
-        found.append(Policy(database, row["name"], options, not found, _nanoseconds(shard_duration)))
+        found.append(Policy(database, row["name"], options, not found, duration_ns(shard_duration)))
     return found
-
-
-def _nanoseconds(duration: str) -> int:
-    """Convert a duration string such as ``168h0m0.5s`` to nanoseconds."""
-    return int(sum(Decimal(number) * PRECISION_NS[unit] for number, unit in re.findall(r"([\d.]+)([hms])", duration)))
 
 
 def _literal(duration: str) -> str:
     """Return a duration as an InfluxQL literal, which cannot contain a fraction."""
-    return f"{_nanoseconds(duration)}ns" if "." in duration else duration
+    return f"{duration_ns(duration)}ns" if "." in duration else duration
 
 
 def _with_contents(

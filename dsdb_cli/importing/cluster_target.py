@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from dsdb_cli.errors import RequestRejected, ShellError
+from dsdb_cli.importing.definitions import find_policy
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.readings import Reading, load_readings, save_readings
 from dsdb_cli.importing.running_server.catalog import duration_ns
@@ -31,15 +32,8 @@ _FIELD_TYPES = {"double": "float", "int64": "integer", "bool": "boolean"}
 
 def policy_duration_ns(client: Client, options: SourceOptions, column: str) -> int:
     """Return the ``duration`` or ``shardGroupDuration`` of the target retention policy, or 0 if it is unknown."""
-    return duration_ns(str(_policy(client, options).get(column, "0s")))
-
-
-def _policy(client: Client, options: SourceOptions) -> dict[str, Any]:
-    response = client.query(f"SHOW RETENTION POLICIES ON {quote_identifier(options.database)}")
-    for row in response.records():
-        if row["name"] == options.retention_policy or (row["default"] and not options.retention_policy):
-            return row
-    return {}
+    policy = find_policy(client, quote_identifier(options.database), options.retention_policy)
+    return duration_ns(str(policy.get(column, "0s")))
 
 
 class ClusterTarget:
@@ -143,7 +137,7 @@ class ClusterTarget:
         hosts = sorted(endpoint.url for endpoint in client.endpoints) if client else []
         policy = options.retention_policy
         with suppress(ShellError):
-            if client and policy and _policy(client, options).get("default"):
+            if client and policy and find_policy(client, quote_identifier(options.database), policy).get("default"):
                 policy = ""
         return state_file((*hosts, options.database, policy), ".fields")
 

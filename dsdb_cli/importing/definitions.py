@@ -86,7 +86,7 @@ def without_password(statement: str) -> str:
 def check_default_policy(client: Client, statement: str) -> Note | None:
     """Return a warning if the retention policy in ``CREATE DATABASE … WITH`` is not the database's default."""
     parts = _WITH_POLICY.fullmatch(statement)
-    default = _default_policy(client, parts[1]) if parts else {}
+    default = find_policy(client, parts[1]) if parts else {}
     if not parts or not default or parts[6] in (default["name"], quote_identifier(default["name"])):
         return None
     return Note(
@@ -118,10 +118,10 @@ def _with_replication(client: Client, statement: str) -> str:
     if parts is None:
         return statement
     prefix, _, database, clauses = parts.groups()
-    return f"{prefix} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{clauses}"
+    return f"{prefix} REPLICATION {find_policy(client, database).get('replicaN', 1)}{clauses}"
 
 
-def _default_policy(client: Client, database: str) -> dict[str, Any]:
-    """Return the SHOW RETENTION POLICIES row of a database's default retention policy, or {} if there is none."""
-    rows = retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {database}")).records()
-    return next((row for row in rows if row.get("default") is True), {})
+def find_policy(client: Client, quoted_database: str, name: str = "") -> dict[str, Any]:
+    """Return the SHOW RETENTION POLICIES row of the named or else the default policy, or {} if there is none."""
+    rows = retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {quoted_database}")).records()
+    return next((row for row in rows if (row["name"] == name if name else row.get("default") is True)), {})

@@ -12,8 +12,7 @@ from dsdb_cli.importing.lines import each_line, parse_body
 from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.summary import summary
-from dsdb_cli.importing.report import Report
+from dsdb_cli.importing.report import Report, summary
 from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.importing.source import Checkpoint, Countable, Definition, InputProblem, Note, Points
 from dsdbd.errors import DSDBError

@@ -15,9 +15,8 @@ from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source, reject_deep_folders
 from dsdb_cli.importing.options import BucketOptions, MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.summary import summary
 from dsdb_cli.importing.reconciling.windows import verify_window
-from dsdb_cli.importing.report import Report
+from dsdb_cli.importing.report import Report, summary
 from dsdb_cli.importing.saved_position import Progress, SavedPosition, table_key
 from dsdb_cli.importing.source import Countable, Points, Source, Windowed
 from dsdb_cli.importing.totals import compare, holds_earlier_part

@@ -1,4 +1,4 @@
-"""Prints the notes, errors and progress of an import. After the first errors, further errors are only counted."""
+"""Prints the notes, errors, progress and summary of an import. Only the first errors are listed."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from typing import TextIO
 
+from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.output.table import counted, duration_text
 from dsdb_cli.server.causes import Cause, has_cause
 from dsdb_cli.terminal import shown_lines
@@ -47,12 +48,14 @@ class Report:
             self._unnamed[cause] += count
 
     def progress(self, stored: int, share: float, share_at_start: float) -> None:
-        """Show the progress of the import, at most once per reporting interval."""
+        """Show the progress at most once per interval. An earlier run had imported the fraction ``share_at_start``."""
         now_s = time.monotonic()
         if now_s - self._shown_s < (_TERMINAL_INTERVAL_S if self._is_terminal else _INTERVAL_S):
             return
         self._shown_s = now_s
-        text = progress_text(stored, share, share_at_start, now_s - self._started_s)
+        text = counted(stored, "point") + (f", {min(99, int(share * 100))} %" if share > 0 else "")
+        if share > 0 and (done := share - share_at_start) > 0.001:
+            text += f", about {duration_text((now_s - self._started_s) * (1 - share) / done)} left"
         if self._is_terminal:
             print(f"\r\x1b[K{text}", end="", file=self._out, flush=True)
             self._has_progress_line = True
@@ -71,18 +74,21 @@ class Report:
             )
 
 
-def progress_text(stored: int, share: float, share_at_start: float, elapsed_s: float) -> str:
-    """Return a progress line such as ``1,200,000 points, 40 %, about 3 min left``.
+def summary(progress: Progress, verb: str, *, is_verified: bool = False) -> str:
+    """Return a summary of the rows that were read, stored, rejected and skipped.
 
-    ``share_at_start`` is the fraction of the input that an earlier run had already imported.
+    The accepted rows are broken down further only if they have been verified.
     """
-    parts = [counted(stored, "point")]
-    if share > 0:
-        parts.append(f"{min(99, int(share * 100))} %")
-        done = share - share_at_start
-        if done > 0.001:
-            parts.append(f"about {duration_text(elapsed_s * (1 - share) / done)} left")
-    return ", ".join(parts)
+    stored = progress.accepted - (progress.duplicates + progress.missing if is_verified else 0)
+    parts = [f"{counted(stored, 'point')} {verb}", f"{progress.rejected:,} rejected"]
+    if is_verified:
+        parts.append(counted(progress.duplicates, "duplicate"))
+        if progress.missing:
+            parts.append(f"{progress.missing:,} missing")
+    parts += [f"{rows:,} {reason}" for reason, rows in progress.skipped.items()]
+    read = progress.accepted + progress.rejected + sum(progress.skipped.values())
+    errors = f" See the {counted(progress.errors, 'other error')} above." if progress.errors else ""
+    return f"{counted(read, 'row')} read: {', '.join(parts)}.{errors}"
 
 
 def _shortened(text: str) -> str:

@@ -19,8 +19,6 @@ _DAY_NS = 86_400 * _SECOND_NS
 _HOUR_NS = 3_600 * _SECOND_NS
 YEAR_ONE_NS = -62_135_596_800 * _SECOND_NS
 """The start of year 1 in Unix nanoseconds. Shard groups are aligned to multiples of their duration from this time."""
-_NOT_COPIED = frozenset({"_internal"})
-"""The databases that contain the source server's own metrics, which are not imported."""
 
 
 class ShardGroup(NamedTuple):
@@ -104,8 +102,8 @@ class User:
 
 
 def is_copied(database: str) -> bool:
-    """Return True if an import includes this database. The source's ``_internal`` database is excluded."""
-    return database not in _NOT_COPIED
+    """Return True if an import includes this database. ``_internal`` has the source server's own metrics."""
+    return database != "_internal"
 
 
 def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
@@ -161,9 +159,8 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
     """
     if has_selection:
         yield Note("Not copied: users and their privileges, because only a part of the source is selected.")
-    else:
-        for name in filter(_NOT_COPIED.__contains__, all_names):
-            yield Note(f"Not copied: the database {name}, which contains the source server's internal metrics.")
+    elif not all(map(is_copied, all_names)):
+        yield Note("Not copied: the database _internal, which contains the source server's internal metrics.")
     policies = {}
     for database, policy in ((one.name, own) for one in copied for own in one.policies):
         policies[name := f"{database}.{policy.name}"] = policy

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import groupby
 
 from dsdb_cli.importing.running_server.catalog import read_measurements
@@ -108,7 +108,7 @@ def holds_earlier_part(client: Client, source: Countable, position: str) -> bool
 
 def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) -> list[Comparison]:
     with closing(Server(client)) as cluster:
-        compared = _count(cluster, totals, "native")
+        compared = list(_count(cluster, totals, "native"))
         for wait_s in waits_s:
             again = [index for index, one in enumerate(compared) if one.is_incomplete and not one.source.error]
             if not again:
@@ -119,31 +119,25 @@ def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) 
         return compared
 
 
-def _count(cluster: Server, totals: Sequence[Total], sums: Sums) -> list[Comparison]:
-    by_policy = groupby(totals, lambda total: (total.database, total.retention_policy))
-    counts = [one for target, group in by_policy for one in _count_policy(cluster, target, list(group), sums)]
-    return [Comparison(total, one) for total, one in zip(totals, counts, strict=True)]
-
-
-def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total], sums: Sums) -> list[Counted]:
-    try:
-        stored = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
-        wanted = [
-            (stored[total.measurement], [Span(*span) for span in total.spans])
-            if total.measurement in stored
-            else (Measurement(total.measurement, {}), [])
-            for total in totals
-        ]
-        counts = count_values(cluster, target, wanted, sums=sums)
-    except QueryFailed as error:
-        return [
-            Counted(error="" if has_cause(error.cause, Cause.NO_DATABASE, Cause.NO_POLICY) else error.cause)
-            for _ in totals
-        ]
-    return [
-        replace(one, types={(name, kind) for name, types in measurement.types.items() for kind in types})
-        for (measurement, _), one in zip(wanted, counts, strict=True)
-    ]
+def _count(cluster: Server, totals: Sequence[Total], sums: Sums) -> Iterator[Comparison]:
+    for target, group in groupby(totals, lambda total: (total.database, total.retention_policy)):
+        own = list(group)
+        try:
+            stored = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
+            wanted = [
+                (stored[total.measurement], [Span(*span) for span in total.spans])
+                if total.measurement in stored
+                else (Measurement(total.measurement, {}), [])
+                for total in own
+            ]
+            for total, (one, _), count in zip(
+                own, wanted, count_values(cluster, target, wanted, sums=sums), strict=True
+            ):
+                count.types = {(name, kind) for name, types in one.types.items() for kind in types}
+                yield Comparison(total, count)
+        except QueryFailed as error:
+            cause = "" if has_cause(error.cause, Cause.NO_DATABASE, Cause.NO_POLICY) else error.cause
+            yield from (Comparison(total, Counted(error=cause)) for total in own)
 
 
 def _by_field(counts: Counter[str], noun: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from decimal import Decimal
 from typing import Any, TypeVar
 
 from dsdb_cli.importing.database_options import options_in
@@ -13,10 +14,9 @@ from dsdb_cli.importing.running_server.plan import Measurement
 from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.timestamps import MAX_TIME_NS, parse_time
+from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS, parse_time
 
 _Value = TypeVar("_Value")
-_DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 
 def read_databases(server: Server) -> list[Database]:
@@ -100,7 +100,5 @@ def _take(found: dict[str, _Value], name: str) -> _Value | None:
 
 
 def duration_ns(text: str) -> int:
-    """Convert a Go duration string such as ``168h0m0s`` to nanoseconds."""
-    match = _DURATION.fullmatch(text)
-    hours, minutes, seconds = (int(part or 0) for part in match.groups()) if match else (0, 0, 0)
-    return ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000
+    """Convert a duration of SHOW RETENTION POLICIES, such as ``168h0m0.5s``, to nanoseconds."""
+    return int(sum(Decimal(number) * PRECISION_NS[unit] for number, unit in re.findall(r"([\d.]+)([hms])", text)))

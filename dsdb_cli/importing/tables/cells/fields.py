@@ -137,7 +137,7 @@ class Fields:
             cell = column.examples[f"unit {unit}"]
             raise SourceError(
                 f'{self._place(field, cell)}: column {field[1]} has values such as "{cell}". Give the unit of its '
-                f"field, as in -units {flag_value([*self.given_units(), f'{field[1]}={unit}'])}"
+                f"field, as in {self.units_flag([f'{field[1]}={unit}'])}"
             )
         is_clear = given and column.decimal_separator in ("", given)
         if column.kind in NUMERIC and column.unclear_number and not is_clear:
@@ -168,8 +168,7 @@ class Fields:
 
     def _check_scales(self, reviews: Mapping[_Field, NumberReview]) -> None:
         """Raise one SourceError for all columns whose scale is ambiguous."""
-        lines, place = [], ""
-        flag = self.given_units()
+        lines, flag, place = [], [], ""
         for field, review in reviews.items():
             column, scale = self.columns[field], self.columns[field].scale
             is_unrelated = len(scale.units) > 1 and not column.wanted
@@ -194,7 +193,7 @@ class Fields:
                 f"{place}: the scale of these columns is ambiguous, because other files may use other units:\n"
                 + "\n".join(lines)
                 + "\nGive the unit that each field has or should have, here and in later imports, as in "
-                f"-units {flag_value(dict.fromkeys(flag))}"
+                f"{self.units_flag(flag)}"
             )
 
     def _earlier_unit(self, field: _Field) -> str:
@@ -207,9 +206,10 @@ class Fields:
         is_related = declared_scale(scale.conversions, [earlier]).conversions.keys() == scale.conversions.keys()
         return earlier if are_amounts or is_related else ""
 
-    def given_units(self) -> list[str]:
-        """Return the entries of -units, which a suggested flag must repeat."""
-        return [f"{key}={unit}" for key, units in self._options.units.items() for unit in units]
+    def units_flag(self, entries: Iterable[str]) -> str:
+        """Return the import's -units flag with more entries."""
+        given = [f"{key}={unit}" for key, units in self._options.units.items() for unit in units]
+        return f"-units {flag_value(dict.fromkeys([*given, *entries]))}"
 
     def _apply(self, field: _Field, review: NumberReview) -> None:
         """Widen a column that has fractions, and note any rounding. Raise SourceError for a suspicious separator."""

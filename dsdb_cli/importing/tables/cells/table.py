@@ -26,10 +26,7 @@ from dsdb_cli.importing.tables.rare_layouts import rare_layouts
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.sparse import holding
 from dsdb_cli.importing.tables.times.completion import Completion
-from dsdb_cli.importing.tables.times.stated_zone import (
-    zone_in_names,
-    zone_warning,
-)
+from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.output.table import counted
 

@@ -19,12 +19,7 @@ from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdb_cli.importing.tables.sparse import dense
 from dsdb_cli.importing.tables.times.completion import Completion, is_named_part
-from dsdb_cli.importing.tables.times.stated_zone import (
-    UTC_CELL,
-    is_zone_name,
-    names_utc,
-    zone_question,
-)
+from dsdb_cli.importing.tables.times.stated_zone import UTC_CELL, is_zone_name, names_utc, zone_question
 
 
 class TimeDoubts:

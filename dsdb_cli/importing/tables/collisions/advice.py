@@ -10,12 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from dsdb_cli.importing.table_options import TableOptions
-from dsdb_cli.importing.tables.collisions.missed_times import (
-    is_in_repeated_hour,
-    likely_zone,
-    time_role,
-    with_time,
-)
+from dsdb_cli.importing.tables.collisions.missed_times import is_in_repeated_hour, likely_zone, time_role, with_time
 from dsdb_cli.importing.tables.collisions.overwrites import Groups, Overwrites, Row, conflict
 from dsdb_cli.importing.tables.collisions.tag_choice import ORIGINS, origin, separating_tags, split
 from dsdb_cli.importing.tables.names import flag_value, unused_name

@@ -10,9 +10,7 @@ import pyarrow.compute as pc
 
 from dsdb_cli.importing.tables.arrays import matches, to_ascii
 from dsdb_cli.importing.tables.sparse import dense
-from dsdb_cli.importing.tables.times.column_names import (
-    PART_NAMES,
-)
+from dsdb_cli.importing.tables.times.column_names import PART_NAMES
 from dsdb_cli.importing.tables.times.patterns import HOUR_RANGE
 
 MIDNIGHT = r"[T ]0?0:00(?::00(?:\.0+)?)?$"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
@@ -11,7 +11,7 @@ from dsdb_cli.importing.tables.cells.blocks import CellReader
 from dsdb_cli.importing.tables.cells.table import CellTable
 from dsdb_cli.importing.tables.cells.units import PLAIN
 from dsdb_cli.importing.tables.cells.values import NUMERIC
-from dsdb_cli.importing.tables.names import flag_value, wanted_units
+from dsdb_cli.importing.tables.names import wanted_units
 
 _Field = tuple[str, str]
 _TWO_OR_MORE = r"^-?(?:[2-9]|[1-9]\d+)(?:[.,]\d+)?$"
@@ -41,7 +41,7 @@ class SheetTable(CellTable):
     def _check_texts(self, fields: Sequence[_Field]) -> None:
         """Raise one SourceError for all columns that have percentages as text."""
         if fields and (found := self._matching(fields[0], "[%％]")):
-            flag = self._flag(f"{field[1]}={self._likely_unit(field)}" for field in fields)
+            flag = self._fields.units_flag(f"{field[1]}={self._likely_unit(field)}" for field in fields)
             raise SourceError(
                 f'{found[0]}: "{found[1]}" in column {fields[0][1]} is text, and its scale is ambiguous, because a '
                 "number that is formatted as 45% is 0.45. The unit 1 also stores the text 45% as 0.45, and the unit % "
@@ -54,7 +54,7 @@ class SheetTable(CellTable):
             raise SourceError(
                 f"{found[0]}: column {field[1]} has fractions such as {found[1]}, but an earlier table stored 45% as "
                 "45. If the cells are formatted as percentages, save the sheet as CSV. Only if this cell means "
-                f"{found[1]}%, use {self._flag([f'{field[1]}=%'])}"
+                f"{found[1]}%, use {self._fields.units_flag([f'{field[1]}=%'])}"
             )
 
     def _likely_unit(self, field: _Field) -> str:
@@ -64,6 +64,3 @@ class SheetTable(CellTable):
 
     def _matching(self, field: _Field, pattern: str) -> tuple[str, str] | None:
         return self._fields.find_cell(field, lambda one: matches(one.cells, pattern))
-
-    def _flag(self, entries: Iterable[str]) -> str:
-        return f"-units {flag_value([*self._fields.given_units(), *entries])}"
