@@ -15,7 +15,6 @@ from dsdb_cli.importing.metrics.batches import MetricPoints
 from dsdb_cli.importing.metrics.writer import write_metrics
 from dsdb_cli.importing.pace import RateLimiter
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
 from dsdb_cli.importing.source import Checkpoint, Definition, InputProblem, Note, Points, Skipped, Source, Windowed
@@ -142,7 +141,7 @@ class Copier:
             self._report.say(item.text)
         elif isinstance(item, Checkpoint):
             assert self._ledger is not None
-            if stale := verify_window(self._client, self._ledger, self._checkpoint, self.progress):
+            if stale := self._ledger.verify(self._client, self._checkpoint, self.progress):
                 self._report.say(f"warning: {stale}.")
             self.progress.position = item.position
             self._checkpoint = replace(self.progress)

@@ -41,7 +41,7 @@ def dry_run(location: str, options: SourceOptions) -> bool:
                 _report_malformed(report, item, item.count - valid)
             report.progress(progress.accepted, item.read, 0.0)
         elif isinstance(item, Checkpoint):
-            points += ledger.count_distinct()
+            points += ledger.keys.count_distinct()
             ledger.clear()
         elif isinstance(item, InputProblem):
             progress.reject(item.rows)
@@ -52,7 +52,7 @@ def dry_run(location: str, options: SourceOptions) -> bool:
             report.say(item.text)
         else:
             progress.skip(item.reason, item.rows)
-    points += ledger.count_distinct()
+    points += ledger.keys.count_distinct()
     report.finish()
     for line in preview.lines():
         report.say(line)

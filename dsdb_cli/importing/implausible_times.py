@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dsdbd.model.columns import Int64s
-from dsdbd.model.timestamps import format_rfc3339nano
+from dsdbd.model.timestamps import DAY_NS, format_rfc3339nano
 
 _UNITS_PER_SECOND = {"s": 1, "ms": 10**3, "u": 10**6, "ns": 10**9}
-_DAY_NS = 86_400 * 10**9
-_YEAR_NS = 366 * _DAY_NS
-_WRONG_UNIT_BEFORE_NS = 31 * _DAY_NS
+_YEAR_NS = 366 * DAY_NS
+_WRONG_UNIT_BEFORE_NS = 31 * DAY_NS
 """Timestamps below this threshold were probably parsed with the wrong unit.
 
 A present-day timestamp falls in January 1970 if it is parsed with a unit that is at least 1,000 times too small.

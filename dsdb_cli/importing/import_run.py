@@ -15,7 +15,6 @@ from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source, reject_deep_folders
 from dsdb_cli.importing.options import BucketOptions, MetricOptions, SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.windows import verify_window
 from dsdb_cli.importing.report import Report, summary
 from dsdb_cli.importing.saved_position import Progress, SavedPosition, table_key
 from dsdb_cli.importing.source import Countable, Points, Source, Windowed
@@ -149,7 +148,7 @@ class _Run:
             self._print(summary(progress, "written") + verdict)
             return not different
         is_windowed = isinstance(self._source, Windowed)
-        warning = "" if is_windowed else verify_window(self._client, self._ledger, Progress(), progress)
+        warning = "" if is_windowed else self._ledger.verify(self._client, Progress(), progress)
         if progress.unverified:
             raise BadResponse(progress.unverified)
         self._print(summary(progress, "stored", is_verified=True))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import zlib
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
@@ -39,8 +38,7 @@ class Input:
     is_archive: bool = False
 
 
-Open = Callable[[Input, SourceOptions], Source]
-
+_SERVER = "dsdb_cli.importing.running_server.detection"
 _FOLDER = "dsdb_cli.importing.folders.source"
 _CSV = "dsdb_cli.importing.tables.csv.source"
 _METRICS = "dsdb_cli.importing.metrics.text.source"
@@ -66,16 +64,15 @@ def open_source(location: str, options: SourceOptions) -> Source:
     if options.excluded and not has_files:
         raise UsageError(f"-exclude applies only to folders and archives, not to {location}")
     if found is None:
-        from dsdb_cli.importing.running_server.detection import open_url
-
-        return open_url(location, options)
+        server: Source = import_module(_SERVER).open_url(location, options)
+        return server
     by_file = options.excluded or options.table.file_tag
     if not by_file and (source := open_single(found, options)):
         return source
     _reject_storage(found)
     if by_file or has_files:
-        opener: Open = import_module(_FOLDER).open_source
-        return opener(found, options)
+        folder: Source = import_module(_FOLDER).open_source(found, options)
+        return folder
     if b"\0" in found.head or not found.head.strip():
         cause = "it is empty, or its binary format is not supported"
     elif found.head.lstrip().startswith(b"<") and location.lower().endswith(".xls"):
@@ -98,8 +95,8 @@ def open_single(found: Input, options: SourceOptions) -> Source | None:
         options.metrics.reject_for(found.location)
     if ".influxdb_files." not in name:
         options.buckets.reject_for(found.location)
-    opener: Open = import_module(name).open_source
-    return opener(found, options)
+    source: Source = import_module(name).open_source(found, options)
+    return source
 
 
 def reject_deep_folders(location: str) -> None:

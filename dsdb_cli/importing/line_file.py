@@ -131,30 +131,27 @@ class LineFile:
         """Yield the statements and points in a block of complete lines."""
         place = self._place
         if place.in_points and (parsed := parse_plain(block, self._precision)) is not None:
-            lines = block.count(b"\n")
-            yield from self._points(block, lines, lines, share, parsed)
+            yield from self._points(block, block.count(b"\n"), share, parsed)
             return
-        start = count = lines = 0
+        start = count = 0
         for line in each_line(block):
             heading = _HEADING.fullmatch(line.text) if line.text.startswith(b"#") else None
             is_statement = not place.in_points and _STATEMENT.match(line.text) and not _is_point(line.text)
             is_declaration = line.text.startswith(PREFIX)
             if heading is not None or is_statement or is_declaration:
-                yield from self._points(block[start : line.start], count, lines, share)
+                yield from self._points(block[start : line.start], count, share)
                 self._skip(block[line.start : line.end])
-                start, count, lines = line.end, 0, 0
+                start, count = line.end, 0
                 if heading is not None:
                     yield from self._read_heading(heading[1].upper(), (heading[2] or b"").rstrip())
                 elif is_declaration:
                     yield from self._read_declaration(line.text)
                 elif self._wants(statement := line.text.decode("utf-8", errors="replace")):
                     yield Definition(statement)
-                continue
-            if line.text and not line.text.startswith(b"#"):
+            elif line.text and not line.text.startswith(b"#"):
                 place.in_points = True
                 count += 1
-            lines += line.newlines
-        yield from self._points(block[start:], count, lines, share)
+        yield from self._points(block[start:], count, share)
 
     def _is_selected(self, database: str, policy: str) -> bool:
         options = self._options
@@ -190,14 +187,11 @@ class LineFile:
         self._place.offset += len(text)
         self._place.line += text.count(b"\n")
 
-    def _points(
-        self, body: bytes, count: int, lines: int, share: float, parsed: Sequence[Columns] | None = None
-    ) -> Iterator[Item]:
+    def _points(self, body: bytes, count: int, share: float, parsed: Sequence[Columns] | None = None) -> Iterator[Item]:
         """Yield ``body`` as a batch of points. Unless ``parsed`` is given, it may contain comments and blank lines."""
         place, options = self._place, self._options
         first_line = place.line
-        place.offset += len(body)
-        place.line += lines
+        self._skip(body)
         if not count:
             return
         database = place.database or options.database

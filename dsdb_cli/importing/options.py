@@ -10,11 +10,10 @@ from dataclasses import dataclass, field
 from dsdb_cli.errors import UsageError
 from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.server.client import Credentials
-from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
+from dsdbd.model.timestamps import HOUR_NS, MAX_TIME_NS, MIN_TIME_NS, parse_time
 
 _AGO = re.compile(r"(\d+)(h|d|w)")
 _HOURS = {"h": 1, "d": 24, "w": 168}
-_HOUR_NS = 3_600_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +114,7 @@ def is_age(text: str) -> bool:
 def parse_time_flag(flag: str, text: str, now_ns: int) -> int:
     """Parse a time flag: a date, an RFC 3339 timestamp, or an age such as ``30d``. Raises UsageError."""
     if ago := _AGO.fullmatch(text):
-        return now_ns - int(ago[1]) * _HOURS[ago[2]] * _HOUR_NS
+        return now_ns - int(ago[1]) * _HOURS[ago[2]] * HOUR_NS
     try:
         time_ns = parse_time(text)
     except ValueError:

@@ -13,10 +13,9 @@ from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.source import Definition, Note
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.database_options import DatabaseOptions
+from dsdbd.model.timestamps import DAY_NS, HOUR_NS
 
 _SECOND_NS = 1_000_000_000
-_DAY_NS = 86_400 * _SECOND_NS
-_HOUR_NS = 3_600 * _SECOND_NS
 YEAR_ONE_NS = -62_135_596_800 * _SECOND_NS
 """The start of year 1 in Unix nanoseconds. Shard groups are aligned to multiples of their duration from this time."""
 
@@ -74,7 +73,7 @@ class Policy:
 
     def expiry_note(self, database: str) -> Note:
         """Return a message saying that expired points are not copied, even if the source still has them."""
-        days = self.duration_ns / _DAY_NS
+        days = self.duration_ns / DAY_NS
         return Note(
             f"Not copied: points of {database}.{self.name} that are older than its duration of {days:g}d. "
             "InfluxDB returns such points until their whole shard has expired."
@@ -211,7 +210,7 @@ class ShardDurations:
             yield Note(
                 f"{self._database}.{self._policy.name} has fields whose type changed, in shard groups of different "
                 "durations. Its shard duration in the cluster is changed during the copy, and is then set to "
-                f"{self._policy.shard_duration_ns / _HOUR_NS:g}h as in the source."
+                f"{self._policy.shard_duration_ns / HOUR_NS:g}h as in the source."
             )
         self._current_ns = duration_ns
         yield self._statement(duration_ns)
@@ -236,7 +235,7 @@ def earlier_durations(policy: Policy) -> dict[int, int]:
         return {}
     # The original duration cannot be inferred from a group that was truncated to fit between its neighbours.
     lengths = ((group, group.end_ns - group.start_ns) for group in policy.groups)
-    known = sorted({current_ns, *(length for group, length in lengths if length >= _HOUR_NS and fits(group, length))})
+    known = sorted({current_ns, *(length for group, length in lengths if length >= HOUR_NS and fits(group, length))})
     found = {group.id: next((one for one in known if fits(group, one)), current_ns) for group in policy.groups}
     return {number: min(duration_ns, policy.duration_ns or duration_ns) for number, duration_ns in found.items()}
 

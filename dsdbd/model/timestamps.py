@@ -28,7 +28,8 @@ PRECISION_NS: Final[Mapping[str, int]] = MappingProxyType(
 )
 """The length in nanoseconds of each unit accepted by the ``precision`` and ``epoch`` request parameters."""
 
-_DAY_NS: Final = 86_400 * 10**9
+HOUR_NS: Final = 3_600 * 10**9
+DAY_NS: Final = 24 * HOUR_NS
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(
     r"(?P<date>[0-9]{4}-[0-9]{2}-[0-9]{2})"
@@ -78,7 +79,7 @@ def midnight(time_ns: int, zone: tzinfo | None = None, days: int = 0) -> int:
         day = local.replace(hour=0, minute=0, second=0, microsecond=0, fold=0) + timedelta(days=days)
         return _whole_seconds(day) * 1_000_000_000
     except OverflowError:
-        return time_ns // _DAY_NS * _DAY_NS + days * _DAY_NS
+        return time_ns // DAY_NS * DAY_NS + days * DAY_NS
 
 
 def format_rfc3339nano(time_ns: int) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import codecs
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -33,10 +34,7 @@ _MAX_ROW_BYTES = 64 << 20
 
 def open_csv(path: Path, manifest: Manifest, policy: ExportedPolicy, measurement: ExportedMeasurement) -> ExportedFile:
     """Open an exported CSV file. Raise NotAsExported if any part of it does not match the manifest."""
-
-    def batches() -> Iterator[Batch]:
-        return _batches(path, measurement.columns, escaped=manifest.escaped)
-
+    batches = partial(_batches, path, measurement.columns, escaped=manifest.escaped)
     try:
         points = sum(len(times) for times, _ in batches())
     except (pa.ArrowException, OSError, ValueError) as error:

@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
@@ -46,7 +46,8 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
             for member in members:
                 if (content := members.extractfile(member)) is not None:
                     file = opened.enter_context(tempfile.TemporaryFile(dir=scratch_directory()))  # noqa: SIM115 - closed by the ExitStack
-                    _copy(content, file)
+                    shutil.copyfileobj(content, file, _CHUNK_BYTES)
+                    file.seek(0)  # This also flushes the buffer.
                     os.utime(file.fileno(), (member.mtime, member.mtime))
                     yield OpenFile(f"{archive}/{Path(member.name).name}", file)
             # tarfile stops without an error at a truncated or corrupt header.
@@ -56,22 +57,14 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
     except ARCHIVE_ERRORS as error:
         report(str(archive), 0, f"the archive is corrupt, and the rest of its contents cannot be read: {error}")
     except OSError as error:
+        if error.errno == errno.ENOSPC:
+            raise SourceError(
+                f"Not enough space to unpack a shard in {scratch_directory()}: {error.strerror}. Set TMPDIR to a "
+                "directory with free space of at least twice the size of the largest shard."
+            ) from error
         report(str(archive), 0, f"it cannot be read: {error.strerror or error}")
 
 
 def open_decompressed(archive: Path) -> Any:
     """Open a file of a backup for reading, and decompress it if its name ends in ``.gz``."""
     return gzip.open(archive) if archive.suffix == ".gz" else archive.open("rb")
-
-
-def _copy(content: IO[bytes], file: IO[bytes]) -> None:
-    try:
-        shutil.copyfileobj(content, file, _CHUNK_BYTES)
-        file.seek(0)  # This also flushes the buffer.
-    except OSError as error:
-        if error.errno != errno.ENOSPC:
-            raise
-        raise SourceError(
-            f"Not enough space to unpack a shard in {scratch_directory()}: {error.strerror}. Set TMPDIR to a "
-            "directory with free space of at least twice the size of the largest shard."
-        ) from error

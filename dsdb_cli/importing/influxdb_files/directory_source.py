@@ -94,7 +94,7 @@ def recognise(found: Input) -> bool:
 
 def open_source(found: Input, options: SourceOptions) -> DirectorySource:
     """Return the source for an InfluxDB data directory or backup directory."""
-    return DirectorySource(found.path, options, time.time_ns())
+    return DirectorySource(found.path, options)
 
 
 def _find(path: Path, options: SourceOptions) -> InfluxdbFiles | None:
@@ -186,10 +186,10 @@ class _Selection:
 class DirectorySource:
     """An import source that reads an InfluxDB data directory or backup directory."""
 
-    def __init__(self, path: Path, options: SourceOptions, now_ns: int) -> None:
+    def __init__(self, path: Path, options: SourceOptions) -> None:
         self._path = path
         self._options = options
-        self._now_ns = now_ns
+        self._now_ns = time.time_ns()
         self._remarks: list[InputProblem | Note] = []
         self._reported: set[InputProblem | Note] = set()
         self._histories: dict[int, History] = {}

@@ -96,13 +96,9 @@ class MergedCells:
         fields = pc.binary_join_element_wise(names.take(pa.array(self._key)), values.take(pa.array(self._order)), b"")
         rows = pa.ListArray.from_arrays(pa.array(np.append(starts, len(self._order)), _OFFSET), fields)
         series = pa.array([name.text for name in self._series], _BYTES)
-        lines = pc.binary_join_element_wise(
-            series.take(pa.array(self._series_of_key[self._key[starts]])),
-            pc.binary_join(rows, b","),
-            pa.array(self._times_ns[starts]).cast(_TEXT).cast(_BYTES),
-            b" ",
-        )
-        return pc.binary_join_element_wise(lines, b"", b"\n")
+        keys = series.take(pa.array(self._series_of_key[self._key[starts]]))
+        times = pa.array(self._times_ns[starts]).cast(_TEXT).cast(_BYTES)
+        return pc.binary_join_element_wise(keys, b" ", pc.binary_join(rows, b","), b" ", times, b"\n", b"")
 
     def totals(self, line_limit: int | None = None) -> Totals:
         """Return the value count and sum of each series and field, in all points or in the first ``line_limit``."""

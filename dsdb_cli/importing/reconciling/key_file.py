@@ -57,6 +57,10 @@ class KeyFile:
                 rows.append(np.frombuffer(data, np.uint64).reshape(size, self._width))
             yield _sorted(np.concatenate(rows))
 
+    def count_distinct(self) -> int:
+        """Return the number of distinct keys."""
+        return sum(len(distinct(rows[:, 0])) for rows in self.parts())
+
     def _sorted_buffer(self) -> tuple[Keys, Int64s]:
         """Return the keys and values that are still in memory, sorted, and the index at which each key range starts."""
         rows = _sorted(np.concatenate([np.empty((0, self._width), np.uint64), *self._buffered]))

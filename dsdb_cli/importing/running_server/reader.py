@@ -86,7 +86,7 @@ class PolicyReader:
                 yield InputProblem(self._place(measurement.name), event.error) if event.error else repeated
                 continue
             series = event.series
-            if held is None or held.count >= ROWS_PER_BATCH or header != (event.select.number, series["columns"]):
+            if held is None or len(held.rows) >= ROWS_PER_BATCH or header != (event.select.number, series["columns"]):
                 if held is not None:
                     yield held
                 header = (event.select.number, series["columns"])
@@ -97,9 +97,7 @@ class PolicyReader:
                     measurement.unsigned,
                     keeps_all_types=measurement.name in self._mixed_types,
                 )
-            before = held.count
-            held.add(series.get("tags") or {}, series["values"])
-            received[event.select] += held.count - before
+            received[event.select] += held.add(series.get("tags") or {}, series["values"])
         if held is not None:
             yield held
 

@@ -40,28 +40,24 @@ class Rows:
         self.problems: set[str] = set()
         self._keys: list[bytes] = []
         self._lengths: list[int] = []
-        self._rows: list[Sequence[Any]] = []
+        self.rows: list[Sequence[Any]] = []
 
-    @property
-    def count(self) -> int:
-        """The number of rows collected so far."""
-        return len(self._rows)
-
-    def add(self, tags: Mapping[str, str], rows: Sequence[Sequence[Any]]) -> None:
-        """Add the rows of one series. Tags with an empty value are omitted from the series key."""
+    def add(self, tags: Mapping[str, str], rows: Sequence[Sequence[Any]]) -> int:
+        """Add the rows of one series, and return how many can be imported. Tags with an empty value are omitted."""
         series = Series(self.measurement, tuple(sorted((name, value) for name, value in tags.items() if value)))
         if problem := series_problem(series):
             self.problems.add(problem)
-            return
+            return 0
         self._keys.append(series.key())
         self._lengths.append(len(rows))
-        self._rows += rows
+        self.rows += rows
+        return len(rows)
 
     def lines(self) -> tuple[bytes, int]:
         """Return the rows as line protocol, and the number of lines."""
-        if not self._rows:
+        if not self.rows:
             return b"", 0
-        times, *cells = zip(*self._rows, strict=True)
+        times, *cells = zip(*self.rows, strict=True)
         columns: dict[str, Column] = {}
         further: list[dict[str, Column]] = []
         taken: dict[str, Any] = {}

@@ -18,8 +18,8 @@ from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.columns import Int64s
+from dsdbd.model.timestamps import HOUR_NS
 
-_HOUR_NS = 3_600 * 10**9
 _QUERY_ORDER = ("float", "integer", "string", "boolean")
 """The order in which queries prefer the types of a field."""
 WORDS = "words"
@@ -152,7 +152,7 @@ class ExistingFields:
     @cached_property
     def _hours_ns(self) -> Mapping[str, set[int]]:
         """The start of each hour in which a measurement gets points."""
-        found = utc_times(self._table, self._options, _HOUR_NS)
+        found = utc_times(self._table, self._options, HOUR_NS)
         return defaultdict(set, {measurement: set(times.tolist()) for measurement, times in found.items()})
 
 

@@ -99,8 +99,7 @@ class MetricServer:
     def _has_samples(self, start_ms: int, end_ms: int) -> bool:
         reader = WindowReader(self._api, self._selector)
         while (start_ms := reader.skip_empty(start_ms, end_ms)) < end_ms:
-            fetched = reader.fetch(start_ms, end_ms)
-            if fetched.samples:
+            if (fetched := reader.fetch(start_ms, end_ms)).samples:
                 return True
             start_ms = fetched.window.end_ms
         return False

@@ -20,6 +20,7 @@ from dsdb_cli.importing.tables.times.column_names import MEASURED_TIME_WORD, nam
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
+from dsdbd.model.timestamps import DAY_NS
 
 _ZONES = (
     "Europe/Berlin", "Europe/London", "Europe/Helsinki", "America/New_York", "Australia/Sydney", "Pacific/Auckland",
@@ -28,7 +29,6 @@ _ZONES = (
 """One time zone for each common schedule of daylight saving time."""
 _HOUR_WORD = re.compile(r"hour(?!s)|stunde(?!n)|heure(?!s)|hora(?!s)|uur$|timme|godzina|^hr|^h$")
 _PERIOD_WORDS = ("interval", "period", "periodo", "periode")
-_DAY_NS = 86_400 * 10**9
 
 
 def is_in_repeated_hour(row: Row, zone: str, *, is_converted: bool) -> bool:
@@ -51,7 +51,7 @@ def likely_zone(groups: Groups) -> str:
 def time_role(rows: Rows, name: str) -> str:
     """Return the role in ``TimeColumns`` with which a field adds a time of day to mere dates, or an empty string."""
     word = name_word(name)
-    are_dates = rows.has_zoned_dates or not (rows.times % _DAY_NS).any()
+    are_dates = rows.has_zoned_dates or not (rows.times % DAY_NS).any()
     if not rows.time_columns or not are_dates or MEASURED_TIME_WORD.search(word):
         return ""
     cells = _cells(rows, name)
@@ -69,7 +69,7 @@ def with_time(rows: Rows, name: str, options: TableOptions) -> Rows | None:
         return None
     cells = _cells(rows, name)
     if role != "date":
-        dates = pa.array((rows.times // _DAY_NS).astype("M8[D]")).cast(pa.string())
+        dates = pa.array((rows.times // DAY_NS).astype("M8[D]")).cast(pa.string())
         cells = TimeColumns(((0, "date"), (1, role))).cells([dates, cells])
     strings = TimeStrings(options)
     strings.add(cells)
@@ -79,7 +79,7 @@ def with_time(rows: Rows, name: str, options: TableOptions) -> Rows | None:
     if rows.has_zoned_dates and role != "date":
         if not is_local.all():
             return None
-        time_ns, is_local = time_ns + rows.times % _DAY_NS, rows.is_local
+        time_ns, is_local = time_ns + rows.times % DAY_NS, rows.is_local
     fields = {key: values for key, values in rows.fields.items() if key != name}
     return replace(rows, times=time_ns, is_local=is_local, fields=fields)
 

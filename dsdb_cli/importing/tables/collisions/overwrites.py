@@ -91,12 +91,8 @@ class Overwrites:
             adders.add(scramble(places[np.searchsorted(keys, distinct(keys))]))
             losers.add(scramble(places[is_lost]))
             self._cells = np.concatenate([self._cells, distinct(keys[is_lost])])[:_MAX_SAMPLED_KEYS]
-        self.merged = _count_distinct(adders) - _count_distinct(points)
-        return _count_distinct(losers)
-
-
-def _count_distinct(keys: KeyFile) -> int:
-    return sum(len(distinct(part[:, 0])) for part in keys.parts())
+        self.merged = adders.count_distinct() - points.count_distinct()
+        return losers.count_distinct()
 
 
 def _cell_keys(keys: Keys, field: str) -> Keys:

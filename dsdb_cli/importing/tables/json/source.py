@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.tables.json.parsing import is_json_lines
-
-if TYPE_CHECKING:
-    from dsdb_cli.importing.tables.table_source import TableSource
+from dsdb_cli.importing.tables.table_source import TableSource
 
 _SUFFIXES = (".json", ".jsonl", ".ndjson", ".geojson")
 _LOOSE_START = re.compile(rb"\s*(?:[{\[]|/[/*]|```)")
@@ -34,6 +31,5 @@ def _is_title(head: bytes) -> bool:
 def open_source(found: Input, options: SourceOptions) -> TableSource:
     """Return the source for a JSON file."""
     from dsdb_cli.importing.tables.json.table import JsonTable
-    from dsdb_cli.importing.tables.table_source import TableSource
 
     return TableSource(found.path, options, lambda: JsonTable(found.path, options))

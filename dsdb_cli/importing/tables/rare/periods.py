@@ -15,8 +15,8 @@ from dsdb_cli.importing.tables.arrays import integers, to_ascii
 from dsdb_cli.importing.tables.times.parts import Times
 from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 from dsdbd.model.columns import Int64s
+from dsdbd.model.timestamps import DAY_NS
 
-_DAY_NS = 86_400 * 10**9
 _DATE_AND_NUMBER = r"^(?P<date>.+?)(?:[T ]00:00(?::00(?:\.0+)?)?(?:Z|[+-][\d:]+)?)? (?P<number>\d{1,5})(?:\.0+)?$"
 
 
@@ -43,9 +43,9 @@ class Periods:
     def problem(self, read_dates: Callable[[Any], Times]) -> str:
         """Return a message if the numbers do not fit their days, and otherwise an empty string."""
         dates = read_dates(pa.array(self._last, pa.string()))
-        if not self._last or self._has_zero or (dates.time_ns % _DAY_NS).any():
+        if not self._last or self._has_zero or (dates.time_ns % DAY_NS).any():
             return "does not fit -period, which needs a date and then a number from 1, as in -time 'Date,Period'"
-        counts = (self._midnights(dates.time_ns + _DAY_NS) - self._midnights(dates.time_ns)) // self._period_ns
+        counts = (self._midnights(dates.time_ns + DAY_NS) - self._midnights(dates.time_ns)) // self._period_ns
         for (date, last), count, is_valid in zip(self._last.items(), counts, dates.is_valid, strict=True):
             if is_valid and last > count:
                 advice = "give the file's time zone, as in -timezone Europe/London"
@@ -56,7 +56,7 @@ class Periods:
                     f"and {advice}"
                 )
         for date, last in () if self._has_zone else list(self._last.items())[1:-1]:
-            if 24 * last * self._period_ns == 23 * _DAY_NS:
+            if 24 * last * self._period_ns == 23 * DAY_NS:
                 return (
                     f"has only 23 hours on {date}. If the clocks changed, give the time zone, as in -timezone "
                     "Europe/London. Otherwise, use -timezone UTC"
@@ -71,7 +71,7 @@ class Periods:
         return Times(starts, dates.is_valid, np.zeros(len(cells), np.bool_))
 
     def _midnights(self, dates_ns: Int64s) -> Int64s:
-        days, day_of = np.unique(dates_ns // _DAY_NS, return_inverse=True)
+        days, day_of = np.unique(dates_ns // DAY_NS, return_inverse=True)
         first = datetime(1970, 1, 1, tzinfo=self._zone)
         seconds = np.array([(first + timedelta(day)).timestamp() for day in days.tolist()], np.int64)
         return seconds[day_of] * 10**9

@@ -28,6 +28,7 @@ from dsdb_cli.importing.tables.times.epochs import NUMBER
 from dsdb_cli.importing.tables.times.format_search import format_choices
 from dsdb_cli.importing.tables.times.strings import examined
 from dsdbd.model.columns import Int64s
+from dsdbd.model.timestamps import DAY_NS
 
 _PART_RANGES = {
     "year": (0, 2261), "month": (1, 12), "day": (1, 31), "day_of_year": (1, 366), "hour": (0, 24), "minute": (0, 59),
@@ -36,7 +37,6 @@ _PART_RANGES = {
 _DATE_ROLES = ("year", "month", "day", "day_of_year", "quarter")
 _SEARCHED_COLUMNS = 30
 _MINUTE_NS = 60 * 10**9
-_DAY_NS = 86_400 * 10**9
 _HAS_CLOCK = r"\d:\d|^\d{10}|\d[T _]\d{4}|[-/.]\d+[T ]\d"
 _CLOCK_WITH_WORDS = r"^\D{0,8}\d\d?[:h]\d\d[\d:.]*\D{0,8}$"
 _DECIMAL_CLOCK = r"^\d\d?\.(?:[1-9]|\d{2,}[1-9])$"
@@ -222,7 +222,7 @@ class TimeColumnFinder:
             is_candidate = position not in dict(parts) and is_named
             if is_candidate and self._has_times(position) and not self._is_date_only(position):
                 days, moments = _times(dates), _times(self._columns[position])
-                if (np.abs(moments - days - _DAY_NS // 2) < _DAY_NS).mean() > 0.9:
+                if (np.abs(moments - days - DAY_NS // 2) < DAY_NS).mean() > 0.9:
                     if not repeats and position not in named:
                         raise self._doubt(position, {"it is the time": [position], "it is a field": [*dict(parts)]})
                     return [(position, "date")]

@@ -14,13 +14,13 @@ from dsdb_cli.importing.tables.arrays import first_of, integers, to_numpy
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.parts import captured, times_of_parts
 from dsdbd.model.columns import Int64s
+from dsdbd.model.timestamps import DAY_NS
 
 _ORDERS = {
     "day-first": {"day": "a", "month": "b", "year": "c"},
     "month-first": {"month": "a", "day": "b", "year": "c"},
     "year-first": {"year": "a", "month": "b", "day": "c"},
 }
-_DAY_NS = 86_400 * 10**9
 _MAX_STEP_NS = 3 * 3_600 * 10**9
 _MAX_DATES = 40_000
 _MIN_SORTED_DATES = 12
@@ -42,7 +42,7 @@ class DateOrder:
 
     def __init__(self, now_ns: int) -> None:
         self.warning = ""
-        self._today = now_ns // _DAY_NS
+        self._today = now_ns // DAY_NS
         self._dates: dict[str, None] = {}
         self._counterexamples: dict[str, str] = {}
         self._date_changes = 0
@@ -108,7 +108,7 @@ class DateOrder:
         valid = np.all([own.is_valid for own in times.values()], axis=0)
         if not valid.any():
             return orders[0], ""
-        days = {order: own.time_ns[valid] // _DAY_NS for order, own in times.items()}
+        days = {order: own.time_ns[valid] // DAY_NS for order, own in times.items()}
         if order := self._certain_order(days, parts):
             return order, ""
         days = dict(sorted(days.items(), key=lambda one: (self._is_future(one[1]), spread(one[1]))))
@@ -133,7 +133,7 @@ class DateOrder:
     def _part_may_differ(self, order: str, parts: dict[str, Any], *, has_dots: bool) -> bool:
         """Return True if some of the dates would be read as day first in a file of their own, instead of ``order``."""
         own, usual = (times_of_parts(in_order(parts, one)) for one in (order, "day-first"))
-        own_days, usual_days = (one.time_ns[own.is_valid & usual.is_valid] // _DAY_NS for one in (own, usual))
+        own_days, usual_days = (one.time_ns[own.is_valid & usual.is_valid] // DAY_NS for one in (own, usual))
         if has_dots:
             return bool((own_days != usual_days).any())
         return order == "year-first" and bool((2 * np.abs(np.diff(usual_days)) < np.abs(np.diff(own_days))).any())

@@ -13,11 +13,10 @@ from dsdb_cli.importing.tables.arrays import to_ascii
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.date_order import spread
 from dsdb_cli.importing.tables.times.parts import captured, times_of_parts
-from dsdbd.model.timestamps import format_rfc3339nano
+from dsdbd.model.timestamps import DAY_NS, format_rfc3339nano
 
 _MAX_CELLS = 500
 _MAX_CHARS = 70
-_DAY_NS = 86_400 * 10**9
 _EVIDENT_PARTS = {
     r"%": "%%",
     r"(?<!\d)\d\d?h ?- ?\d\d?h$": "%Hh-%Hh",
@@ -54,7 +53,7 @@ def format_choices(cells: Any, flags: str = "") -> str:
         if times.is_valid.sum() >= 0.9 * len(cells):
             valid, cell = times.time_ns[times.is_valid], cells.filter(is_match).filter(times.is_valid)[-1]
             choice = f'{flags}-time-format {shlex.quote(form)} if "{cell}" is {format_rfc3339nano(int(valid[-1]))}'
-            found.setdefault(valid.tobytes(), (spread(valid // _DAY_NS), choice))
+            found.setdefault(valid.tobytes(), (spread(valid // DAY_NS), choice))
     return ", or ".join(choice for _, choice in sorted(found.values(), key=lambda one: one[0])[:3])
 
 
