@@ -79,7 +79,8 @@ class FieldSummaries:
     def hides_state(self) -> Any:
         """A mask of the summaries of version 0.3.0 whose values appear to be states, but whose transitions are lost.
 
-        A number appears to be a state if it has two values, has few whole values, or returns to a whole extreme.
+        A number appears to be a state if it has two values. If its values are whole or, as in set points, halves, a
+        small range or a return to an extreme suffices.
         """
         if not self.is_number:
             return self.is_lossy
@@ -88,9 +89,9 @@ class FieldSummaries:
             # Only two values have the largest variance that their mean and their extremes allow.
             mean = total / self.counts
             has_two_values = np.abs((mean - low) * (high - mean) * self.counts - self["m2"]) < 1e-6 * self["m2"]
-            are_whole = np.all([one == np.rint(one) for one in (first, last, low, high, total)], axis=0)
+            are_round = np.all([2 * one == np.rint(2 * one) for one in (first, last, low, high, total)], axis=0)
             returns = (first == last) & (first != 0) & ((first == low) | (first == high))
-            are_codes = are_whole & (returns | (self["max"] - self["min"] <= _MAX_RANGE_OF_CODES))
+            are_codes = are_round & (returns | (self["max"] - self["min"] <= _MAX_RANGE_OF_CODES))
         return self.is_lossy & (has_two_values | are_codes) & (self["swing"] == 0) & ~self.runs("signs")[0]
 
     @cached_property

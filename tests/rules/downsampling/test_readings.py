@@ -15,7 +15,7 @@ from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START, is_close, promql, result, sql
 
 END = START + 12 * HOUR
-STATES = ("door", "mode", "relay", "valve", "code")
+STATES = ("door", "mode", "relay", "valve", "code", "target")
 HOSTS = ("even", "jittered")
 ALL = f"time >= {START}s AND time < {END}s"
 with_each_format = pytest.mark.parametrize("database", ["d", "old"])
@@ -36,6 +36,7 @@ def written(host):
             "relay": phase % 2,
             "valve": phase % 2 * 0.5,
             "code": phase * 5 % 7,
+            "target": (17.5, 21.0, 19.5)[phase % 3],
         }
     return found
 
