@@ -43,6 +43,7 @@ class WorkbookTable(ChainedTable):
 
     def __init__(self, path: Path, sheets: Sequence[Sheet], options: SourceOptions, warning: str = "") -> None:
         self._path, self._warning = path, warning
+        self._is_rounded = any(sheet.unrounded for sheet in sheets)
         self._skipped = {sheet.name: "is hidden" for sheet in sheets if sheet.batches is None}
         readers, errors = self._readers([sheet for sheet in sheets if sheet.batches], options)
         has_grid = any(map(callable, readers.values()))
@@ -103,6 +104,8 @@ class WorkbookTable(ChainedTable):
         yield from super().notes()
         if self._warning:
             yield f"{self._path}: warning: {self._warning}"
+        if self._is_rounded:
+            yield f"{self._path}: times are rounded as the sheet shows them. A format such as hh:mm:ss.000 keeps them."
         if len(self._parts) > 1 and not self._tag:
             yield f"{self._path}: the sheets are combined. If each is a series, such as a room, use -sheet-tag sheet."
         for name, reason in self._skipped.items():

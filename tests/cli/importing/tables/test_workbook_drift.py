@@ -162,4 +162,4 @@ def test_a_repeated_import_does_not_add_rounded_times_beside_drifted_ones(tmp_pa
     for stored, keeps_drift in ((HOURS, False), ([HOURS[5] + 1], False), ([HOURS[5] - 3_000_000], True), (None, True)):
         lines, _, notes = read(path, target=Stored(stored))
         assert times_of(lines)[5] == HOURS[5] - 3_000_000 * keeps_drift
-        assert ("are not rounded" in notes) == keeps_drift
+        assert ("are not rounded" in notes, "are rounded" in notes) == (keeps_drift, not keeps_drift)
