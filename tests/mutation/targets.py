@@ -92,6 +92,7 @@ TARGETS = {
     "downsampling": (
         "query/downsampling/verify.py",
         "query/summaries/readings.py",
+        "query/summaries/switches.py",
         "query/execution/stored_scan.py",
         "http/api/prometheus/read_hints.py",
         "coordinator/downsampling/owner.py",

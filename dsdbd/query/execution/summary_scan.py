@@ -107,7 +107,9 @@ class SummaryScan:
             return shape
         if call.function in (*READINGS, *EXTREMES) or (call.function == "raw" and transformation != "cumulative_sum"):
             return replace(shape, states_ns=1)
-        is_shown = call.function in AVERAGES and call.ref.name not in self._demands.derived
+        # SQL also takes its sums from the states of a mean.
+        has_totals = self._every_row and self._demands.shapes.get(call.ref.name, Shape()).totals
+        is_shown = call.function in AVERAGES and call.ref.name not in self._demands.derived and not has_totals
         return replace(shape, states_ns=bucket_ns) if is_shown else shape
 
     def _with_output(self, call: CallPlan, called: set[str]) -> CallPlan:

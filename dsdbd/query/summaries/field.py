@@ -76,6 +76,13 @@ class FieldSummaries:
         return self.varies & (self.counts > 2) & ~self.runs("steps")[0]
 
     @cached_property
+    def has_two_values(self) -> Any:
+        """A mask of the summaries of a number that have the largest variance that their mean and extremes allow."""
+        with np.errstate(all="ignore"):
+            mean, low, high = self.floats("sum") / self.counts, self.floats("min"), self.floats("max")
+            return np.abs((mean - low) * (high - mean) * self.counts - self["m2"]) < 1e-6 * self["m2"]
+
+    @cached_property
     def hides_state(self) -> Any:
         """A mask of the summaries of version 0.3.0 whose values appear to be states, but whose transitions are lost.
 
@@ -86,13 +93,10 @@ class FieldSummaries:
             return self.is_lossy
         first, last, low, high, total = map(self.floats, ("first", "last", "min", "max", "sum"))
         with np.errstate(all="ignore"):
-            # Only two values have the largest variance that their mean and their extremes allow.
-            mean = total / self.counts
-            has_two_values = np.abs((mean - low) * (high - mean) * self.counts - self["m2"]) < 1e-6 * self["m2"]
             are_round = np.all([2 * one == np.rint(2 * one) for one in (first, last, low, high, total)], axis=0)
             returns = (first == last) & (first != 0) & ((first == low) | (first == high))
             are_codes = are_round & (returns | (self["max"] - self["min"] <= _MAX_RANGE_OF_CODES))
-        return self.is_lossy & (has_two_values | are_codes) & (self["swing"] == 0) & ~self.runs("signs")[0]
+        return self.is_lossy & (self.has_two_values | are_codes) & (self["swing"] == 0) & ~self.runs("signs")[0]
 
     @cached_property
     def has_one_direction(self) -> Any:

@@ -16,6 +16,7 @@ from dsdbd.model.summaries import MAX_EXACT_SUM
 from dsdbd.model.summary_details import SWING_POINTS, decode_runs, decode_swing, sign_edges
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.field import NOISE_STEP, FieldSummaries
+from dsdbd.query.summaries.switches import restore_switches
 
 _MAX_INTEGER = 2.0**63 - 1024
 _CORRECTIONS = 4
@@ -26,7 +27,10 @@ _ROUNDING_PHASE = 0.4142135
 def estimate_values(summaries: FieldSummaries, time_ns: Int64s, shape: Shape) -> Any:
     """Return a value for each timestamp. Every summary must have at least two points."""
     with np.errstate(all="ignore"):
-        return _Estimate(summaries).run(time_ns, shape)
+        values = _Estimate(summaries).run(time_ns, shape)
+        if not shape.increase:
+            restore_switches(summaries, values)
+        return values
 
 
 def _ratio(dividend: Any, divisor: Any) -> Any:

@@ -244,6 +244,41 @@ def test_promql_returns_real_samples_of_states(node, database, name):
 
 
 @with_each_format
+@pytest.mark.parametrize("name", ["relay", "valve", "code", "target"])
+def test_sums_and_counts_of_short_buckets_add_up(node, database, name):
+    values = [one[name] for points in POINTS.values() for one in points.values()]
+    calls, bucket = f"sum({name}), count({name})", "time_bucket(INTERVAL 10 MINUTE, time)"
+    for found in (
+        rows(node, database, f"SELECT {calls} FROM m WHERE {ALL} GROUP BY time(10m)"),
+        sql_rows(node, database, f"SELECT {bucket}, {calls} FROM m GROUP BY 1"),
+        sql_rows(node, database, f"SELECT {bucket}, {calls}, avg({name}) FROM m GROUP BY 1"),
+        sql_rows(node, database, f"SELECT {bucket}, sum({name} * 1), count({name} * 1) FROM m GROUP BY 1"),
+    ):
+        assert [sum(row[at] or 0 for row in found) for at in (1, 2)] == pytest.approx([sum(values), len(values)])
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_totals_of_a_switch_have_only_its_values_and_transitions(node, seed):
+    rng, name, seconds = random.Random(seed), f"switch{seed}", range(START, START + HOUR, 20)
+    series = {}
+    for host in range(30):
+        flips, first = rng.sample(seconds[1:], 1 + host % 6), rng.randrange(2)
+        states = {at: (first + sum(one <= at for one in flips)) % 2 for at in seconds}
+        series[host] = {at: {"open": 2 + 3 * on, "up": float(on), "on": bool(on)} for at, on in states.items()}
+    lines = [line(f"{name},host={host:02}", old_summary(one), seconds[-1]) for host, one in series.items()]
+    history.write(node, lines, "old")
+    for field, cast in (("open", ""), ("up", ""), ("on", "::int")):
+        text = f"""SELECT host, time_bucket(INTERVAL 20 SECOND, time), sum("{field}"{cast}) FROM {name} GROUP BY ALL"""
+        found = sorted(sql_rows(node, "old", text))
+        for host, points in series.items():
+            values, true = [row[2] for row in found if int(row[0]) == host], [one[field] for one in points.values()]
+            assert sorted(values) == sorted(true)
+            runs, true_runs = (len(list(itertools.groupby(one))) for one in (values, true))
+            assert runs <= true_runs if cast else runs == true_runs
+            assert values == true or true_runs > 3
+
+
+@with_each_format
 def test_aggregates_of_whole_states_are_exact(node, database):
     calls = "count(mode), sum(relay), mean(valve), max(code), min(door), max(door), first(mode), last(code)"
     for source in ("m", "(SELECT * FROM m)"):
