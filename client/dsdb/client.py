@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 from dsdb.connection import form
 from dsdb.errors import AccessDenied, Error, StatementError
 from dsdb.line_protocol import Layout
-from dsdb.result import Result
+from dsdb.result import ESTIMATED_RESULT, Result
 from dsdb.tables import read_table, resolve_index
 from dsdb.writing import TableWriter
 
@@ -162,6 +162,12 @@ class Client:
     def _result(self, path: str, fields: dict[str, str], *, is_repeatable: bool) -> Result:
         answer = self._nodes.ask(form(path, fields, _ARROW, is_repeatable=is_repeatable))
         if answer.status < 300:
+            if ESTIMATED_RESULT in answer.warning and fields.get("downsampled") in ("stored", "exact"):
+                answer.close()
+                raise StatementError(
+                    "part of the time range is downsampled, and the node returned an estimate because its version "
+                    "ignores the option downsampled; upgrade the node, or select a later time range"
+                )
             if answer.warning:
                 warnings.warn(answer.warning, stacklevel=3)
             return Result(answer, allows_estimates=fields.get("downsampled") == "estimates")

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from dsdb.connection import Answer
 
+ESTIMATED_RESULT = "the result is an estimate"
 _ESTIMATED_POINTS = "the rows include estimated points"
 
 

@@ -21,7 +21,7 @@ from pyspark.sql import datasource as api
 
 import dsdb
 from dsdb.client import Client
-from dsdb.result import Result
+from dsdb.result import ESTIMATED_RESULT, Result
 
 _TYPES = {
     "timestamp[us, tz=UTC]": "timestamp",
@@ -38,7 +38,6 @@ WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 
 _EARLIEST, _LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _STALE_RESULT = "may be out of date"
-_ESTIMATED_RESULT = "the result is an estimate"
 _QUOTED = re.compile(r"""'[^']*+'?|"[^"]*+"?""")
 _SUBQUERY = re.compile(r"\bselect\b|\(\s*+(?:from|table)\b", re.IGNORECASE)
 
@@ -166,7 +165,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             self._check_unchanged(client, policy, marker)
             table = f"{_quoted(policy)}.{_quoted(self._place.name)}"  # The default retention policy may have changed.
             result = self._place.read(client, self._statement(table))
-            if _ESTIMATED_RESULT in result.warning and self._place.downsampled != "estimates":
+            if ESTIMATED_RESULT in result.warning and self._place.downsampled != "estimates":
                 result.close()
                 raise dsdb.StatementError(
                     f"{self._place.name} is downsampled in shard {number}, so the job would read estimated points "

@@ -263,6 +263,7 @@ class Demands(msgspec.Struct, frozen=True):
         bounds_ns: The inclusive time range of the whole read, of which a plan may be one page.
         compared: The fields whose first and last value are subtracted or divided. The nearest real points would
             understate the change, so these values are estimated.
+        returns_points: True if a column of an SQL result has the values of single points.
     """
 
     requirements: list[Requirement] = []
@@ -279,6 +280,7 @@ class Demands(msgspec.Struct, frozen=True):
     derived: list[str] = []
     bounds_ns: tuple[int, int] | None = None
     compared: list[str] = []
+    returns_points: bool = False
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]

@@ -58,14 +58,16 @@ def summary_demands(
 ) -> Demands:
     """Return the demands of all scans of a statement. ``aggregates`` holds the names of the aggregate functions."""
     analysis = _Analysis(bound, aggregates, parameters, zone)
+    returns_points = False
     try:
         for _, value in analysis.query(bound.statement.tree["statements"][0]["node"], []):
             analysis.builder.use("shown", value)
+            returns_points |= bool(value.fields) and value.origin in ("", NEAR_POINT)
     except RecursionError:
         every = Value.of_all(value for columns in analysis.tables.values() for _, value in columns)
         analysis.builder.aggregate("", every, 0, "such a deeply nested statement")
     tags = {folded(one.name) for table in bound.tables for one in table.columns if one.role.role == "tag"}
-    demands = analysis.builder.demands()
+    demands = replace(analysis.builder.demands(), returns_points=returns_points)
     is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
     used = tag_patterns(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
     return replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import fmean
 
+import dsdb
 import pytest
 
 from tests.inputs.prometheus.requests import series
@@ -96,6 +97,10 @@ def test_every_node_answers_at_every_stage(cluster, version):
     exact = sum(is_close(old[panel], raw[panel]) for panel in answered)
     print(f"{version} answers {len(answered)} of {len(panels)} queries, {exact} of them exactly")
     assert len(panels) / 2 < len(answered) > exact > 0
+
+    if version == "0.4.0":  # It estimates points, but ignores the option.
+        with dsdb.connect(f"{nodes[0].address}/d") as db, pytest.raises(dsdb.StatementError, match="upgrade the node"):
+            db.influxql("SELECT used FROM mem", downsampled="stored")
 
     clients = Clients(panels)
     with ThreadPoolExecutor(1) as pool:

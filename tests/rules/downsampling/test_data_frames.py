@@ -65,6 +65,21 @@ def test_points_are_estimated_only_on_request(db, language, text):
         result.arrow()
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT v, avg(v) OVER (ORDER BY time ROWS 10 PRECEDING) FROM m",
+        "SELECT v - (SELECT avg(v) FROM m) FROM m",
+        "WITH top AS (SELECT max(v) AS peak FROM m) SELECT v, peak FROM m, top",
+        "SELECT avg(v) FROM m UNION ALL SELECT v FROM m",
+    ],
+)
+def test_an_aggregate_does_not_hide_the_points_next_to_it(db, text):
+    with db.sql(text) as result, pytest.raises(dsdb.StatementError, match='downsampled="estimates"'):
+        result.arrow()
+    assert len(db.sql(text, downsampled="estimates").arrow()) >= len(VALUES)
+
+
 def test_stored_points_are_real(db):
     found = db.sql("SELECT time_ns // 1000000000 AS second, v FROM m", downsampled="stored").arrow().to_pydict()
     assert len(found["v"]) > HOUR / 10
