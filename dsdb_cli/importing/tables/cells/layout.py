@@ -144,6 +144,9 @@ def reject_stray_lines(prefix: str, layout: Layout, options: TableOptions) -> No
             f"{prefix}{layout.rival_line}: the header is ambiguous. Use -header {layout.rival_line} if this line has "
             f"the column names, or -header {layout.header_line} if they are {', '.join(filter(None, layout.names))}."
         )
+    line, (label, value, *_) = layout.header_line, (*layout.names[layout.key :], "", "")
+    if options.header is None and label.endswith(":") and not (is_time_name(label) or value.endswith(":")):
+        raise SourceError(f"{prefix}{line}: this may be a form. Use -header {line} if it is the header, or -header 0.")
     if layout.stray_lines and options.header is None:
         raise SourceError(
             f"{prefix}{layout.stray_lines[0]}: this line looks like data, but is above the header. To skip "

@@ -35,6 +35,7 @@ _PART_RANGES = {
     "second": (0, 60), "quarter": (1, 4),
 }  # fmt: skip
 _DATE_ROLES = ("year", "month", "day", "day_of_year", "quarter")
+_CLOCK_STEPS = (5, 10, 15, 30, 60)
 _SEARCHED_COLUMNS = 30
 _MINUTE_NS = 60 * 10**9
 _HAS_CLOCK = r"\d:\d|^\d{10}|\d[T _]\d{4}|[-/.]\d+[T ]\d"
@@ -332,7 +333,10 @@ class TimeColumnFinder:
             if position in named or NUMERIC_CLOCK_WORD.search(word):
                 if role := self._numeric_clock(position, taken):
                     return [(position, role)]
-            elif is_named and repeats and self._clock_digits(position):
+            elif is_named and repeats and (role := self._clock_digits(position)):
+                hours, minutes = divmod(self._small_integers(position), 100)
+                if is_unnamed and minutes.max() < 60 and np.median(np.diff(60 * hours + minutes)) in _CLOCK_STEPS:
+                    return [(position, role)]
                 raise self._doubt(position, choices)
         parts = self._part("hour", taken)
         if not parts:

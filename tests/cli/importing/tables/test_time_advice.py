@@ -107,6 +107,13 @@ def test_a_rare_remark_is_not_suggested_as_a_tag(tmp_path):
     assert "Use -keep-all" in error_of(tmp_path, text)
 
 
+def test_an_unnamed_number_beside_a_date_is_the_time_of_day_if_it_advances_like_a_clock(tmp_path):
+    rows = "".join(f"53131 20260101 {clock} 3.5\n" for clock in (1650, 1655, 1700, 1705))
+    assert times(read_text(tmp_path, rows)[0]) == every(4, datetime(2026, 1, 1, 16, 50, tzinfo=UTC), minutes=5)
+    pressures = "".join(f"53131 20260101 {pressure} 3.5\n" for pressure in (1013, 1014, 1012, 1015))
+    assert "if it is the time of day" in error_of(tmp_path, pressures)
+
+
 def test_a_listed_quarter_is_not_a_month(tmp_path):
     text = table("year,quarter", "%Y,{q}", MONTHS[::3])
     assert times(read_text(tmp_path, text, "-time", "year,quarter")[0]) == MONTHS[::3]
