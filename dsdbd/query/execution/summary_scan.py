@@ -149,6 +149,10 @@ class SummaryScan:
         for stored in self._scan(reader, ALL_STATES if self._checks_all else (), None):
             if self._needs_same_points:
                 self._require_same_points(stored)
+            elif self._joins_fields:  # In a later summary than those of 0.3.0, other points are those of a new field.
+                are_later = np.any([one.has_details for one in self._summaries(stored).values()], axis=0)
+                if are_later.any():
+                    self._require_same_points(stored.where(are_later))
             is_summary = row_ages(stored) > 0
             if not is_summary.any() or (found := self._candidates(stored.where(is_summary))) is None:
                 continue

@@ -76,6 +76,11 @@ class FieldSummaries:
         return self.varies & (self.counts > 2) & ~self.runs("steps")[0]
 
     @cached_property
+    def has_details(self) -> Any:
+        """A mask of the summaries that describe how their values vary, which those of version 0.3.0 never do."""
+        return self.valid & ((self["swing"] != 0) | self.runs("steps")[0] | self.runs("signs")[0])
+
+    @cached_property
     def has_two_values(self) -> Any:
         """A mask of the summaries of a number that have the largest variance that their mean and extremes allow."""
         with np.errstate(all="ignore"):
