@@ -321,17 +321,21 @@ def duckdb_query(source, _):
     query = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)[0].replace("usage_idle", "value")
     expected = source.visible()
     for name in sorted({key.measurement for key in expected}):
-        found = []
+        found, without_files = [], []
         for node in source.nodes:
             text = query.replace("cpu", name).replace("'data/", f"'{node.root}/data/")
             with contextlib.closing(duckdb.connect()) as connection:
                 try:
                     found.append(Counter(connection.sql(text).fetchall()))
+                except duckdb.IOException as error:  # A node need not own any shard with this measurement.
+                    without_files.append(str(error))
                 except duckdb.Error as error:
                     raise Failed(str(error)) from error
         keys = (key for key in expected if key.measurement == name)
         rows = Counter((dict(key.tags).get("host"), None, key.time_ns, expected[key]) for key in keys)
         assert all(count <= rows[row] for own in found for row, count in own.items()), f"{name} has additional rows"
+        if without_files and not rows <= sum(found, Counter()):
+            raise Failed(without_files[0])
         assert rows <= sum(found, Counter()), f"rows of {name} are missing"
 
 

@@ -140,8 +140,9 @@ def test_stale_replica_is_exported_only_on_request(cluster: InProcessCluster, tm
     # A replica can also become stale after the export has listed the measurements.
     client = Client(Endpoint(stale.host, stale.http_port))
     (policy,) = read_catalog(client, "d", "", StaleResults(are_allowed=True))["d"]
+    stale_results = StaleResults(are_allowed=False)
     with pytest.raises(StaleResult):
-        read_points(client, policy, policy.measurements[:1], TimeRange(0, 10), StaleResults(are_allowed=False))
+        list(read_points(client, policy, policy.measurements[:1], TimeRange(0, 10), stale_results, pytest.fail))
 
     copied = run_cli("-host", cluster.add().start().address, "import", f"http://{stale.address}")
     assert copied.returncode == 1 and WARNING in copied.stderr
