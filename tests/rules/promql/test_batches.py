@@ -120,7 +120,8 @@ def test_downsampled_series(cluster, start):
     history.downsample(*cluster.daemons)
     for query in ("sum(increase(m_total[6d]))", "avg(avg_over_time(m_v[5d]))", "avg_over_time(m_v[6d:1h])"):
         assert_same(apis, query, history.END * 1000)
-    for query in ("changes(m_v[6d])", "max_over_time(deriv(m_v[5m])[6d:10m])"):
+    assert_same(apis, "max_over_time(deriv(m_v[5m])[6d:10m])", history.END * 1000)
+    for query in ("changes(m_v[6d])", "quantile_over_time(0.9, deriv(m_v[5m])[6d:10m])"):
         assert_same(apis, query, history.END * 1000, status=422)
 
 
