@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 from dsdb.connection import form
 from dsdb.errors import AccessDenied, Error, StatementError
 from dsdb.line_protocol import Layout
-from dsdb.result import ESTIMATED_RESULT, Result
+from dsdb.result import Result, is_estimate
 from dsdb.tables import read_table, resolve_index
 from dsdb.writing import TableWriter
 
@@ -162,7 +162,7 @@ class Client:
     def _result(self, path: str, fields: dict[str, str], *, is_repeatable: bool) -> Result:
         answer = self._nodes.ask(form(path, fields, _ARROW, is_repeatable=is_repeatable))
         if answer.status < 300:
-            if ESTIMATED_RESULT in answer.warning and fields.get("downsampled") in ("stored", "exact"):
+            if is_estimate(answer) and fields.get("downsampled") in ("stored", "exact"):
                 answer.close()
                 raise StatementError(
                     "part of the time range is downsampled, and the node returned an estimate because its version "

@@ -17,8 +17,13 @@ if TYPE_CHECKING:
 
     from dsdb.connection import Answer
 
-ESTIMATED_RESULT = "the result is an estimate"
+_ESTIMATED_RESULT = "the result is an estimate"
 _ESTIMATED_POINTS = "the rows include estimated points"
+
+
+def is_estimate(result: Answer | Result) -> bool:
+    """Return True if the node has estimated any part of a result from downsampled data."""
+    return _ESTIMATED_RESULT in result.warning
 
 
 class Result:

@@ -21,7 +21,7 @@ from pyspark.sql import datasource as api
 
 import dsdb
 from dsdb.client import Client
-from dsdb.result import ESTIMATED_RESULT, Result
+from dsdb.result import Result, is_estimate
 
 _TYPES = {
     "timestamp[us, tz=UTC]": "timestamp",
@@ -165,7 +165,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             self._check_unchanged(client, policy, marker)
             table = f"{_quoted(policy)}.{_quoted(self._place.name)}"  # The default retention policy may have changed.
             result = self._place.read(client, self._statement(table))
-            if ESTIMATED_RESULT in result.warning and self._place.downsampled != "estimates":
+            if is_estimate(result) and self._place.downsampled != "estimates":
                 result.close()
                 raise dsdb.StatementError(
                     f"{self._place.name} is downsampled in shard {number}, so the job would read estimated points "
