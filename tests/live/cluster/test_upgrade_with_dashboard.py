@@ -100,7 +100,7 @@ def test_every_node_answers_at_every_stage(cluster, version):
 
     if version == "0.4.0":  # It estimates points, but ignores the option.
         with dsdb.connect(f"{nodes[0].address}/d") as db, pytest.raises(dsdb.StatementError, match="upgrade the node"):
-            db.influxql("SELECT used FROM mem", downsampled="stored")
+            db.sql("SELECT busy FROM cpu", downsampled="stored")
 
     clients = Clients(panels)
     with ThreadPoolExecutor(1) as pool:
