@@ -22,6 +22,11 @@ def restore_switches(summaries: FieldSummaries, values: Any) -> None:
     first, last, low, high, total = map(summaries.floats, ("first", "last", "min", "max", "sum"))
     starts_low, ends_away = first == low, first != last
     away = np.rint((total - first * counts) / (low + high - 2 * first))
+    # Next to a distant outlier, several values have almost the variance of two values.
+    is_chosen &= (starts_low | (first == high)) & ((last == low) | (last == high))
+    other = np.where(starts_low, high, low)
+    size = np.abs(first) * (counts - away) + np.abs(other) * away
+    is_chosen &= np.abs(first * (counts - away) + other * away - total) <= 1e-12 * size
     lead = np.rint((counts - 1) * (1 - np.where(starts_low, summaries["maxage"], summaries["minage"]) / ages))
     if summaries.is_number:
         returns = np.rint(summaries.floats("fall") / (high - low)) - (ends_away & ~starts_low)
