@@ -101,7 +101,7 @@ class FieldSummaries:
             are_round = np.all([2 * one == np.rint(2 * one) for one in (first, last, low, high, total)], axis=0)
             returns = (first == last) & (first != 0) & ((first == low) | (first == high))
             are_codes = are_round & (returns | (self["max"] - self["min"] <= _MAX_RANGE_OF_CODES))
-        return self.is_lossy & (self.has_two_values | are_codes) & (self["swing"] == 0) & ~self.runs("signs")[0]
+        return self.is_lossy & (self.has_two_values | are_codes) & ~self.has_details
 
     @cached_property
     def has_one_direction(self) -> Any:

@@ -21,10 +21,10 @@ def restore_switches(summaries: FieldSummaries, values: Any) -> None:
     counts, ages = summaries.counts, summaries.ages
     first, last, low, high, total = map(summaries.floats, ("first", "last", "min", "max", "sum"))
     starts_low, ends_away = first == low, first != last
-    away = np.rint((total - first * counts) / (low + high - 2 * first))
+    other = np.where(starts_low, high, low)
+    away = np.rint((total - first * counts) / (other - first))
     # Next to a distant outlier, several values have almost the variance of two values.
     is_chosen &= (starts_low | (first == high)) & ((last == low) | (last == high))
-    other = np.where(starts_low, high, low)
     size = np.abs(first) * (counts - away) + np.abs(other) * away
     is_chosen &= np.abs(first * (counts - away) + other * away - total) <= 1e-12 * size
     lead = np.rint((counts - 1) * (1 - np.where(starts_low, summaries["maxage"], summaries["minage"]) / ages))
