@@ -104,6 +104,11 @@ class Ref(msgspec.Struct, array_like=True, frozen=True):
         """The type of the values. Tag values are strings."""
         return _TYPES_OF_REFS[self.type]
 
+    @property
+    def real(self) -> Ref:
+        """The column that has only the real readings of this one (see ``SelectPlan.real_refs``)."""
+        return Ref(f"{self.name}\nreal", self.type)
+
 
 class Transform(msgspec.Struct, array_like=True, frozen=True):
     """A transformation of a sequence of points, such as ``derivative``.
@@ -264,6 +269,8 @@ class Demands(msgspec.Struct, frozen=True):
         compared: The fields whose first and last value are subtracted or divided. The nearest real points would
             understate the change, so these values are estimated.
         returns_points: True if a column of an SQL result has the values of single points.
+        readings: The fields whose first or last value is selected from a column of its own, each with the length of
+            its buckets or 0. See ``SelectPlan.real_refs``.
     """
 
     requirements: list[Requirement] = []
@@ -281,6 +288,7 @@ class Demands(msgspec.Struct, frozen=True):
     bounds_ns: tuple[int, int] | None = None
     compared: list[str] = []
     returns_points: bool = False
+    readings: dict[str, int] = {}
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]
@@ -308,6 +316,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
         offset_months: The number of months by which calendar buckets are shifted.
         demands: Set if the plan may read summaries. Otherwise, a plan without calls reads them as they are stored.
         classic_points: Stored points that an owner must not also derive from its native histograms.
+        real_refs: The positions in ``refs`` that repeat a field without its estimated values. Version 0.4.0 ignores it.
     """
 
     min_ns: int
@@ -336,6 +345,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
     offset_months: int = 0
     demands: Demands | None = None
     classic_points: PointTimes = []
+    real_refs: list[int] = []
 
     @property
     def calendar(self) -> CalendarBuckets:

@@ -39,6 +39,7 @@ from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.paging.pager import is_unpaged, may_be_paged
 from dsdbd.query.select_limits import limit_buckets
 from dsdbd.query.summaries.influxql import with_demands
+from dsdbd.query.summaries.subquery_readings import with_readings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
@@ -223,7 +224,7 @@ class SelectExecutor:
             if has_summaries or is_downsampling(self._node.metadata.state, *source):
                 adapt = partial(demands_for, self._node.metadata.state, cancelled.options)
                 if parsed.demands is None or (demands := adapt(parsed.demands)).reads_stored:
-                    return typed._replace(plans=[with_demands(one, adapt) for one in typed.plans])
+                    return typed._replace(plans=[with_readings(with_demands(one, adapt)) for one in typed.plans])
                 plans = [replace(one, plan=replace(one.plan, demands=demands)) for one in typed.plans]
                 return typed._replace(plans=plans)
         return typed

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from dsdbd import query
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.query import NestedPlan, PartialCollector, ResultPart, SeriesBlock
+from dsdbd.query.summaries.subquery_readings import reading_subquery
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -67,7 +68,8 @@ def fold(
     collected: PartialCollector, number: int, inner: NestedPlan, blocks: Sequence[SeriesBlock], cancelled: Cancellation
 ) -> None:
     """Fold subquery rows into the outer statement's partial result. Blocks, so call it from a worker thread."""
-    for plan, times in zip(collected.plan.by_time(), query.row_ranges(collected.plan, inner.plan), strict=True):
+    plans = reading_subquery(collected.plan, inner).by_time()
+    for plan, times in zip(plans, query.row_ranges(collected.plan, inner.plan), strict=True):
         for shard in query.subquery_shards(blocks, inner, number, SLICE_ROWS, times):
             partial = query.run_partial(plan, query.subquery_source(number), [shard], cancelled)
             collected.add(partial.states, partial.tables)

@@ -54,7 +54,7 @@ def known_demands(state: MetaState, demands: Demands) -> Demands:
         name: Shape(one.peaks, one.variance, one.area, one.increase, one.bucket_ns)
         for name, one in demands.shapes.items()
     }
-    return replace(demands, shapes=shapes, reads_points=False, reads_real=False)
+    return replace(demands, shapes=shapes, reads_points=False, reads_real=False, readings={})
 
 
 def is_downsampling(state: MetaState, database: str, policy_name: str) -> bool:

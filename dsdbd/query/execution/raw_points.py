@@ -15,7 +15,7 @@ from dsdbd.query.tables.table import Table, encode_series_keys, sort_table
 
 def raw_point_table(plan: SelectPlan, rows: ScannedRows, *, all_rows: bool = False) -> Table:
     """Return the rows that have a value in at least one selected field, or all rows if ``all_rows`` is set."""
-    columns = {f"r{index}": rows.column(ref) for index, ref in enumerate(plan.refs)}
+    columns = {f"r{index}": column for index, column in enumerate(rows.columns(plan))}
     series_set = rows.points.series
     series_keys, series_of_run = encode_series_keys(series_set.all_keys, series_set.numbers[rows.run_series])
     series_index, group = rows.repeat_per_row(series_of_run), rows.repeat_per_row(rows.run_group)

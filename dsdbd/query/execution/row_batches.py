@@ -61,7 +61,7 @@ def scan_batches(
     """Yield every row of a plan's measurements in these shards as Arrow record batches. Raises QueryCancelled."""
     names = [TIME, *(str(at) for at in range(len(plan.refs)))]
     for rows in scan_every_row(plan, source, readers, cancelled):
-        columns = [rows.column(ref) for ref in plan.refs]
+        columns = rows.columns(plan)
         arrays = [one.values if ref.is_tag else one.to_arrow() for ref, one in zip(plan.refs, columns, strict=True)]
         yield pa.RecordBatch.from_arrays([pa.array(rows.time_ns), *arrays], names=names)
 

@@ -164,6 +164,13 @@ class ScannedRows(msgspec.Struct, frozen=True):
         size = len(self.time_ns)
         return per_run.repeat(size if len(per_run) == 1 else run_lengths(self.run_starts, size))
 
+    def columns(self, plan: SelectPlan) -> list[Column]:
+        """Return the column for each of a plan's references. Rows without estimates have no separate readings."""
+        refs = plan.refs.copy()
+        for at in plan.real_refs:
+            refs[at] = refs[at].real if refs[at].real.name in self.points.fields else refs[at]
+        return list(map(self.column, refs))
+
     def column(self, ref: Ref, *, cast: bool = True) -> Column:
         """Return the column of a field or tag. If ``cast`` is False, the values keep their stored type."""
         if ref.type == "unknown":

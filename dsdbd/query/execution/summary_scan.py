@@ -32,6 +32,10 @@ from dsdbd.query.summaries.stored_rows import row_ages, row_counts, scan_overlap
 from dsdbd.query.tables.groups import group_series
 
 
+def _real_shape(bucket_ns: int) -> Shape:
+    return Shape(real=True, states_ns=1, times="value", bucket_ns=bucket_ns)
+
+
 class SummaryScan:
     """Reads one measurement for one plan. Methods raise RequestError.
 
@@ -55,12 +59,15 @@ class SummaryScan:
         called = {call.ref.name for call in plan.calls if call.ref.type not in ("tag", "unknown")}
         self._fields = listed | called | set(measurement.filter_fields)
         self._row_fields = self._fields | {name for name in stored if every_row and not is_marker(name)}
-        self._selects_rows = self._demands.reads_points and not self._is_aggregate
+        real = {plan.refs[at] for at in plan.real_refs if plan.refs[at].name in self._demands.readings}
+        self._selects_rows = self._demands.reads_points and not self._is_aggregate and not real
+        self._selects_readings = self._demands.reads_points and bool(real)
         if plan.calls and returns_point(plan):
             self._selects_rows = plan.calls[0].function in READINGS and self._is_real(plan.calls[0])
         self._outputs = {name: (name, Shape(totals=True)) for name in measurement.filter_fields}
         shown = self._fields if self._demands.filters_states and not self._is_aggregate else listed
         self._outputs |= {name: (name, self._column_shape(name)) for name in shown}
+        self._outputs |= {ref.real.name: (ref.name, _real_shape(self._demands.readings[ref.name])) for ref in real}
         self._estimating = replace(plan, calls=[self._with_output(call, called) for call in plan.calls])
         functions = {call.function for call in plan.calls}
         if self._is_aggregate:
@@ -93,13 +100,13 @@ class SummaryScan:
         shape = Shape() if self._plan.calls else self._demands.shapes.get(name, Shape())
         if not self._selects_rows:
             return shape
-        return Shape(real=True, states_ns=1, times="value", bucket_ns=shape.ends_ns % MAX_TIME_NS)
+        return _real_shape(shape.ends_ns % MAX_TIME_NS)
 
     def _call_shape(self, call: CallPlan) -> Shape:
         plan, transformation = self._plan, call.transforms[0].name if call.transforms else ""
         bucket_ns = self._demands.bucket_ns or bucket_length(plan)
         if call.function in READINGS and self._is_real(call):
-            return Shape(real=True, states_ns=1, times="value", bucket_ns=0 if returns_point(plan) else bucket_ns)
+            return _real_shape(0 if returns_point(plan) else bucket_ns)
         if call.function == "raw" and transformation.startswith("non_negative"):
             return Shape(increase="fall")
         shape = shape_for(call.function, bucket_ns)
@@ -188,7 +195,7 @@ class SummaryScan:
         condition, keeps_rows = self._measurement.filter, self._is_aggregate or self._demands.combines_rows
         rules = RowRules(
             self._every_row,
-            "any" if self._selects_rows else "" if keeps_rows else "all",
+            "any" if self._selects_rows else "real" if self._selects_readings else "" if keeps_rows else "all",
             None if condition is None else lambda points: self._rows(points).matches(condition),
             self._demands.bounds_ns,
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -87,14 +87,17 @@ class DemandBuilder:
         self._combines_rows = False
         self._extremes: dict[str, set[str]] = {}
         self._if_aggregated: list[Requirement] = []
-        self._matches_times = self._has_changes = self._picks_rows = False
+        self._matches_times = self._has_changes = self._picks_rows = self._shares_row = False
         self._buckets: dict[str, dict[str, int]] = {}
         """For each field, the shortest bucket of each kind of use, or ``MAX_TIME_NS`` if it has no buckets."""
         self._derived: set[str] = set()
         self._compared: set[str] = set()
 
-    def demands(self) -> Demands:
-        """Return the demands of all operations so far."""
+    def demands(self, *, separates_readings: bool = False) -> Demands:
+        """Return the demands of all operations so far.
+
+        ``separates_readings`` is true if ``first`` and ``last`` can read columns of their own (``Demands.readings``).
+        """
         stricter = [
             replace(one, kind="uniform", subject=f"{function}() with this condition")
             for one in self._requirements
@@ -106,20 +109,32 @@ class DemandBuilder:
             stricter.append(Requirement("times", [], "matching irregular timestamps between series"))
         uses = {use for buckets in self._buckets.values() for use in buckets}
         filters_states = not ("reading" in uses or self._combines_rows or self._has_changes or self._picks_rows)
+        reads_points = "reading" in uses and not ("shown" in uses or self._combines_rows or self._has_changes)
+        readings = {
+            name: buckets["reading"] % MAX_TIME_NS
+            for name, buckets in self._buckets.items()
+            if separates_readings and "reading" in buckets and name not in self._compared
+            if buckets["reading"] == MAX_TIME_NS or name not in self._derived
+        }
+        if reads_points and (len(readings) < 2 or self._shares_row):
+            readings = {}  # The scan omits every row that has an estimate.
         return Demands(
             [*self._requirements, *stricter],
-            {name: self._final_shape(name, filters_states=filters_states) for name in self._buckets},
+            {name: self._final_shape(name, readings, filters_states=filters_states) for name in self._buckets},
             self._combines_rows,
-            reads_points="reading" in uses and not ("shown" in uses or self._combines_rows or self._has_changes),
+            reads_points=reads_points,
+            readings=readings,
             reads_real=True,
             filters_states=filters_states,
             derived=sorted(self._derived),
             compared=sorted(self._compared),
         )
 
-    def _final_shape(self, name: str, *, filters_states: bool) -> Shape:
-        """Decide which values of a field are omitted, given that all its uses read one column."""
+    def _final_shape(self, name: str, readings: Collection[str], *, filters_states: bool) -> Shape:
+        """Decide which values of a field are omitted, given that all its uses except ``readings`` read one column."""
         uses = self._buckets[name] | ({"shown": 1} if filters_states else {})
+        if name in readings:
+            del uses["reading"]
         has_totals = "total" in uses or ("tested" in uses and self._combines_rows)
         has_totals |= "average" in uses and name in self._derived
         states_ns = min(uses.get(one, MAX_TIME_NS) for one in ("shown", "extreme", "reading"))
@@ -144,6 +159,10 @@ class DemandBuilder:
     def pick_rows(self) -> None:
         """Rank rows, or find the extremes of their times or tags. Unlike an aggregate, this needs no values."""
         self._picks_rows = True
+
+    def share_row(self) -> None:
+        """Return the time or another field of a first or last point, so that its values must come from one row."""
+        self._shares_row = True
 
     def derive(self, value: Value) -> None:
         """Note that a function computes with a value of each bucket, so that empty buckets would change its result."""

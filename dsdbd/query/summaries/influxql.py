@@ -46,7 +46,10 @@ def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:
     combines_rows = any(call.function not in (*READINGS, "raw") for one in outer for call in one.plan.calls)
     if any(one.plan.calls for one in (nested, *outer)):
         builder.pick_rows()
-    return replace(builder.demands(), combines_rows=combines_rows, bounds_ns=(plan.min_ns, plan.max_ns))
+    # A fill value would replace the omitted estimates.
+    is_filled = any(not one.plan.calls and one.plan.fill not in ("null", "none") for one in (nested, *outer))
+    demands = builder.demands(separates_readings=bool(outer) and not plan.calls and not is_filled)
+    return replace(demands, combines_rows=combines_rows, bounds_ns=(plan.min_ns, plan.max_ns))
 
 
 def selects_newest_row(plan: SelectPlan) -> bool:
@@ -104,6 +107,7 @@ class _Statement:
         for call in self._plan.calls:
             if call.function in READINGS:
                 self._builder.use("reading", value, 0)
+                self._builder.share_row()
                 return value._replace(origin=value.origin or call.function)
             if call.function != "raw" and call.ref.name != name:
                 self._builder.require("values", value, f"{call.function}() together with other fields of its point")

@@ -38,7 +38,8 @@ class RowRules(NamedTuple):
 
     Attributes:
         every_row: Rows without any of the fields are included.
-        drops: The rows to drop if a shape omits values: those that lack ``any`` value or ``all`` values, or none.
+        drops: The rows to drop if a shape omits values: those that lack ``any`` value, ``all`` values or the values of
+            all ``real`` shapes, or none.
         condition: Returns a mask of the rows to keep. It is called before values are omitted.
         bounds_ns: See ``Demands.bounds_ns``.
     """
@@ -110,8 +111,9 @@ def _kept(
             is_kept &= ~mask
     if omitted and rules.drops:
         has_value = ~np.any(list(omitted.values()), axis=0)
-        for column in (fields[key] for key, (_, shape) in outputs.items() if not shape.totals):
-            has_value |= True if column.valid is None else column.valid
+        for key, (_, shape) in outputs.items():
+            if shape.real if rules.drops == "real" else not shape.totals:
+                has_value |= True if (valid := fields[key].valid) is None else valid
         is_kept &= has_value
     if is_kept.any():
         yield replace(points, fields=fields).where(is_kept)

@@ -32,10 +32,11 @@ _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 
 class TableColumn(msgspec.Struct, frozen=True):
-    """The role of a table column: ``time``, ``time_ns``, ``tag``, ``field`` or ``typed``.
+    """The role of a table column: ``time``, ``time_ns``, ``tag``, ``field``, ``typed`` or ``real``.
 
     A ``typed`` column, such as ``v::string``, holds the values of one type from a field that is stored with several
-    types. ``key`` is the tag or field key, and ``type`` is the Arrow type of a field.
+    types. A ``real`` column is hidden, and is false where the value of its field is an estimate. ``key`` is the tag or
+    field key, and ``type`` is the Arrow type of a field.
     """
 
     role: str

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdbd.model.columns import ARROW_TYPES
 from dsdbd.model.field_type import TYPES, FieldType
@@ -18,6 +19,7 @@ from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, sca
 from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, TableColumn, scan_filter
 
 _TAG = pa.dictionary(pa.int32(), pa.string())
+_REAL = " real"
 
 
 ReadRows: TypeAlias = Callable[[SelectPlan], Iterator[Any]]
@@ -148,7 +150,13 @@ class MeasurementTable(ScannedDataset):
         tested = [] if found.is_exact else _fields_of(expression, self._columns)
         every = [*names, *(name for name in tested if name not in names)]
         refs = {name: ref for name in every if (ref := self._columns[name].ref) is not None}
-        plan = msgspec.structs.replace(scan_plan(self._measurement, found), refs=list(refs.values()))
+        marked = [name for name in refs if self._roles[name].role == "real"]
+        refs |= {name + _REAL: refs[name] for name in marked}
+        plan = msgspec.structs.replace(
+            scan_plan(self._measurement, found),
+            refs=list(refs.values()),
+            real_refs=list(range(len(refs) - len(marked), len(refs))),
+        )
         indexes = {name: number for number, name in enumerate(refs, 1)}
         for batch in self._read(plan):
             arrays = [self._array(name, batch, indexes) for name in every]
@@ -162,7 +170,15 @@ class MeasurementTable(ScannedDataset):
         role = self._columns[name].role.role
         if role == "time":
             return pa.array(batch.column(0).to_numpy() // MICROSECOND_NS).view(TIMESTAMP)
+        if role == "real":
+            return _are_real(batch.column(indexes[name]), batch.column(indexes[name + _REAL]))
         return batch.column(0 if role == "time_ns" else indexes[name])
+
+
+def _are_real(values: Any, readings: Any) -> Any:
+    """Return a mask of the values that are NULL or equal to a real reading."""
+    is_equal = pc.or_(pc.equal(values, readings), pc.not_equal(readings, readings))  # NaN is never estimated.
+    return pc.coalesce(is_equal, values.is_null())
 
 
 def _fields_of(expression: Any, columns: Mapping[str, Column]) -> list[str]:

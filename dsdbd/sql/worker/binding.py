@@ -98,7 +98,8 @@ class Binder:
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
         if self._daemon.may_read_downsampled():
-            self._daemon.demands = summary_demands(bound, self._instance.aggregates, parameters, self._client.time_zone)
+            aggregates, zone = self._instance.aggregates, self._client.time_zone
+            self._daemon.demands, bound.filtered_demands = summary_demands(bound, aggregates, parameters, zone)
         bound.translation = translation
         return bound
 
@@ -202,7 +203,7 @@ class Binder:
                 if self._client.dialect == "influxdb3":  # the order of * matters in a UNION and for column aliases
                     columns = tuple(sorted(columns, key=lambda one: (one.role.role == "time_ns", one.name)))
                 tables.append(BoundTable(name, measurement, schema, columns))
-            view = self._measurement_view(tables[-1]) if found.policy else self._system_view(name, found, renamed)
+            view = self.measurement_view(tables[-1]) if found.policy else self._system_view(name, found, renamed)
             edits += source.replace(name, view)
             for qualifier in (name.path[:-1], *found.qualifiers):
                 views.setdefault((*qualifier, name.path[-1]), view)
@@ -230,9 +231,10 @@ class Binder:
                 if found is not None and found.name == name.path[0]:
                     yield name
 
-    def _measurement_view(self, table: BoundTable) -> str:
-        daemon, key = self._daemon, (table.measurement, table.columns)
-        columns = {f"c{number}": column.name for number, column in enumerate(table.columns)}
+    def measurement_view(self, table: BoundTable, hidden: Sequence[Column] = ()) -> str:
+        """Return the name of the view of a measurement, which has the columns ``hidden`` after its own."""
+        daemon, key = self._daemon, (table.measurement, (*table.columns, *hidden))
+        columns = {f"c{number}": column.name for number, column in enumerate(key[1])}
         dataset = functools.partial(MeasurementTable, daemon.read_rows, daemon.note_failure, *key)
         return self._instance.view(table.name.path[-1], key, columns, dataset)
 

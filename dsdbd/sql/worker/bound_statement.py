@@ -17,6 +17,7 @@ from dsdbd.sql.worker.instance import SCHEMA_PREFIX
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from dsdbd.query.logical_plan import Demands
     from dsdbd.sql.postgresql.translation import Translation
 
 _VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
@@ -53,6 +54,8 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     """The edits that make the aggregates ``first`` and ``last`` order their input by time."""
     reads_sorted_rows: bool = False
     """Whether a call of ``first`` or ``last`` has to follow the ORDER BY of a subquery instead."""
+    filtered_demands: Demands | None = None
+    """The demands on summaries if ``first`` and ``last`` are rewritten to skip estimates (see ``real_readings``)."""
     renamed: Mapping[str, str] = {}
     """Maps each identifier or literal that was rewritten for DuckDB to its replacement text.
 

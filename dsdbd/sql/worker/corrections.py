@@ -7,7 +7,6 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import duckdb
-import msgspec
 
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements import equal_intervals
@@ -40,14 +39,14 @@ class Corrections:
         bound, instance = self._bound, self._instance
         query = text.removeprefix(bound.explain)
         types = instance.column_types(query, self._parameters)
-        tree = self._parse(query)
+        tree = instance.parse_tree(query)
         if self._has_equal_intervals:
             constants = equal_intervals.Constants(tree, self._intervals)
-            constants.distinguish(constants.confusable(self._evaluate), self._parse_node)
+            constants.distinguish(constants.confusable(self._evaluate), instance.parse_query)
         if bound.reads_sorted_rows:
             is_translated = bound.translation is not None
             keep_row_order(
-                tree, self._parse_node, lambda name: name in instance.aggregates, is_translated=is_translated
+                tree, instance.parse_query, lambda name: name in instance.aggregates, is_translated=is_translated
             )
         query = instance.unparse(tree)
         try:
@@ -61,12 +60,6 @@ class Corrections:
         if self._has_equal_intervals:
             return equal_intervals.confusion_error("compute the expressions that contain them in a subquery")
         return order_error()
-
-    def _parse(self, text: str) -> Any:
-        return msgspec.json.decode(msgspec.json.encode(self._instance.parse(text).tree))
-
-    def _parse_node(self, text: str) -> Any:
-        return self._parse(text)["statements"][0]["node"]
 
     def _evaluate(self, constant: equal_intervals.Constant, aliased: Mapping[int, Any]) -> equal_intervals.Value | None:
         given = self._values.get(constant.node.get("identifier", "").lower())

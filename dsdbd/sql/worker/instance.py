@@ -209,6 +209,14 @@ class Instance:
         parameters = self._connection._bind(self._read_only_statement(text))[2]
         return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
 
+    def parse_tree(self, text: str) -> Any:
+        """Return a syntax tree that the caller may modify."""
+        return msgspec.json.decode(msgspec.json.encode(self.parse(text).tree))
+
+    def parse_query(self, text: str) -> Any:
+        """Return the query node of ``parse_tree``."""
+        return self.parse_tree(text)["statements"][0]["node"]
+
     def unparse(self, tree: object) -> str:
         """Convert a syntax tree back to SQL text. Raises duckdb.Error."""
         found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()

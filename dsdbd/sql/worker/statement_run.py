@@ -28,6 +28,7 @@ from dsdbd.sql.worker.duckdb_errors import (
 )
 from dsdbd.sql.worker.explained_shards import ExplainedShards
 from dsdbd.sql.worker.parameter_values import duckdb_values
+from dsdbd.sql.worker.real_readings import ReadingFilter, Untraceable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -162,16 +163,31 @@ class StatementRun:
                 names = (
                     [] if bound.explain or keeps_column_names(bound) else instance.column_names(bound.text, parameters)
                 )
-                self._reader = instance.run_small(corrections.apply(pushed), parameters, BATCH_ROWS)
+                pushed = self._with_real_readings(bound, corrections.apply(pushed), parameters)
+                self._reader = instance.run_small(pushed, parameters, BATCH_ROWS)
                 return self._next_batch(), names or self._reader.schema.names
             except _DUCKDB_ERRORS:
                 # Unless a read failed, retry without pushdown, so that any error message refers to the client's
                 # original text.
                 if self._daemon.failure is not None:
                     raise
-        names = instance.column_names(bound.text, parameters) if corrections.are_needed and not bound.explain else []
-        self._reader = instance.run(corrections.apply(bound.text), parameters, BATCH_ROWS)
+        text = self._with_real_readings(bound, corrections.apply(bound.text), parameters)
+        names = instance.column_names(bound.text, parameters) if text != bound.text and not bound.explain else []
+        self._reader = instance.run(text, parameters, BATCH_ROWS)
         return self._next_batch(), names or self._reader.schema.names
+
+    def _with_real_readings(self, bound: BoundStatement, text: str, parameters: Parameters) -> str:
+        """Make ``first`` and ``last`` skip estimates if that is possible, which can change the column names."""
+        instance, demands = self._instance, bound.filtered_demands
+        if demands is None or not demands.readings:
+            return text
+        view, query = Binder(instance, self._daemon, self._client).measurement_view, text.removeprefix(bound.explain)
+        with contextlib.suppress(Untraceable, RecursionError, SqlError, duckdb.ProgrammingError):
+            filtered = ReadingFilter(bound.tables, view, instance).apply(query, demands.readings)
+            if instance.column_types(filtered, parameters) == instance.column_types(query, parameters):
+                self._daemon.demands = demands
+                return bound.explain + filtered
+        return text
 
     def _next_batch(self) -> Any:
         try:

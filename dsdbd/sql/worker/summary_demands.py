@@ -55,8 +55,11 @@ _RANKS = frozenset({"row_number", "rank", "dense_rank"})
 
 def summary_demands(
     bound: BoundStatement, aggregates: Collection[str], parameters: Sequence[Any] | Mapping[str, Any], zone: str
-) -> Demands:
-    """Return the demands of all scans of a statement. ``aggregates`` holds the names of the aggregate functions."""
+) -> tuple[Demands, Demands]:
+    """Return the demands of all scans of a statement, as it is written and after the rewrite of ``real_readings``.
+
+    ``aggregates`` holds the names of the aggregate functions.
+    """
     analysis = _Analysis(bound, aggregates, parameters, zone)
     returns_points = False
     try:
@@ -70,7 +73,14 @@ def summary_demands(
     demands = replace(analysis.builder.demands(), returns_points=returns_points)
     is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
     used = tag_patterns(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
-    return replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])
+    demands = replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])
+    separate = analysis.builder.demands(separates_readings=not is_last)
+    return demands, replace(demands, shapes=separate.shapes, readings=separate.readings)
+
+
+def is_reading(call: Node) -> bool:
+    """Return True if a function is an aggregate that returns the value of one row."""
+    return bool(call["arguments"]) and not call["distinct"] and _AGGREGATES.get(folded(call["function_name"])) == "last"
 
 
 def _expressions(tree: Any) -> Iterator[Node]:
@@ -293,6 +303,7 @@ class _Select:
             builder.match_times()
         if not value.fields and (function in ("min", "max") or (node["distinct"] and not values[0].bucket_ns)):
             builder.pick_rows()
+            builder.share_row()
             return Value()  # The number of rows does not affect the result.
         return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
 

@@ -34,7 +34,7 @@ def test_aggregates_are_unchanged(cluster, size):
     assert replaced > 2000
     # A subquery reads estimated points instead of whole summaries.
     times = f"time >= {history.START + 777}s AND time < {history.END}s"
-    for calls in ("count(s), sum(f), sum(counter)", "first(f)", "last(i)"):
+    for calls in ("count(s), sum(f), sum(counter), first(f), last(i)", "first(f), last(i)", "first(f)"):
         text = f"SELECT {calls} FROM %s WHERE {times} GROUP BY time(100m), host"
         assert history.is_close(*(nodes[0].rows(text % source, db="d") for source in ("m", "(SELECT * FROM m)")))
     for step in (1, 5):

@@ -144,6 +144,58 @@ def test_first_and_last_are_real_next_to_other_aggregates(node, database):
 
 
 @with_each_format
+@pytest.mark.parametrize("others", ["", "sum(a), count(mode)", "max(a), stddev(b), mean(total)", "integral(a)"])
+@pytest.mark.parametrize("length", ["2m", "100m"])
+def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, database, others, length):
+    calls = "first(a), last(a), last(door), first(mode), last(code), last(total)"
+    for _, where, _ in ranges():
+        text = f"SELECT {', '.join(filter(None, [calls, others]))} FROM %s WHERE {where} GROUP BY time({length})"
+        expected = [row[:7] for row in rows(node, database, text % "m")]
+        for source in (
+            "(SELECT * FROM m)",
+            "(SELECT * FROM (SELECT * FROM m))",
+            "(SELECT x AS a, b, door, mode, code, total, host FROM (SELECT a * 1 AS x, * FROM m))",
+        ):
+            assert [row[:7] for row in rows(node, database, text % source)] == expected, source
+
+
+@with_each_format
+@pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
+@pytest.mark.parametrize("others", ["1", "sum(a)", "max(a), stddev(a), count(*)"])
+@pytest.mark.parametrize(
+    "source",
+    [
+        "m",
+        "(SELECT * FROM m) AS t",
+        "(SELECT time, host, x AS a, total FROM (SELECT time, host, total, a * 1 AS x FROM m) AS s) AS t",
+        "named",
+        "m JOIN (SELECT 1 AS one) AS t ON true",
+    ],
+)
+def test_first_and_last_in_sql_equal_those_in_influxql(node, database, dialect, others, source):
+    for (_, where, in_sql), minutes in zip(ranges(), (2, 2, 100, 100), strict=True):
+        text = f"SELECT first(a), last(a), last(total) FROM m WHERE {where} GROUP BY time({minutes}m) fill(none)"
+        expected = [row[1:] for row in rows(node, database, text)]
+        bucket = f"date_bin(INTERVAL '{minutes} minutes', time, TIMESTAMPTZ '1970-01-01 00:00:00Z')"
+        calls = "first(a, time), last(a ORDER BY time), last(total, time) FILTER (WHERE host <> 'x')"
+        text = f"SELECT {calls}, {others} FROM {source} WHERE {in_sql} GROUP BY {bucket} ORDER BY {bucket}"
+        found = sql(node, "WITH named AS (SELECT * FROM m) " * (source == "named") + text, database, dialect)[0]
+        assert [row[:3] for row in found["rows"] if row[:3] != [None] * 3] == expected
+        assert found["columns"] == sql(node, text.replace(source, "m"), "raw", dialect)[0]["columns"]
+
+
+@with_each_format
+def test_first_and_last_do_not_change_other_aggregates(node, database):
+    for _, where, in_sql in ranges():
+        for read, text in (
+            (rows, f"SELECT sum(a), sum(total), count(a) %s FROM (SELECT * FROM m) WHERE {where}"),
+            (sql_rows, f"SELECT 1, sum(a * 1), sum(total), count(a) %s FROM m WHERE {in_sql}"),
+        ):
+            alone, combined = (read(node, database, text % one)[0][:4] for one in ("", ", first(a), last(total)"))
+            assert is_close(alone, combined)
+
+
+@with_each_format
 def test_difference_of_last_and_first_is_the_increase_of_a_counter(node, database):
     for _, where, in_sql in ranges():
         bucket = "time_bucket(INTERVAL 30 MINUTE, time)"
@@ -164,8 +216,11 @@ def test_first_and_last_are_real_in_other_dialects(node, database):
         real = {one["a"] for one in points.values()}
         text = f"SELECT first(a, time), last(a ORDER BY time) FROM m WHERE {in_sql}"
         assert real >= set(sql(node, text, database, "postgresql")[0]["rows"][0])
-        text = f"SELECT selector_last(a, time)['value'] AS x FROM m WHERE {in_sql}"
-        assert node.get("/api/v3/query_sql", q=text, db=database).json[0]["x"] in real
+        for rest in (f"FROM m WHERE {in_sql}", f", avg(a) FROM m WHERE {in_sql} GROUP BY date_bin('7 minutes', time)"):
+            text = f"SELECT selector_last(a, time)['value'] AS x {rest}"
+            found = {row.get("x") for row in node.get("/api/v3/query_sql", q=text, db=database).json} - {None}
+            assert found
+            assert found <= real
 
 
 @with_each_format
