@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import sys
@@ -31,7 +32,9 @@ def main() -> None:
     for stream, errors in ((sys.stdin, "surrogateescape"), (sys.stdout, _ESCAPE), (sys.stderr, _ESCAPE)):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=errors)
-    sys.exit(run(normalize_args(sys.argv[1:])))
+    status = run(normalize_args(sys.argv[1:]))
+    gc.freeze()  # The collections at exit would traverse every loaded module.
+    sys.exit(status)
 
 
 def run(args: Sequence[str]) -> int:

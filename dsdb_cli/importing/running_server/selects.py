@@ -22,7 +22,7 @@ from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.timestamps import MIN_TIME_NS
 
 _REPLACED = "\ufffd"
-_ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
+_ASCII_SYMBOL = re.compile(r"(?=[\x00-\x7f])\W")
 _MIN_SPLIT_NS = 1_000_000_000
 """A failed statement whose time range is shorter than this is split by series rather than by time, if possible."""
 

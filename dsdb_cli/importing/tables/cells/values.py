@@ -100,7 +100,7 @@ class ColumnValues:
             self._add(cells.filter(pa.array(~typed)), is_text=True)
 
     def _add(self, cells: Any, *, is_text: bool) -> None:
-        if not len(cells):
+        if not pc.max(pc.binary_length(cells)).as_py():
             return
         tally = pc.value_counts(cells)
         cells, counts = tally.field("values"), to_numpy(tally.field("counts"))
