@@ -92,6 +92,8 @@ TARGETS = {
     "downsampling": (
         "query/downsampling/verify.py",
         "query/summaries/readings.py",
+        "query/summaries/subquery_readings.py",
+        "sql/worker/real_readings.py",
         "query/summaries/switches.py",
         "query/execution/stored_scan.py",
         "http/api/prometheus/read_hints.py",
