@@ -19,7 +19,7 @@ def to_numpy(array: Any) -> Any:
 
 def matches(cells: Any, pattern: str) -> Bools:
     """Return a mask of the strings in an Arrow array that contain a match for a regular expression."""
-    found: Bools = to_numpy(pc.match_substring_regex(cells, pattern).fill_null(False))
+    found: Bools = to_numpy(pc.match_substring_regex(cells, pattern if len(cells) else "").fill_null(False))
     return found
 
 
