@@ -43,7 +43,7 @@ class Input(NamedTuple):
         item: Input | None = self
         while item and (found := item.definition()):
             query, scope, aliases = found
-            item = Input(query["from_table"], _scope_in(query, scope)) if "from_table" in query else None
+            item = Input(query["from_table"], scope_in(query, scope)) if "from_table" in query else None
             yield query, aliases, item
 
     def sort_keys(self) -> list[Node]:
@@ -61,7 +61,8 @@ def _own_sort_keys(query: Node) -> list[Node]:
     return next((one["orders"] for one in query["modifiers"] if one["type"] == "ORDER_MODIFIER"), [])
 
 
-def _scope_in(query: Node, scope: Mapping[str, Any]) -> Mapping[str, Any]:
+def scope_in(query: Node, scope: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Add the common table expressions of a query to a scope."""
     for cte in query["cte_map"]["map"]:
         scope = {**scope, folded(cte["key"]): (cte["value"], scope)}
     return scope
@@ -76,7 +77,7 @@ def readers(tree: object) -> Iterator[tuple[Node, Input]]:
             left += ((one, scope) for one in node)
         elif isinstance(node, dict):
             if "cte_map" in node:
-                scope = _scope_in(node, scope)
+                scope = scope_in(node, scope)
                 left += (scope[folded(cte["key"])] for cte in node["cte_map"]["map"])
             if node.get("type") in ("SELECT_NODE", "PIVOT"):
                 yield node, Input(node.get("from_table") or node["source"], scope)

@@ -7,18 +7,18 @@ from __future__ import annotations
 
 import copy
 import itertools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from dsdbd.sql.statements.row_order import Input, Node, own_expressions, readers
-from dsdbd.sql.statements.statement import folded
+from dsdbd.sql.statements.row_order import Input, Node, own_expressions, readers, scope_in
+from dsdbd.sql.statements.statement import folded, nodes
 from dsdbd.sql.tables.filter_pushdown import TableColumn
 from dsdbd.sql.tables.table import Column
 from dsdbd.sql.worker.summary_demands import is_reading
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
     from dsdbd.sql.worker.bound_statement import BoundTable
     from dsdbd.sql.worker.instance import Instance
@@ -57,8 +57,7 @@ class ReadingFilter:
                 if any(self._marks(key, item) for key in keys):
                     continue  # The value of a field selects the row.
                 if (marks := self._marks(value, item)) and all(field in fields for field, _ in marks):
-                    tests = " AND ".join(f'"{name}" IS NOT FALSE' for _, name in marks)
-                    condition = self._instance.parse_query(f"SELECT true AND {tests}")["select_list"][0]
+                    condition = self._condition(marks)
                     condition["children"][0] = call["filter"] or condition["children"][0]
                     call["filter"] = condition
         return self._instance.unparse(tree)
@@ -78,8 +77,8 @@ class ReadingFilter:
         alias = table["alias"] or table.get("table_name", "")
         if len(path) > 1 and alias and folded(path[-2]) != folded(alias):
             return []
-        if item.definition() is not None:
-            return self._trace_query(item, folded(path[-1]))
+        if (definition := item.definition()) is not None:
+            return self._trace_definition(item, *definition, folded(path[-1]))
         if table["type"] == "PIVOT" or table.get("column_name_alias"):
             raise Untraceable
         found = self._tables.get(tuple(table["qualified_name"]["path"])) if table["type"] == "BASE_TABLE" else None
@@ -92,34 +91,83 @@ class ReadingFilter:
                 return [(column.ref.name, name)]
         return []
 
-    def _trace_query(self, item: Input, name: str) -> _Marks:
-        query, aliases, inner = next(item.levels())
-        if inner is None:
-            raise Untraceable
-        functions = (folded(one["function_name"]) for one in own_expressions(query) if one.get("class") == "FUNCTION")
-        if any(one in self._instance.aggregates for one in functions):
+    def _trace_definition(
+        self, item: Input, query: Node, scope: Mapping[str, Any], aliases: list[str], name: str
+    ) -> _Marks:
+        if not any(node.get("type") == "BASE_TABLE" for node in nodes(query)):
             return []
-        if item.table["type"] != "SUBQUERY":  # A common table expression can have other readers.
-            table, query = self._table("(SELECT 1)"), copy.deepcopy(query)
-            table["subquery"]["node"], inner = query, Input(query["from_table"], inner.scope)
+        if item.table["type"] == "SUBQUERY":
+            return self._trace_query(query, scope, aliases, name)
+        # A common table expression can have other readers, so a copy becomes a subquery.
+        if marks := self._trace_query(query := copy.deepcopy(query), scope, aliases, name):
+            if any(item.scope[key][0] is not cte for key, (cte, _) in scope.items()):
+                raise Untraceable  # A name would refer to another common table expression.
+            table = self._table("(SELECT 1)")
+            table["subquery"]["node"] = query
             table |= {"alias": item.table["alias"] or item.table["table_name"], "sample": item.table["sample"]}
             item.table.clear()
             item.table.update(table, column_name_alias=aliases)
-        items = query["select_list"]
-        stars = [one for one in own_expressions(query) if one.get("class") == "STAR"]
-        if any(aliases or one["columns"] or one["rename_list"] or one["replace_list"] for one in stars):
-            raise Untraceable
-        names = aliases + [one["alias"] or one.get("column_names", [""])[-1] for one in items[len(aliases) :]]
-        named = next((one for one, own in zip(items, names, strict=False) if folded(own) == name), None)
-        marks = self._marks(named, inner) if named else self._trace(inner, [name]) if stars else []
-        is_distinct = any(one.get("distinct_on_targets") == [] for one in query["modifiers"])
-        if marks and (is_distinct or query["group_sets"] or query["aggregate_handling"] != "STANDARD_HANDLING"):
-            raise Untraceable
-        for _, hidden in marks:
-            items += self._instance.parse_query(f'SELECT "{hidden}"')["select_list"]
-            for star in stars:
-                star["exclude_list"].append(hidden)
         return marks
+
+    def _trace_query(self, query: Node, scope: Mapping[str, Any], aliases: list[str], name: str) -> _Marks:
+        parts = list(_selects(query, scope))
+        if query.get("setop_type") == "UNION_BY_NAME" or _stars(parts[0][0]):
+            positions = [_position(select, name, aliases) for select, _ in parts]
+        else:
+            positions = [_position(parts[0][0], name, aliases)] * len(parts)
+        found = [self._trace_item(*part, name, at) for part, at in zip(parts, positions, strict=True)]
+        if not any(found):
+            return []
+        column = f"real:{next(self._numbers)}"
+        for (select, _), marks in zip(parts, found, strict=True):
+            is_distinct = any(one.get("distinct_on_targets") == [] for one in select["modifiers"])
+            if marks and (is_distinct or select["group_sets"] or select["aggregate_handling"] != "STANDARD_HANDLING"):
+                raise Untraceable
+            for star in _stars(select):
+                star["exclude_list"] += dict.fromkeys(hidden for _, hidden in marks)
+            select["select_list"].append(self._condition(marks) | {"alias": column})
+        return [(field, column) for marks in found for field, _ in marks]
+
+    def _trace_item(self, select: Node, inner: Input, name: str, position: int | None) -> _Marks:
+        """Trace an entry of a select list, or a column of its star if the position is None."""
+        functions = (folded(one["function_name"]) for one in own_expressions(select) if one.get("class") == "FUNCTION")
+        if any(one in self._instance.aggregates for one in functions):
+            return []
+        if position is None:
+            return self._trace(inner, [name]) if _stars(select) else []
+        if position >= len(select["select_list"]):
+            raise Untraceable
+        return self._marks(select["select_list"][position], inner)
+
+    def _condition(self, marks: _Marks) -> Node:
+        """Return an expression that is true if all values are real. Its first operand is the constant true."""
+        tests = "".join(f' AND "{name}" IS NOT FALSE' for _, name in marks)
+        condition: Node = self._instance.parse_query(f"SELECT true{tests}")["select_list"][0]
+        return condition
+
+
+def _selects(query: Node, scope: Mapping[str, Any]) -> Iterator[tuple[Node, Input]]:
+    """Yield a SELECT, or the operands of a UNION ALL, each with its input."""
+    scope = scope_in(query, scope)
+    if query["type"] == "SELECT_NODE":
+        yield query, Input(query["from_table"], scope)
+    elif query["type"] == "SET_OPERATION_NODE" and query["setop_all"] and query["setop_type"].startswith("UNION"):
+        yield from (found for child in query["children"] for found in _selects(child, scope))
+    else:
+        raise Untraceable
+
+
+def _stars(select: Node) -> list[Node]:
+    return [one for one in own_expressions(select) if one.get("class") == "STAR"]
+
+
+def _position(select: Node, name: str, aliases: Sequence[str]) -> int | None:
+    """Return the position of the entry of a select list that has a name, or None."""
+    if any(aliases or one["columns"] or one["rename_list"] or one["replace_list"] for one in _stars(select)):
+        raise Untraceable
+    own = [one["alias"] or one.get("column_names", [""])[-1] for one in select["select_list"]]
+    names = [folded(one) for one in (*aliases, *own[len(aliases) :])]
+    return names.index(name) if name in names else None
 
 
 def _columns(expression: object) -> Iterator[list[str]]:

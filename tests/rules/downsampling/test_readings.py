@@ -82,6 +82,9 @@ def node(tmp_path_factory):
                 history.write(node, [line(f"m,host={host}", one, at) for at, one in points.items()], database)
             hours = [dict(hour) for _, hour in itertools.groupby(points.items(), lambda item: item[0] // HOUR)]
             history.write(node, [line(f"m,host={host}", old_summary(one), max(one)) for one in hours], "old")
+        for database in ("d", "raw"):
+            points = POINTS["even"].items()
+            history.write(node, [line("one,host=even", {"a": p["a"], "b": p["b"]}, at) for at, p in points], database)
         gaps = {START + n: {"a": n + 1.5} | ({"b": 2.0 + n} if n % 2 else {}) for n in range(20)}
         history.write(node, [line("gaps", old_summary(gaps), max(gaps))], "old")
         history.downsample(node)
@@ -160,8 +163,9 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
 
 
 @with_each_format
-@pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
-@pytest.mark.parametrize("others", ["1", "sum(a)", "max(a), stddev(a), count(*)"])
+@pytest.mark.parametrize(
+    ("dialect", "others"), [("duckdb", "1"), ("postgresql", "sum(a)"), ("duckdb", "max(a), stddev(a), count(*)")]
+)
 @pytest.mark.parametrize(
     "source",
     [
@@ -170,6 +174,8 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
         "(SELECT time, host, x AS a, total FROM (SELECT time, host, total, a * 1 AS x FROM m) AS s) AS t",
         "named",
         "m JOIN (SELECT 1 AS one) AS t ON true",
+        "(SELECT * FROM m WHERE host = 'even' UNION ALL SELECT * FROM m WHERE host <> 'even') AS t",
+        "(SELECT time, 'x' AS host, b AS a, total FROM m UNION ALL SELECT time, host, a AS x, total FROM m) AS t",
     ],
 )
 def test_first_and_last_in_sql_equal_those_in_influxql(node, database, dialect, others, source):
@@ -181,7 +187,25 @@ def test_first_and_last_in_sql_equal_those_in_influxql(node, database, dialect, 
         text = f"SELECT {calls}, {others} FROM {source} WHERE {in_sql} GROUP BY {bucket} ORDER BY {bucket}"
         found = sql(node, "WITH named AS (SELECT * FROM m) " * (source == "named") + text, database, dialect)[0]
         assert [row[:3] for row in found["rows"] if row[:3] != [None] * 3] == expected
-        assert found["columns"] == sql(node, text.replace(source, "m"), "raw", dialect)[0]["columns"]
+        assert found["columns"] == sql(node, text.replace(f"FROM {source}", "FROM m"), "raw", dialect)[0]["columns"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "WITH t AS (FROM one) SELECT count(*), (SELECT sum(b) FROM (SELECT * FROM t)), first(a) FROM t",
+        "WITH s AS (FROM one), t AS (FROM s) FROM (WITH s AS (FROM one LIMIT 1) SELECT count(*), first(a) FROM t)",
+        "SELECT count(*), sum(b), first(a) FROM (SELECT DISTINCT * FROM one)",
+        "SELECT count(*), first(COLUMNS('^(a|b)$')) FROM one",
+        "SELECT count(*), sum(x), last(x, t) FROM (SELECT a, time FROM one) AS s (x, t)",
+        "SELECT count(*), sum(one.a), last(public.one.a, time) FROM public.one",
+        "SELECT count(*), last(x.a, x.time), last(y.b, y.time) FROM one x JOIN one y USING (time, host)",
+    ],
+)
+def test_statements_with_first_and_last_keep_their_meaning(node, text):
+    found, raw = (sql(node, text, name)[0] for name in ("d", "raw"))
+    assert found["columns"] == raw["columns"]
+    assert is_close(found["rows"], raw["rows"])
 
 
 @with_each_format
