@@ -138,6 +138,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
             in plans from earlier versions, which assume one bucket per transformation.
         any_type: True if ``count`` also counts values that cannot be converted to the type of ``ref``.
         input_time: The moment that the input values stand for, if a subquery has grouped them by months.
+        is_real: True if ``first`` or ``last`` reads real points, even if other calls need estimates of its field.
     """
 
     function: str
@@ -149,6 +150,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
     lead: int = -1
     any_type: bool = False
     input_time: ValueTime | None = None
+    is_real: bool = False
 
     @property
     def lead_buckets(self) -> int:
@@ -269,8 +271,8 @@ class Demands(msgspec.Struct, frozen=True):
         compared: The fields whose first and last value are subtracted or divided. The nearest real points would
             understate the change, so these values are estimated.
         returns_points: True if a column of an SQL result has the values of single points.
-        readings: The fields whose first or last value is selected from a column of its own, each with the length of
-            its buckets or 0. See ``SelectPlan.real_refs``.
+        readings: The fields whose first or last value can be selected from a column of its own, each with the length
+            of its buckets or 0. See ``SelectPlan.real_refs``.
     """
 
     requirements: list[Requirement] = []
@@ -289,6 +291,10 @@ class Demands(msgspec.Struct, frozen=True):
     compared: list[str] = []
     returns_points: bool = False
     readings: dict[str, int] = {}
+
+    def computes_with(self, name: str, bucket_ns: int) -> bool:
+        """Return True if the first or last value of a field is the input of a function that needs estimates."""
+        return name in self.compared or (bucket_ns > 0 and name in self.derived)
 
 
 PointTimes = list[tuple[bytes, list[bytes]]]

@@ -92,7 +92,7 @@ TARGETS = {
     "downsampling": (
         "query/downsampling/verify.py",
         "query/summaries/readings.py",
-        "query/summaries/subquery_readings.py",
+        "query/summaries/reading_plans.py",
         "sql/worker/real_readings.py",
         "query/summaries/switches.py",
         "query/execution/stored_scan.py",

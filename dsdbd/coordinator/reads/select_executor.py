@@ -39,7 +39,7 @@ from dsdbd.query.output.documents import ResultPart
 from dsdbd.query.paging.pager import is_unpaged, may_be_paged
 from dsdbd.query.select_limits import limit_buckets
 from dsdbd.query.summaries.influxql import with_demands
-from dsdbd.query.summaries.subquery_readings import with_readings
+from dsdbd.query.summaries.reading_plans import with_readings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from dsdbd import query
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.query import NestedPlan, PartialCollector, ResultPart, SeriesBlock
-from dsdbd.query.summaries.subquery_readings import reading_subquery
+from dsdbd.query.summaries.reading_plans import reading_subquery
 
 if TYPE_CHECKING:
     from asyncio import Future

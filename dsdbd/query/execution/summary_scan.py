@@ -90,10 +90,10 @@ class SummaryScan:
 
     def _is_real(self, call: CallPlan) -> bool:
         """Return False if another function reads a call's buckets, so that they must not be empty."""
-        if call.ref.name in self._demands.compared:
+        demands, interval_ns = self._demands, self._plan.interval_ns
+        if demands.computes_with(call.ref.name, interval_ns) and not (call.is_real and demands.reads_real):
             return False
-        is_input = call.transforms or call.ref.name in self._demands.derived
-        return not self._plan.interval_ns or (self._demands.reads_real and not is_input)
+        return not interval_ns or (demands.reads_real and not call.transforms)
 
     def _column_shape(self, name: str) -> Shape:
         """Return the shape of a field that the plan reads without a call."""

@@ -113,8 +113,7 @@ class DemandBuilder:
         readings = {
             name: buckets["reading"] % MAX_TIME_NS
             for name, buckets in self._buckets.items()
-            if separates_readings and "reading" in buckets and name not in self._compared
-            if buckets["reading"] == MAX_TIME_NS or name not in self._derived
+            if separates_readings and "reading" in buckets
         }
         if reads_points and (len(readings) < 2 or self._shares_row):
             readings = {}  # The scan omits every row that has an estimate.
@@ -133,7 +132,7 @@ class DemandBuilder:
     def _final_shape(self, name: str, readings: Collection[str], *, filters_states: bool) -> Shape:
         """Decide which values of a field are omitted, given that all its uses except ``readings`` read one column."""
         uses = self._buckets[name] | ({"shown": 1} if filters_states else {})
-        if name in readings:
+        if name in readings and name not in self._compared | self._derived:
             del uses["reading"]
         has_totals = "total" in uses or ("tested" in uses and self._combines_rows)
         has_totals |= "average" in uses and name in self._derived

@@ -18,8 +18,9 @@ from dsdbd.sql.tables.table import Column
 from dsdbd.sql.worker.summary_demands import is_reading
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
+    from dsdbd.query.logical_plan import Demands
     from dsdbd.sql.worker.bound_statement import BoundTable
     from dsdbd.sql.worker.instance import Instance
 
@@ -46,21 +47,36 @@ class ReadingFilter:
         }
         self._numbers = itertools.count()
 
-    def apply(self, query: str, fields: Collection[str]) -> str:
-        """Filter the calls that read only the given fields. Raises Untraceable, SqlError and duckdb.Error."""
+    def apply(self, query: str, demands: Demands) -> str:
+        """Filter the calls that are shown or need no estimates. Raises Untraceable, SqlError and duckdb.Error."""
         tree = self._instance.parse_tree(query)
         for reader, item in readers(tree):
+            shown = list(self._shown_calls(reader, item)) if reader is tree["statements"][0]["node"] else []
             for call in [one for one in own_expressions(reader) if one.get("class") == "FUNCTION" and is_reading(one)]:
                 value, *keys = [one["expression"] for one in (*call["arguments"], *call["order_bys"]["orders"])]
                 if reader["type"] == "PIVOT":
                     raise Untraceable
                 if any(self._marks(key, item) for key in keys):
                     continue  # The value of a field selects the row.
-                if (marks := self._marks(value, item)) and all(field in fields for field, _ in marks):
+                marks = self._marks(value, item)
+                is_input = any(demands.computes_with(field, demands.readings.get(field, 0)) for field, _ in marks)
+                if marks and (not is_input or any(one is call for one in shown)):
                     condition = self._condition(marks)
                     condition["children"][0] = call["filter"] or condition["children"][0]
                     call["filter"] = condition
         return self._instance.unparse(tree)
+
+    def _shown_calls(self, select: Node, item: Input) -> Iterator[Node]:
+        """Yield each aggregate that is the only one in a result column, unless another column uses that column."""
+        items = select["select_list"]
+        used = {folded(node["column_names"][0]) for node in nodes(items) if len(node.get("column_names", ())) == 1}
+        for entry in items:
+            calls = [node for node in nodes(entry) if node.get("class") == "WINDOW" or self._is_aggregate(node)]
+            if len(calls) == 1 and (folded(entry["alias"]) not in used or self._trace(item, [entry["alias"]])):
+                yield calls[0]
+
+    def _is_aggregate(self, node: Node) -> bool:
+        return node.get("class") == "FUNCTION" and folded(node["function_name"]) in self._instance.aggregates
 
     def _table(self, name: str) -> Node:
         table: Node = self._instance.parse_query(f"FROM {name}")["from_table"]
@@ -130,8 +146,7 @@ class ReadingFilter:
 
     def _trace_item(self, select: Node, inner: Input, name: str, position: int | None) -> _Marks:
         """Trace an entry of a select list, or a column of its star if the position is None."""
-        functions = (folded(one["function_name"]) for one in own_expressions(select) if one.get("class") == "FUNCTION")
-        if any(one in self._instance.aggregates for one in functions):
+        if any(map(self._is_aggregate, own_expressions(select))):
             return []
         if position is None:
             return self._trace(inner, [name]) if _stars(select) else []

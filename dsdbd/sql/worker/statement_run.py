@@ -183,7 +183,7 @@ class StatementRun:
             return text
         view, query = Binder(instance, self._daemon, self._client).measurement_view, text.removeprefix(bound.explain)
         with contextlib.suppress(Untraceable, RecursionError, SqlError, duckdb.ProgrammingError):
-            filtered = ReadingFilter(bound.tables, view, instance).apply(query, demands.readings)
+            filtered = ReadingFilter(bound.tables, view, instance).apply(query, demands)
             if instance.column_types(filtered, parameters) == instance.column_types(query, parameters):
                 self._daemon.demands = demands
                 return bound.explain + filtered

@@ -16,6 +16,7 @@ from dsdbd.query.time_zones import SECOND_NS
 from dsdbd.sql.pushdown.table_select import Node, literal
 from dsdbd.sql.pushdown.tag_patterns import tag_patterns
 from dsdbd.sql.pushdown.time_steps import time_step
+from dsdbd.sql.statements.row_order import WINDOWS
 from dsdbd.sql.statements.statement import folded, nodes
 from dsdbd.sql.worker.aggregate_calls import reads_last_points
 
@@ -50,6 +51,7 @@ _OPERATORS = {
 }
 _CHOICES = {"greatest": "<", "least": ">", "nullif": "="}
 _TIME = Value(bucket_ns=1)
+_ONE = Value(expr=Lit(1.0))
 _RANKS = frozenset({"row_number", "rank", "dense_rank"})
 
 
@@ -74,7 +76,7 @@ def summary_demands(
     is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
     used = tag_patterns(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
     demands = replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])
-    separate = analysis.builder.demands(separates_readings=not is_last)
+    separate = analysis.builder.demands(separates_readings=not (is_last or analysis.selects_rows))
     return demands, replace(demands, shapes=separate.shapes, readings=separate.readings)
 
 
@@ -113,6 +115,8 @@ class _Analysis:
         for columns in self.tables.values():
             columns[:] = [(name, _TIME if name in ("time", "time_ns") else one) for name, one in columns]
         self._named: dict[str, _Columns] = {}
+        self.selects_rows = False
+        """True if a first or last row is selected without an aggregate, which ``real_readings`` cannot rewrite."""
 
     def query(self, node: Node, outer: _Columns) -> _Columns:
         """Return the result columns of a query. ``outer`` holds the columns of the enclosing queries."""
@@ -166,9 +170,13 @@ class _Select:
             groups = [one for one in items if not any(map(self._is_aggregate, nodes(one)))]
         keys = list(map(self.value, groups))
         self._bucket_ns = min((one.bucket_ns for one in keys if one.bucket_ns and not one.fields), default=0)
+        is_distinct = any(one.get("distinct_on_targets") == [] for one in node["modifiers"])
         for item in items:
             name = folded(item["alias"] or item.get("column_names", [item.get("function_name", "")])[-1])
-            self._outputs += self._inputs if item["class"] == "STAR" else [(name, self.value(item))]
+            if is_distinct and self._is_end_of_partition(item):
+                self._outputs.append((name, self._reading(self.value(item["arguments"][0]["expression"]))))
+            else:
+                self._outputs += self._inputs if item["class"] == "STAR" else [(name, self.value(item))]
         for clause in ("where_clause", "having", "qualify"):
             self.condition(node[clause], None)
         for modifier in node["modifiers"]:
@@ -177,7 +185,42 @@ class _Select:
                 keys += values or [value for _, value in self._outputs]
         if not any(one.bucket_ns == 1 for one in keys):
             self._builder.select(Value.of_all(keys), None, "grouping by a field")
+        if not groups and self._selects_newest_rows(node):
+            return [(name, self._reading(value)) for name, value in self._outputs]
         return self._outputs
+
+    def _reading(self, value: Value) -> Value:
+        """Select a value from the first or the last row."""
+        if value.origin or not value.fields:
+            return value
+        self._analysis.selects_rows = True
+        self._builder.use("reading", value, 0)
+        return Value(readings=value.fields)
+
+    def _selects_newest_rows(self, node: Node) -> bool:
+        """Return True for ``ORDER BY time DESC`` with ``LIMIT 1``, or with ``DISTINCT ON`` its other sort keys."""
+        modifiers, items = {one["type"]: one for one in node["modifiers"]}, node["select_list"]
+        if "ORDER_MODIFIER" not in modifiers or any(map(self._combines, nodes(items))):
+            return False
+        orders, limit = modifiers["ORDER_MODIFIER"]["orders"], modifiers.get("LIMIT_MODIFIER", {})
+        keys = [self.value(self._resolved(one["expression"], items)) for one in orders]
+        if _TIME not in keys or orders[position := keys.index(_TIME)]["type"] != "DESCENDING" or node["qualify"]:
+            return False
+        if targets := modifiers.get("DISTINCT_MODIFIER", {}).get("distinct_on_targets"):
+            groups = [self.value(self._resolved(one, items)) for one in targets]
+            return _TIME not in groups and not any(one.fields for one in (*groups, *keys[:position]))
+        return not position and bool(limit.get("limit")) and not limit["offset"] and self.value(limit["limit"]) == _ONE
+
+    def _combines(self, node: Node) -> bool:
+        return node.get("class") == "WINDOW" or self._is_aggregate(node)
+
+    def _is_end_of_partition(self, node: Node) -> bool:
+        """Return True for a window function that has the same first or last value for all rows of a partition."""
+        if node["class"] != "WINDOW" or not (node["type"] in WINDOWS or is_reading(node)) or node["filter_expr"]:
+            return False
+        keys = _expressions([node["arguments"][1:], node["orders"], node["partitions"], node["arg_orders"]])
+        has_end = node["type"] == WINDOWS[0] or node["end"] == "UNBOUNDED_FOLLOWING" or not node["orders"]
+        return node["start"] == "UNBOUNDED_PRECEDING" and has_end and not any(self.value(one).fields for one in keys)
 
     def _resolved(self, node: Node, items: Sequence[Node]) -> Node:
         """Return the entry of the select list that a position or an alias refers to."""

@@ -209,6 +209,45 @@ def test_statements_with_first_and_last_keep_their_meaning(node, text):
 
 
 @with_each_format
+def test_shown_reading_is_real_next_to_a_difference(node, database):
+    bucket = "time_bucket(INTERVAL 30 MINUTE, time)"
+    for _, where, in_sql in ranges():
+        for read, text, others in (
+            (rows, f"SELECT %s FROM m WHERE {where} GROUP BY time(30m)", "derivative(last(total))"),
+            (rows, f"SELECT %s FROM (SELECT * FROM m) WHERE {where} GROUP BY time(30m)", "difference(last(total))"),
+            (
+                sql_rows,
+                f"SELECT epoch({bucket}), %s FROM m WHERE {in_sql} GROUP BY {bucket} ORDER BY 1",
+                f"last(total) - lag(last(total)) OVER (ORDER BY {bucket})",
+            ),
+        ):
+            for other in (others, "last(total) - first(total)"):
+                found = read(node, database, text % f"last(total), {other}")
+                for at, alone in enumerate(("last(total)", other), 1):
+                    expected = {row[0]: row[1] for row in read(node, database, text % alone) if row[1] is not None}
+                    assert {row[0]: row[at] for row in found if row[at] is not None} == expected, (text, other)
+
+
+@with_each_format
+@pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT a FROM m WHERE %s AND host IN ('even', 'jittered') ORDER BY time DESC LIMIT 1",
+        "SELECT a FROM (SELECT * FROM m WHERE %s) AS t WHERE a > 0 ORDER BY time DESC, host LIMIT 1",
+        "SELECT DISTINCT ON (host) a FROM m WHERE %s AND a > 0 ORDER BY host, time DESC",
+        "SELECT DISTINCT first_value(a) OVER (PARTITION BY host ORDER BY time DESC) FROM m WHERE %s",
+        "SELECT DISTINCT last(a, time) OVER (PARTITION BY host) FROM m WHERE %s",
+        "SELECT first(a), count(*) FROM (SELECT * FROM m WHERE %s ORDER BY time DESC) AS t",
+    ],
+)
+def test_other_forms_of_last_return_its_point(node, database, dialect, text):
+    for _, where, in_sql in ranges():
+        found = sql(node, text % in_sql, database, dialect)[0]
+        assert [row[0] for row in found["rows"]] == [rows(node, database, f"SELECT last(a) FROM m WHERE {where}")[0][1]]
+
+
+@with_each_format
 def test_first_and_last_do_not_change_other_aggregates(node, database):
     for _, where, in_sql in ranges():
         for read, text in (
