@@ -61,7 +61,7 @@ def test_rows_that_stand_for_others_fail(tmp_path: Path, is_shared: bool, fields
         query(tmp_path)
 
 
-@pytest.mark.parametrize("other", ["Region=Z", "HOST=q", "Series=s", "Time=t"])
+@pytest.mark.parametrize("other", ["Region=Z", "HOST=q", "Series=s", "Time=t", "own=1,parsed=2,tags=3", "host\\=x=1"])
 @pytest.mark.parametrize("is_shared", [True, False])
 def test_tags_whose_columns_have_other_names(tmp_path: Path, other: str, is_shared: bool) -> None:
     text = f"cpu,{other} usage_idle={{0}} 1\ncpu,host=a,region=x usage_idle={{0}} 1"
