@@ -37,7 +37,8 @@ def undecided(
         sides = [(side, *undecided(side, fields, holds)) for side in (condition.lhs, condition.rhs)]
         varies = sides[0][1] | sides[1][1]
         for side, side_varies, _ in sides if holds is not None and varies.any() else ():
-            varies = varies & (side_varies | (holds(side) == (condition.op == "AND")))  # type: ignore[misc]
+            if _can_evaluate(side):
+                varies = varies & (side_varies | (holds(side) == (condition.op == "AND")))  # type: ignore[misc]
         return varies, varies & (sides[0][2] | sides[1][2])
     used = {name: fields[name] for name in fields_in(condition) & fields.keys()}
     ranges = {name: _bounds(one) for name, one in used.items() if one.is_number}
@@ -52,6 +53,13 @@ def undecided(
             is_known = is_known & _is_decided(condition, ranges | {name: one})
         is_unknown &= ~is_known
     return varies, is_unknown
+
+
+def _can_evaluate(expr: Expr) -> bool:
+    """Return False if an expression has a placeholder for a value that a subquery computes."""
+    if isinstance(expr, MathCall):
+        return expr.name not in ("", "positive") and all(map(_can_evaluate, expr.args))
+    return not isinstance(expr, Op) or (_can_evaluate(expr.lhs) and _can_evaluate(expr.rhs))
 
 
 def _bounds(summaries: FieldSummaries) -> _Range:

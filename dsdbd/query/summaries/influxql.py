@@ -8,7 +8,18 @@ from msgspec.structs import replace
 
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.model.timestamps import MAX_TIME_NS
-from dsdbd.query.logical_plan import CallPlan, Demands, Expr, FieldLeaf, MathCall, Op, SelectPlan, Slot, SourcePlan
+from dsdbd.query.logical_plan import (
+    CallPlan,
+    Demands,
+    Expr,
+    FieldLeaf,
+    MathCall,
+    Op,
+    SelectPlan,
+    Slot,
+    SourcePlan,
+    TagLeaf,
+)
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.summaries.conditions import COMPARISONS, fields_in
 from dsdbd.query.summaries.demands import READINGS, DemandBuilder, Value
@@ -40,11 +51,12 @@ def demands_of(nested: NestedPlan, outer: Sequence[NestedPlan] = ()) -> Demands:
         for condition in _filters(one.plan.sources):
             builder.select(statement.value(condition, is_filter=True), None)
         columns = statement.columns()
-    is_newest = not (outer or plan.calls) and selects_newest_row(plan)
+    has_calls = any(one.plan.calls for one in (nested, *outer))
+    is_newest = not has_calls and selects_newest_row(outer[-1].plan if outer else plan)
     for value in columns.values():
         builder.use("reading" if is_newest else "shown", value, 0 if is_newest else 1)
     combines_rows = any(call.function not in (*READINGS, "raw") for one in outer for call in one.plan.calls)
-    if any(one.plan.calls for one in (nested, *outer)):
+    if has_calls:
         builder.pick_rows()
     # A fill value would replace the omitted estimates.
     is_filled = any(not one.plan.calls and one.plan.fill not in ("null", "none") for one in (nested, *outer))
@@ -83,12 +95,17 @@ class _Statement:
     def columns(self) -> dict[str, Value]:
         values = [self.value(one.expr) for one in self._plan.columns]
         names = [one.name for one in self._plan.columns]
-        return dict(zip(names, values, strict=True)) | dict(zip(self._nested.output_names, values, strict=False))
+        found = dict(zip(names, values, strict=True)) | dict(zip(self._nested.output_names, values, strict=False))
+        if self._nested.output_names and not self._nested.inner:
+            return {name: Value(expr=TagLeaf(name)) for name in self._plan.dimensions} | found
+        return found
 
     def value(self, expr: Expr, *, is_filter: bool = False) -> Value:
         match expr:
             case Slot("call", index):
                 return self._call(self._plan.calls[index])
+            case Slot(_, index) if self._plan.refs[index].is_tag and not self._nested.inner:
+                return Value(expr=TagLeaf(self._plan.refs[index].name))
             case Slot(_, index):
                 return self._reference(self._plan.refs[index].name)
             case FieldLeaf(name):
