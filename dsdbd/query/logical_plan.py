@@ -270,7 +270,8 @@ class Demands(msgspec.Struct, frozen=True):
         bounds_ns: The inclusive time range of the whole read, of which a plan may be one page.
         compared: The fields whose first and last value are subtracted or divided. The nearest real points would
             understate the change, so these values are estimated.
-        returns_points: True if a column of an SQL result has the values of single points.
+        returns_points: True if a column of an SQL result has the values or times of single points.
+        aggregates_times: True if an SQL statement finds the extremes or distinct values of times or tags.
         readings: The fields whose first or last value can be selected from a column of its own, each with the length
             of its buckets or 0. See ``SelectPlan.real_refs``.
     """
@@ -290,6 +291,7 @@ class Demands(msgspec.Struct, frozen=True):
     bounds_ns: tuple[int, int] | None = None
     compared: list[str] = []
     returns_points: bool = False
+    aggregates_times: bool = False
     readings: dict[str, int] = {}
 
     def computes_with(self, name: str, bucket_ns: int) -> bool:

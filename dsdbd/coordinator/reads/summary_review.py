@@ -147,7 +147,7 @@ def _returns_estimates(plan: SelectPlan, kind: str) -> bool:
     """Return True if the rows of a query would be estimated points, as opposed to aggregates or real readings."""
     demands = plan.demands
     assert demands is not None, "the plan may read summaries"
-    is_combined = demands.combines_rows and not demands.returns_points
+    is_combined = (demands.combines_rows or demands.aggregates_times) and not demands.returns_points
     if kind == "aggregates" or is_combined or any(one.function != "raw" for one in plan.calls):
         return False
     if demands.reads_points or demands.reads_last_points or demands.reads_stored or is_copy(plan):

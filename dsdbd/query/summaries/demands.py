@@ -87,7 +87,8 @@ class DemandBuilder:
         self._combines_rows = False
         self._extremes: dict[str, set[str]] = {}
         self._if_aggregated: list[Requirement] = []
-        self._matches_times = self._has_changes = self._picks_rows = self._shares_row = False
+        self._matches_times = self._has_changes = self._picks_rows = False
+        self._shares_row = self._keeps_rows = False
         self._buckets: dict[str, dict[str, int]] = {}
         """For each field, the shortest bucket of each kind of use, or ``MAX_TIME_NS`` if it has no buckets."""
         self._derived: set[str] = set()
@@ -109,7 +110,8 @@ class DemandBuilder:
             stricter.append(Requirement("times", [], "matching irregular timestamps between series"))
         uses = {use for buckets in self._buckets.values() for use in buckets}
         filters_states = not ("reading" in uses or self._combines_rows or self._has_changes or self._picks_rows)
-        reads_points = "reading" in uses and not ("shown" in uses or self._combines_rows or self._has_changes)
+        needs_estimates = "shown" in uses or self._combines_rows or self._has_changes or self._keeps_rows
+        reads_points = "reading" in uses and not needs_estimates
         readings = {
             name: buckets["reading"] % MAX_TIME_NS
             for name, buckets in self._buckets.items()
@@ -162,6 +164,10 @@ class DemandBuilder:
     def share_row(self) -> None:
         """Return the time or another field of a first or last point, so that its values must come from one row."""
         self._shares_row = True
+
+    def keep_rows(self) -> None:
+        """Note that the times or tags of estimated points affect the result, even if their values do not."""
+        self._keeps_rows = True
 
     def derive(self, value: Value) -> None:
         """Note that a function computes with a value of each bucket, so that empty buckets would change its result."""

@@ -67,12 +67,16 @@ def summary_demands(
     try:
         for _, value in analysis.query(bound.statement.tree["statements"][0]["node"], []):
             analysis.builder.use("shown", value)
-            returns_points |= bool(value.fields) and value.origin in ("", NEAR_POINT)
+            returns_points |= value == _TIME or (bool(value.fields) and value.origin in ("", NEAR_POINT))
     except RecursionError:
         every = Value.of_all(value for columns in analysis.tables.values() for _, value in columns)
         analysis.builder.aggregate("", every, 0, "such a deeply nested statement")
+    if len(analysis.ends) == 1 and analysis.ends == analysis.reading_ends:
+        analysis.builder.share_row()  # As in max(time), last(v), where the time belongs to the value.
+    elif analysis.ends:
+        analysis.builder.keep_rows()
     tags = {folded(one.name) for table in bound.tables for one in table.columns if one.role.role == "tag"}
-    demands = replace(analysis.builder.demands(), returns_points=returns_points)
+    demands = replace(analysis.builder.demands(), returns_points=returns_points, aggregates_times=bool(analysis.ends))
     is_last = not demands.requirements and reads_last_points(bound.statement, aggregates, tags)
     used = tag_patterns(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
     demands = replace(demands, reads_last_points=is_last, used_series=predicate_to_wire(used) if used.parts else [])
@@ -115,6 +119,10 @@ class _Analysis:
         for columns in self.tables.values():
             columns[:] = [(name, _TIME if name in ("time", "time_ns") else one) for name, one in columns]
         self._named: dict[str, _Columns] = {}
+        self.ends: set[str] = set()
+        """``min`` and ``max`` if these aggregate the time, and ``any`` for other aggregates of times and tags."""
+        self.reading_ends: set[str] = set()
+        """``min`` if the statement has a function such as ``first``, and ``max`` for ``last``."""
         self.selects_rows = False
         """True if a first or last row is selected without an aggregate, which ``real_readings`` cannot rewrite."""
 
@@ -170,10 +178,14 @@ class _Select:
             groups = [one for one in items if not any(map(self._is_aggregate, nodes(one)))]
         keys = list(map(self.value, groups))
         self._bucket_ns = min((one.bucket_ns for one in keys if one.bucket_ns and not one.fields), default=0)
-        is_distinct = any(one.get("distinct_on_targets") == [] for one in node["modifiers"])
+        ends = list(filter(self._is_end_of_partition, items))
+        if ends and any(self.value(one).fields for one in items if one not in ends):
+            ends = []  # These values may be compared with the estimates of other rows.
+        if ends and not any(one.get("distinct_on_targets") == [] for one in node["modifiers"]):
+            self._builder.keep_rows()
         for item in items:
             name = folded(item["alias"] or item.get("column_names", [item.get("function_name", "")])[-1])
-            if is_distinct and self._is_end_of_partition(item):
+            if item in ends:
                 self._outputs.append((name, self._reading(self.value(item["arguments"][0]["expression"]))))
             else:
                 self._outputs += self._inputs if item["class"] == "STAR" else [(name, self.value(item))]
@@ -341,12 +353,13 @@ class _Select:
             builder.use("shown", value)  # The extreme of a field selects the row.
             builder.aggregate("max", values[-1], self._bucket_ns, f"{name}()")
         elif function == "last":
+            self._analysis.reading_ends.add("min" if "min" in name or name == "first" else "max")
             builder.use("shown" if is_window else "reading", value, 1 if is_window else self._bucket_ns)
         if function in ("sum", "count") and self._bucket_ns == _TIME.bucket_ns:
             builder.match_times()
         if not value.fields and (function in ("min", "max") or (node["distinct"] and not values[0].bucket_ns)):
             builder.pick_rows()
-            builder.share_row()
+            self._analysis.ends.add(function if value == _TIME and function else "any")
             return Value()  # The number of rows does not affect the result.
         return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
 

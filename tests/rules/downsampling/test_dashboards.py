@@ -159,7 +159,7 @@ def test_unknown_result_is_an_error(node, text):
     [
         "avg(solar), min(v), max(v), count(*)",
         "avg(solar / 1000), max(v * 1.8 + 32), sum(n * 8), round(avg(v)::numeric, 1), count(*)",
-        "stddev(v), first(v ORDER BY time), last(v ORDER BY time), avg(v * solar)",
+        "stddev(v), last(code ORDER BY time), avg(v * solar)",
         "sum(CASE WHEN grid < 0 THEN -grid ELSE 0 END), avg(greatest(grid, 0)), avg(solar / nullif(v, 0))",
         "count(*) FILTER (WHERE code = 1), max(bytes) - min(bytes)",
     ],

@@ -72,6 +72,8 @@ def test_points_are_estimated_only_on_request(db, language, text):
         "SELECT v - (SELECT avg(v) FROM m) FROM m",
         "WITH top AS (SELECT max(v) AS peak FROM m) SELECT v, peak FROM m, top",
         "SELECT avg(v) FROM m UNION ALL SELECT v FROM m",
+        "SELECT time, avg(v) FROM m GROUP BY time",
+        "SELECT time FROM m WHERE time >= (SELECT min(time) FROM m)",
     ],
 )
 def test_an_aggregate_does_not_hide_the_points_next_to_it(db, text):
@@ -100,6 +102,9 @@ def test_stored_points_are_real(db):
             "sql",
             f"SELECT time_bucket(INTERVAL 1 HOUR, time), last(v) FROM m WHERE time < to_timestamp({BOUND}) GROUP BY 1",
         ),
+        ("sql", "SELECT min(time) FROM m"),
+        ("sql", f"SELECT min(time), max(time), last(v) FROM m WHERE time < to_timestamp({BOUND})"),
+        ("sql", f"SELECT time, v FROM m WHERE time < to_timestamp({BOUND}) AND v NOTNULL ORDER BY 1 DESC LIMIT 1"),
         ("influxql", "SELECT door FROM m"),
         ("sql", "SELECT time, door FROM m"),
     ],

@@ -133,7 +133,8 @@ def test_first_and_last_are_real_points(node, database, name):
             text = f"SELECT epoch({time}(time)), {function}({name}), {function}(b) FROM m WHERE {in_sql}"
             assert_real(sql_rows(node, database, text), [name, "b"], points)
         newest = "ORDER BY time DESC LIMIT 1"
-        assert_real(rows(node, database, f"SELECT {name} FROM m WHERE {where} {newest}"), [name], points)
+        for source in ("m", "(SELECT * FROM m)"):
+            assert_real(rows(node, database, f"SELECT {name} FROM {source} WHERE {where} {newest}"), [name], points)
         found = sql_rows(node, database, f"SELECT epoch(time), {name} FROM m WHERE {in_sql} {newest}")
         assert_real(found, [name], points)
 
@@ -173,7 +174,7 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
         "(SELECT * FROM m) AS t",
         "(SELECT time, host, x AS a, total FROM (SELECT time, host, total, a * 1 AS x FROM m) AS s) AS t",
         "named",
-        "m JOIN (SELECT 1 AS one) AS t ON true",
+        "m JOIN (VALUES ('even'), ('jittered')) AS t (host) USING (host)",
         "(SELECT * FROM m WHERE host = 'even' UNION ALL SELECT * FROM m WHERE host <> 'even') AS t",
         "(SELECT time, 'x' AS host, b AS a, total FROM m UNION ALL SELECT time, host, a AS x, total FROM m) AS t",
     ],
@@ -239,12 +240,18 @@ def test_shown_reading_is_real_next_to_a_difference(node, database):
         "SELECT DISTINCT first_value(a) OVER (PARTITION BY host ORDER BY time DESC) FROM m WHERE %s",
         "SELECT DISTINCT last(a, time) OVER (PARTITION BY host) FROM m WHERE %s",
         "SELECT first(a), count(*) FROM (SELECT * FROM m WHERE %s ORDER BY time DESC) AS t",
+        "SELECT last(a), count(*) FROM (SELECT * FROM m ORDER BY time) AS t WHERE %s",
+        "SELECT last(a::numeric)::float8, count(*) FROM m WHERE %s",
+        "SELECT last(a, time) OVER () FROM m WHERE %s LIMIT 1",
+        "SELECT a, time FROM m WHERE %s AND a IS NOT NULL ORDER BY 2 DESC LIMIT 1",
+        "SELECT (SELECT a FROM m WHERE %s AND host <> 'x' ORDER BY time DESC LIMIT 1)",
     ],
 )
 def test_other_forms_of_last_return_its_point(node, database, dialect, text):
     for _, where, in_sql in ranges():
         found = sql(node, text % in_sql, database, dialect)[0]
-        assert [row[0] for row in found["rows"]] == [rows(node, database, f"SELECT last(a) FROM m WHERE {where}")[0][1]]
+        expected = rows(node, database, f"SELECT last(a) FROM m WHERE {where}")[0][1]
+        assert [row[0] for row in found["rows"]] == [pytest.approx(expected, abs=0.001 * ("numeric" in text))]
 
 
 @with_each_format
@@ -253,6 +260,8 @@ def test_first_and_last_do_not_change_other_aggregates(node, database):
         for read, text in (
             (rows, f"SELECT sum(a), sum(total), count(a) %s FROM (SELECT * FROM m) WHERE {where}"),
             (sql_rows, f"SELECT 1, sum(a * 1), sum(total), count(a) %s FROM m WHERE {in_sql}"),
+            (sql_rows, f"SELECT min(time), max(time), count(DISTINCT host), min(host) %s FROM m WHERE {in_sql}"),
+            (sql_rows, f"SELECT 1, 2, 3, max(time) %s FROM m WHERE {in_sql}"),
         ):
             alone, combined = (read(node, database, text % one)[0][:4] for one in ("", ", first(a), last(total)"))
             assert is_close(alone, combined)
@@ -343,6 +352,26 @@ def test_aggregate_with_a_condition_on_lost_transitions_fails(node):
         assert "needs raw points" in sql(node, text, "old")[0]["error"]
     assert "needs raw points" in sql(node, "SELECT max(time) FROM m WHERE door", "old")[0]["error"]
     assert "needs raw samples" in promql(node, "count(m_relay == 1)", "old", HOUR, (START, END))["error"]
+
+
+@with_each_format
+@pytest.mark.parametrize(
+    "source",
+    ["SELECT * FROM m", "SELECT a FROM m GROUP BY host", "SELECT * FROM (SELECT * FROM m GROUP BY *) GROUP BY *"],
+)
+@pytest.mark.parametrize("tags", ["host = 'even' AND", "host =~ /e/ AND", "host = 'x' OR", "host != '' AND a > 0 AND"])
+def test_condition_on_tags_of_a_subquery_does_not_decide_a_threshold(node, database, source, tags):
+    text = f"SELECT count(a) FROM ({source}) WHERE {tags} a > %d"
+    assert "needs raw points" in result(node, text % 650, database)["error"]
+    assert rows(node, database, text % 100) == rows(node, "raw", text % 100)
+
+
+@with_each_format
+@pytest.mark.parametrize("other", ["count(b)", "sum(b)"])
+def test_condition_on_an_aggregate_of_a_subquery_does_not_decide_a_threshold(node, database, other):
+    inner = f"SELECT mean(a) AS x, {other} AS y FROM m WHERE {ALL} GROUP BY time(1m)"
+    found = result(node, f"SELECT count(x) FROM ({inner}) WHERE y > -1000000 AND x > 650", database)
+    assert "needs raw points" in found["error"]
 
 
 def test_current_summaries_keep_every_regular_reading(node):
