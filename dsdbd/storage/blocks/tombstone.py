@@ -91,6 +91,11 @@ class Tombstone(msgspec.Struct, frozen=True):
     version: int
     files: frozenset[tuple[int, int]] = frozenset()
 
+    def deletes_all(self, min_ns: int, max_ns: int, newest_version: int) -> bool:
+        """Return True if this tombstone deletes every row of a part with these bounds, whatever its series are."""
+        is_within = self.min_ns <= min_ns and max_ns <= self.max_ns
+        return self.predicate is None and is_within and newest_version < self.version
+
     def covers(self, other: Tombstone) -> bool:
         """Return True if this tombstone deletes every row that ``other`` deletes."""
         return (

@@ -13,9 +13,9 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.storage.blocks.block import Runs
 from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
+from dsdbd.storage.blocks.tag_filter import keys_of, matching, take_series
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.snapshot import Snapshot, Unflushed
-from dsdbd.storage.cold.tag_filter import keys_of, matching, take_series
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.manifest.contents import Part

@@ -19,7 +19,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.rows import Rows, series_starts
-from dsdbd.storage.cold.tag_filter import may_match
+from dsdbd.storage.blocks.tag_filter import may_match
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.manifest.contents import Part
 from dsdbd.storage.manifest.listing import ListedFile

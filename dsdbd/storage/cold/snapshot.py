@@ -81,7 +81,4 @@ def take_snapshot(shard: Shard, name: str, cache: SizedCache) -> Snapshot:
 
 
 def _is_deleted(part: Part, tombstones: MeasurementTombstones) -> bool:
-    return any(
-        one.predicate is None and one.min_ns <= part.min_ns and one.max_ns >= part.max_ns and part.newest < one.version
-        for one in tombstones
-    )
+    return any(one.deletes_all(part.min_ns, part.max_ns, part.newest) for one in tombstones)

@@ -11,8 +11,8 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.blocks.tag_filter import keys_of, matching
 from dsdbd.storage.cold.cold_shard import ColdShard
-from dsdbd.storage.cold.tag_filter import keys_of, matching
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.inventory.tags import TagTable
 from dsdbd.storage.inventory.times import SeriesTimes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,12 +12,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int32s
-from dsdbd.model.patterns import pattern_of
-from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import parse_key
 from dsdbd.model.string_dictionary import StringDictionary
-from dsdbd.storage.index.tag_values import large_string_scalar
+from dsdbd.storage.blocks.tag_filter import keys_of, matching
 from dsdbd.storage.nonblocking import check_may_scan
 
 Codes = npt.NDArray[np.integer[Any]]
@@ -54,13 +53,19 @@ class Tag(NamedTuple):
         """Return ``rows`` as an array."""
         return np.arange(self.rows.start, self.rows.stop, dtype=np.int32) if isinstance(self.rows, slice) else self.rows
 
+    def column(self, count: int) -> TagColumn:
+        """Return the tag as a column of ``count`` rows."""
+        codes: Int32s = np.full(count, -1, np.int32)
+        codes[self.rows] = self.codes
+        return TagColumn(codes, StringDictionary(self.values))
+
     def used(self, chosen: Bools) -> Bools:
         """Return a mask of the values that occur in the chosen rows."""
         return marks(self.codes[chosen[self.rows]], len(self.values))
 
-    def having(self, values: Bools, count: int, *, if_absent: bool = False) -> Bools:
+    def having(self, values: Bools, count: int) -> Bools:
         """Return a mask of ``count`` rows, which selects those whose value is selected by ``values``."""
-        found: Bools = np.full(count, if_absent)
+        found: Bools = np.zeros(count, np.bool_)
         found[self.rows] = values.take(self.codes)
         return found
 
@@ -127,7 +132,7 @@ class TagTable:
 
     def matches(self, predicate: TagPredicate) -> Bools:
         """Return a mask of the rows that satisfy a predicate."""
-        return _matches(predicate, self.tag, self.count)
+        return matching(predicate, {key: self.tag(key).column(self.count) for key in keys_of(predicate)}, self.count)
 
     def size_bytes(self) -> int:
         """Return the memory used by the table at the first call."""
@@ -214,21 +219,3 @@ def _parse(keys: Any, first_row: int) -> Iterable[tuple[str, Tag]]:
 def _positions(codes: Codes) -> Sequence[Codes]:
     """Return the ascending positions of each code."""
     return np.split(np.argsort(codes, kind="stable"), np.cumsum(np.bincount(codes))[:-1])
-
-
-def _matches(predicate: TagPredicate, tag_of: Callable[[str], Tag], count: int) -> Bools:
-    """Evaluate a predicate for each row, treating an absent tag as the empty string."""
-    if not isinstance(predicate, TagEquals | TagMatches):
-        is_all = isinstance(predicate, AllOf)
-        mask: Bools = np.full(count, is_all)
-        for part in predicate.parts:
-            (np.logical_and if is_all else np.logical_or)(mask, _matches(part, tag_of, count), out=mask)
-        return mask
-    tag = tag_of(predicate.key)
-    if isinstance(predicate, TagEquals):
-        values, if_absent = pc.equal(tag.values, large_string_scalar(predicate.value)), not predicate.value
-    else:
-        pattern = pattern_of(predicate.pattern)
-        values, if_absent = pattern.mask(tag.values), pattern.matches("")
-    found = tag.having(np.asarray(values), count, if_absent=if_absent)
-    return ~found if predicate.negated else found

@@ -798,13 +798,7 @@ class ShardState:
 
     def _is_deleted(self, name: str, rows: Segment | SharedRows | HeadTable, newest_version: int) -> bool:
         """Return True if a single tombstone of the measurement deletes all of ``rows``."""
-        return any(
-            tombstone.predicate is None
-            and tombstone.min_ns <= rows.min_ns
-            and tombstone.max_ns >= rows.max_ns
-            and newest_version < tombstone.version
-            for tombstone in self.tombstones.of(name)
-        )
+        return any(one.deletes_all(rows.min_ns, rows.max_ns, newest_version) for one in self.tombstones.of(name))
 
     def forget_deleted_series(self, names: Iterable[str]) -> None:
         """Clear the series and field types of measurements that were deleted entirely.

@@ -52,8 +52,4 @@ def stored_rows(measurement: str, parts: Sequence[Part]) -> list[FileRows]:
 
 def removes_file(tombstone: Tombstone, parts: Sequence[Part]) -> bool:
     """Return True if a tombstone deletes all rows in one of its measurement's own files."""
-    return tombstone.predicate is None and any(
-        tombstone.min_ns <= part.min_ns and part.max_ns <= tombstone.max_ns and part.newest < tombstone.version
-        for part in parts
-        if not part.file.is_shared
-    )
+    return any(tombstone.deletes_all(one.min_ns, one.max_ns, one.newest) for one in parts if not one.file.is_shared)

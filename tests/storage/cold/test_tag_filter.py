@@ -8,7 +8,7 @@ import pytest
 
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches
 from dsdbd.model.scan import TagColumn
-from dsdbd.storage.cold.tag_filter import matching
+from dsdbd.storage.blocks.tag_filter import matching
 
 VALUES = {"zone": 2, "job": 8, "pod": 500}
 
