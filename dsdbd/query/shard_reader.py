@@ -1,6 +1,6 @@
 """The interface through which queries read shards.
 
-A ``model.scan.ScanRequest`` describes a scan for every implementation: stored shards (``storage.ShardSet``), the reader
+A ``model.scan.ScanRequest`` describes a scan for every implementation: stored shards (``StoredReader``), the reader
 that enforces ``max-select-point`` (``select_limits``), and subquery results (``execution.subquery_shard``).
 """
 

@@ -25,7 +25,7 @@ _BUDGET_PARTS = {
     "manifest_cache_bytes": (Share.CACHES, 0.1),
     "value_cache_bytes": (Share.CACHES, 0.15),
     "measurement_cache_bytes": (Share.CACHES, 0.1),
-    "live_catalog_bytes": (Share.CACHES, 0.05),
+    "inventory_bytes": (Share.CACHES, 0.05),
     # Each of up to eight query threads holds a few batches.
     "piece_bytes": (Share.QUERIES, 1 / 24),
 }
@@ -66,7 +66,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
         value_cache_bytes: The size of the ``ValueCache``. The default holds about seven million values; a typical home
             automation setup collects three million in ten years.
         measurement_cache_bytes: The size of the ``MeasurementCache``.
-        live_catalog_bytes: The size of the cached measurement, field, tag value and series lists that SHOW reads.
+        inventory_bytes: The size of the cached series inventories of resident shards.
         piece_bytes: The decoded size of one batch that a scan reads from a segment.
         row_group_bytes: The limit on a new row group's decoded numeric data, and separately on its strings. A single
             row may exceed it.
@@ -94,7 +94,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     key_cache_bytes: int = 128 << 20
     value_cache_bytes: int = 128 << 20
     measurement_cache_bytes: int = 64 << 20
-    live_catalog_bytes: int = 64 << 20
+    inventory_bytes: int = 64 << 20
     piece_bytes: int = 64 << 20
     row_group_bytes: int = 32 << 20
     portion_values: int = 1 << 20

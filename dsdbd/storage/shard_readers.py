@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.reading.reader import StoredReader
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.store import Store
 
-StoredReader: TypeAlias = ShardSet | ColdShard
+
+def bulk_reader(shard: Shard, start_ns: int, end_ns: int, last_visible_ns: int | None) -> StoredReader:
+    """Return a reader for a job that reads a whole shard. It indexes the shard's series, and fills no query caches."""
+    return ShardSet([ShardSpan(shard, start_ns, end_ns, last_visible_ns)])
 
 
 class ShardReaders:

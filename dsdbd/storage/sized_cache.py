@@ -4,36 +4,46 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Any
 
 
 class SizedCache:
-    """A thread-safe cache whose callers state the size of each value. A value that exceeds the limit is not kept."""
+    """A thread-safe cache whose callers state the size of each value. A value that exceeds the limit is not kept.
+
+    A value that can become outdated is stored with a token of its source, and is returned only for an equal token. The
+    token must be read before the source, so that a concurrent change invalidates the value.
+    """
 
     def __init__(self, max_bytes: int = 32 << 20) -> None:
-        self._max_bytes = max_bytes
+        self.max_bytes = max_bytes
         self._lock = threading.Lock()
-        self._entries: OrderedDict[Hashable, tuple[Any, int]] = OrderedDict()
+        self._entries: OrderedDict[Hashable, tuple[Any, int, object]] = OrderedDict()
         self._size_bytes = 0
 
-    def get(self, key: Hashable) -> Any:
+    def get(self, key: Hashable, token: object = None) -> Any:
         """Return the cached value, or None."""
         with self._lock:
             found = self._entries.get(key)
-            if found is None:
+            if found is None or found[2] != token:
                 return None
             self._entries.move_to_end(key)
             return found[0]
 
-    def put(self, key: Hashable, value: object, size_bytes: int) -> None:
+    def put(self, key: Hashable, value: object, size_bytes: int, token: object = None) -> None:
         """Add or replace a value, evicting the least recently used values if necessary."""
         with self._lock:
             self._size_bytes -= self._entries.pop(key, (None, 0))[1]
-            if size_bytes <= self._max_bytes:
-                self._entries[key] = value, size_bytes
+            if size_bytes <= self.max_bytes:
+                self._entries[key] = value, size_bytes, token
                 self._size_bytes += size_bytes
-                self._evict(self._max_bytes)
+                self._evict(self.max_bytes)
+
+    def discard(self, is_unwanted: Callable[[Any], bool]) -> None:
+        """Remove the entries whose keys are unwanted."""
+        with self._lock:
+            for key in list(filter(is_unwanted, self._entries)):
+                self._size_bytes -= self._entries.pop(key)[1]
 
     def size_bytes(self) -> int:
         """Return the memory used by the cached values, in bytes."""

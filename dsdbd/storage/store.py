@@ -24,7 +24,6 @@ from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import preassign_ids
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, Quarantined, quarantined_in
 from dsdbd.storage.quarantine import Quarantine
@@ -128,7 +127,6 @@ class Store:
         self._shards: dict[int, Shard] = {}
         self._unflushed: dict[Shard, None] = {}
         self.measurement_cache = MeasurementCache(settings)
-        self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self.manifest_cache = SizedCache(settings.manifest_cache_bytes)
         self.usage = StoreUsage(self.manifest_cache)
         self.delete_log = DeleteLog()
@@ -251,7 +249,7 @@ class Store:
             self._cache,
             self.measurement_cache,
             self.measurement_cache.values,
-            self.live_catalogs,
+            self.measurement_cache.inventories,
             self.manifest_cache,
         ):
             memory.track(Share.CACHES, cache.size_bytes)

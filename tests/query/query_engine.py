@@ -65,7 +65,20 @@ def column_of(values: list[Value | None], kind: FieldType) -> Column:
     return Column(kind, array, None if valid.all() else valid)
 
 
-class MemoryShard:
+class PlainReader:
+    """The methods of a ``StoredReader`` that has no inventories, no time bounds and no histograms."""
+
+    def inventories(self, request):
+        return None
+
+    def series_between(self, measurement, predicate, min_ns, max_ns):
+        return None
+
+    def histograms(self, measurements):
+        return set()
+
+
+class MemoryShard(PlainReader):
     """An in-memory shard backed by a dict. ``deal`` distributes the rows of a scan over chunks."""
 
     def __init__(

@@ -20,7 +20,7 @@ from dsdbd.model.columns import Batch
 from dsdbd.query.downsampling.summarize import Summarizer, in_batches
 from dsdbd.query.downsampling.verify import find_difference
 from dsdbd.replication.transfer.file_server import tree_bytes
-from dsdbd.storage import ShardSet, ShardSpan
+from dsdbd.storage import StoredReader, bulk_reader
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -111,8 +111,8 @@ class _LocalStep:
     def _replica(self, place: ShardPlace) -> Replica:
         return self._store.make_replica(key_of(place), *place.group.digest_range)
 
-    def _reader(self, place: ShardPlace) -> ShardSet:
-        return ShardSet([ShardSpan(self._replica(place).shard, *place.group.digest_range, place.group.last_visible_ns)])
+    def _reader(self, place: ShardPlace) -> StoredReader:
+        return bulk_reader(self._replica(place).shard, *place.group.digest_range, place.group.last_visible_ns)
 
     def _summarizers(self, interval_ns: int, rule: DownsamplingRule | None) -> Iterator[Summarizer]:
         reader, schema = self._reader(self._source), self._source.policy.schema

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any, NamedTuple
 
@@ -14,11 +14,12 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, original_label, stored_name
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher
+from dsdbd.promql.reading.metric_names import candidate_measurements
 from dsdbd.promql.reading.metric_table import MetricGroup, metric_table
 from dsdbd.promql.reading.selection import Selection, inexact, tag_predicate
 from dsdbd.query.schema import summaries_of
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.storage import CatalogReader, Inventory
+from dsdbd.storage import Inventory, InventoryRequest, StoredReader
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 
@@ -57,8 +58,6 @@ class InventorySearch:
         if len(unsure):
             check_may_wait()
             names, fields = [inventory.names[at] for at in unsure.tolist()], list(inventory.fields)
-            if isinstance(reader, CatalogReader):
-                reader.load(names)
             for at, (_, summary) in zip(unsure.tolist(), summaries_of(reader, names), strict=True):
                 fields[at] = frozenset(summary.fields.items())
             table = metric_table(inventory.names, tuple(fields), selection.exact_names())
@@ -162,13 +161,22 @@ class InventorySearch:
         return list(map(tuple, labels))
 
 
-def possible_measurements(inventory: Inventory, reader: ShardReader, selection: Selection) -> list[str]:
-    """Return the sorted measurements in which a scan for the samples of a selection may find anything."""
-    # A scan also reads the bucket +Inf, and downsampling summaries that are stored after the time range.
-    search = InventorySearch(inventory, reader, selection.without(BOUND_LABEL))
-    certain, doubtful = inventory.times.between(selection.times_ns()[0], MAX_TIME_NS)
-    found = inventory.measurements_of(search.selected(certain | doubtful))
-    return sorted(search.omitted.union(inventory.names_of(found)))
+def possible_measurements(
+    reader: StoredReader, selection: Selection, cancelled: Callable[[], bool]
+) -> list[str] | None:
+    """Return the sorted measurements in which a selector without a name may find samples, or None to read them all."""
+    if candidate_measurements(selection.exact_names()) is not None:
+        return None
+    if (inventories := reader.inventories(InventoryRequest(None, cancelled))) is None:
+        return None
+    check_may_wait()
+    names: set[str] = set()
+    for inventory in inventories:
+        # A scan also reads the bucket +Inf, and downsampling summaries that are stored after the time range.
+        search = InventorySearch(inventory, reader, selection.without(BOUND_LABEL))
+        certain, doubtful = inventory.times.between(selection.times_ns()[0], MAX_TIME_NS)
+        names.update(search.omitted, inventory.names_of(inventory.measurements_of(search.selected(certain | doubtful))))
+    return None if cancelled() else sorted(names)
 
 
 def _added_values(group: MetricGroup, label: str) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import compress
+from functools import partial
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -18,7 +18,6 @@ from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, NATIVE, VALUE, origin
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import BOUND_LABEL, Labels
-from dsdbd.promql.reading.history_lists import version_if_covered
 from dsdbd.promql.reading.inventory_search import InventorySearch
 from dsdbd.promql.reading.metric_names import Metric, Source, candidate_measurements, has_one_metric, sources
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, sample_values
@@ -26,12 +25,12 @@ from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
 from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.query.cancel import QueryCancelled
-from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.bucket_series import BucketSeries
+from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.summaries.stored_rows import scan_overlapping
-from dsdbd.storage import CatalogReader, ColdShard, Inventory, inventory_of
+from dsdbd.storage import Inventory, InventoryRequest, StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
@@ -39,7 +38,7 @@ from dsdbd.system.memory import query_memory
 _SERIES_AT_ONCE = 10_000
 _LOOKUP_COST, _SERIES_PER_VALUE = 1_000, 32
 """Looking up a cached list costs as much as scanning this many values, and one more for this many series."""
-_ENTRY_BYTES, _MAX_CACHED_BYTES = 500, 1 << 20
+_ENTRY_BYTES = 500
 _SCANS_BEFORE_EXAMINING = 16
 """The number of measurements in one round of scans from which all small measurements are examined together instead."""
 
@@ -93,35 +92,37 @@ def merge_lists(responses: Sequence[bytes]) -> list[Labels] | list[str]:
 
 
 def list_labels(
-    readers: Sequence[ShardReader], request: ListRequest, cancelled: Callable[[], bool], cache: SizedCache | None = None
+    readers: Sequence[StoredReader],
+    request: ListRequest,
+    cancelled: Callable[[], bool],
+    cache: SizedCache | None = None,
 ) -> bytes:
     """Return the encoded ``Listed`` of the given shards. Raises TooLarge and QueryCancelled.
 
-    ``cache`` keeps the combined list of the cold shards that the time range covers entirely.
+    ``cache`` keeps the combined list of the shards that the time range covers and that receive no writes.
     """
     listed = Listed(set(), set())
+
+    def encoded_texts(some: Sequence[StoredReader], selection: Selection) -> tuple[bytes, int]:
+        _add_shards(history := Listed(set(), set()), request, some, selection, cancelled)
+        return (encoded := msgspec.msgpack.encode(history.texts)), len(encoded)
+
     for selection in request.selections:
-        others = readers
-        if cache is not None and request.kind != "series":
-            times_ns = selection.times_ns()
-            versions = [version_if_covered(reader, *times_ns) for reader in readers]
-            others = [reader for reader, version in zip(readers, versions, strict=True) if version is None]
-            if len(others) < len(readers):
-                key = request.kind, request.label, selection.matchers, request.limit, *filter(None, versions)
-                if (encoded := cache.get(key)) is None:
-                    history = Listed(set(), set())
-                    _add_shards(history, request, compress(readers, versions), selection, cancelled)
-                    if len(encoded := msgspec.msgpack.encode(history.texts)) <= _MAX_CACHED_BYTES:
-                        cache.put(key, encoded, len(encoded) + len(repr(key[:3])) + _ENTRY_BYTES * len(key))
-                listed.add_encoded(encoded)
-        _add_shards(listed, request, others, selection, cancelled)
+        is_cached, times_ns = cache is not None and request.kind != "series", selection.times_ns()
+        tokens = (reader.rows_token(*times_ns) if is_cached else None for reader in readers)
+        for group in reader_groups(readers, (None if one is None or one.is_written else one for one in tokens)):
+            if group.tokens:
+                question = repr((request.kind, request.label, selection.matchers, request.limit))
+                listed.add_encoded(group.cached(cache, question, partial(encoded_texts, group.readers, selection)))
+            else:
+                _add_shards(listed, request, group.readers, selection, cancelled)
     return msgspec.msgpack.encode(listed)
 
 
 def _add_shards(
     listed: Listed,
     request: ListRequest,
-    readers: Iterable[ShardReader],
+    readers: Iterable[StoredReader],
     selection: Selection,
     cancelled: Callable[[], bool],
 ) -> None:
@@ -130,12 +131,11 @@ def _add_shards(
         lister = _Lister(listed, request, reader, selection, cancelled)
         if lister.is_full():
             return
-        inventory = inventory_of(reader, names, cancelled)
-        lister.check_cancelled()
-        if inventory is None:
+        if (inventories := reader.inventories(InventoryRequest(names, cancelled))) is None:
             lister.add_measurements(None)
-        else:
+        for inventory in inventories or ():
             lister.add_inventory(inventory)
+        lister.check_cancelled()
         if request.kind == "series" or request.label == BOUND_LABEL or selection.on(BOUND_LABEL):
             lister.add_derived_buckets(names)
         listed.texts.discard("")  # This is the value of le in a native histogram.
@@ -149,7 +149,7 @@ class _Lister(NamedTuple):
 
     listed: Listed
     request: ListRequest
-    reader: ShardReader
+    reader: StoredReader
     selection: Selection
     cancelled: Callable[[], bool]
 
@@ -163,8 +163,6 @@ class _Lister(NamedTuple):
     def add_measurements(self, names: Sequence[str] | None) -> None:
         """Read the given measurements, or all of them, one at a time."""
         check_may_wait()
-        if names and isinstance(self.reader, CatalogReader):
-            self.reader.load(names)
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=names):
             self.check_cancelled()
             for metric, series in _series_by_metric(self.reader, source, self.selection):
@@ -172,7 +170,7 @@ class _Lister(NamedTuple):
 
     def add_derived_buckets(self, names: list[str] | None) -> None:
         """Add the series of the finite bounds of native histograms, which are in no index."""
-        if not isinstance(self.reader, CatalogReader | ColdShard) or not (found := self.reader.histograms(names)):
+        if not (found := self.reader.histograms(names)):
             return
         derived = BucketSeries(self.reader, self.selection.times_ns(), None, self.cancelled)
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=list(found)):
@@ -200,14 +198,13 @@ class _Lister(NamedTuple):
         # A dashboard's time range moves with each request, but it usually selects the same series.
         key = self.request.kind, self.request.label, self.selection.matchers
         rows = np.packbits(certain).tobytes() + np.packbits(doubtful).tobytes()
-        cached_rows, encoded = inventory.derived.get(key) or (None, b"")
-        if cached_rows == rows:
+        if (encoded := inventory.derived.get(key, rows)) is not None:
             self.listed.add_encoded(encoded)
         else:
             own = Listed(set(), set())
             if self._replace(listed=own)._search(inventory, certain, doubtful):
                 encoded = msgspec.msgpack.encode(own.texts)
-                inventory.derived.put(key, (rows, encoded), _ENTRY_BYTES + len(repr(key)) + len(rows) + len(encoded))
+                inventory.derived.put(key, encoded, _ENTRY_BYTES + len(repr(key)) + len(rows) + len(encoded), rows)
             self.listed.texts.update(own.texts)
         self.listed.check_size()
 
@@ -287,7 +284,7 @@ def _texts(request: ListRequest, metric: Metric, series: SeriesSet) -> list[str]
     return list(map(original_label, values if isinstance(values, list) else values.to_pylist()))
 
 
-def _series_by_metric(reader: ShardReader, source: Source, selection: Selection) -> Iterator[tuple[Metric, SeriesSet]]:
+def _series_by_metric(reader: StoredReader, source: Source, selection: Selection) -> Iterator[tuple[Metric, SeriesSet]]:
     """Yield each metric with its selected series that have points in the time range, unless it has none.
 
     Finding the series that have a value in a particular field takes a scan. A request without matchers avoids the scan,

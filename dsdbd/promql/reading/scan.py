@@ -65,24 +65,24 @@ class SampleScan:
         self._cost = 0
         self._examples = Examples() if selection.function == EXAMPLES else None
 
-    def read(self, reader: ShardReader) -> None:
-        """Add the samples in a set of shards. Raises TooManySamples, RequestError and QueryCancelled."""
+    def read(self, reader: ShardReader, among: Sequence[str] | None = None) -> None:
+        """Add the samples in all or some measurements. Raises TooManySamples, RequestError and QueryCancelled."""
         if self._examples is not None:
-            self._draw(reader, self._examples)
+            self._draw(reader, among, self._examples)
             return
         is_empty = True
-        for source in sources(reader, self._selection, with_infinite_bound=True):
+        for source in sources(reader, self._selection, with_infinite_bound=True, among=among):
             is_empty &= source.metrics[0].field == NATIVE and NATIVE not in source.summary.fields
             self._read_source(reader, source)
         for name in (self._selection.exact_names() or ())[:1] if is_empty else ():
             if any(HISTOGRAM in reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")):
                 self.found.native_histograms.append(name)
 
-    def _draw(self, reader: ShardReader, examples: Examples) -> None:
+    def _draw(self, reader: ShardReader, among: Sequence[str] | None, examples: Examples) -> None:
         """Draw examples instead of reading samples. Also enforce ``max_series``, which no single batch may reach."""
         check_may_wait()
         min_ns, max_ns = self._selection.times_ns()
-        for source in sources(reader, self._selection, with_infinite_bound=True):
+        for source in sources(reader, self._selection, with_infinite_bound=True, among=among):
             self._charge(0)
             predicate = source_predicate(source, with_infinite_bound=True)
             series = reader.series(source.measurement, predicate)

@@ -13,14 +13,13 @@ from dsdbd.model.series import parse_key
 from dsdbd.query.histograms.bucket_series import list_buckets, scan_buckets
 from dsdbd.query.plan.conditions import references
 from dsdbd.query.plan.sources import select_measurements
-from dsdbd.query.shard_reader import ShardReader
+from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.cardinality import is_estimate
-from dsdbd.storage import CatalogReader, ColdShard
+from dsdbd.storage import StoredReader
 from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 
 _KEY_BYTES = 100
-_MAX_CACHED_BYTES = 1 << 20
 
 
 def depends_on_bounds(statement: show.SchemaStatement, condition: ast.Expr | None, *, lists_bounds: bool) -> bool:
@@ -32,14 +31,10 @@ def depends_on_bounds(statement: show.SchemaStatement, condition: ast.Expr | Non
     return condition is not None and any(ref.name == BOUND_TAG for ref in references(condition))
 
 
-def native_measurements(statement: show.SchemaStatement, reader: ShardReader) -> list[str]:
-    """Return the measurements of a statement that have native histograms."""
-    if not isinstance(reader, CatalogReader | ColdShard) or not (names := reader.histograms(None)):
+def native_measurements(sources: Sequence[ast.Source], reader: StoredReader) -> list[str]:
+    """Return the measurements among the sources of a statement that have native histograms."""
+    if not (names := reader.histograms(None)):
         return []
-    if isinstance(statement, show.ShowMeasurements):
-        sources: Sequence[ast.Source] = () if statement.source is None else (statement.source,)
-    else:
-        sources = statement.sources
     summaries = ((name, reader.summary(name)) for name in select_measurements(sources, names))
     return [name for name, one in summaries if NATIVE in one.fields and BOUND_TAG in one.tags]
 
@@ -48,7 +43,7 @@ class BucketSeries:
     """A ``ShardReader`` that lists only the derived series that have a point in an inclusive time range."""
 
     def __init__(
-        self, reader: ShardReader, times_ns: tuple[int, int], cache: SizedCache | None, cancelled: Callable[[], bool]
+        self, reader: StoredReader, times_ns: tuple[int, int], cache: SizedCache | None, cancelled: Callable[[], bool]
     ) -> None:
         self._reader, self._times_ns, self._cache, self._cancelled = reader, times_ns, cache, cancelled
 
@@ -58,19 +53,15 @@ class BucketSeries:
         return SeriesSet.of(measurement, list(map(parse_key, self._keys(measurement, predicate))))
 
     def _keys(self, measurement: str, predicate: TagPredicate) -> set[bytes]:
-        reader, (low, high), version = self._reader, self._times_ns, None
-        request = ScanRequest(measurement=measurement, predicate=predicate, min_ns=low, max_ns=high, fields=[])
-        if isinstance(reader, ColdShard) and low <= reader.start_ns and reader.end_ns - 1 <= high:
-            version = reader.version()
-        if self._cache is None or version is None:
-            return list_buckets(reader, request, self._cancelled)
-        keys: set[bytes] | None = self._cache.get(entry := (version, BucketSeries, measurement, predicate))
-        if keys is None:
+        reader, (low, high) = self._reader, self._times_ns
+
+        def find() -> tuple[set[bytes], int]:
+            request = ScanRequest(measurement=measurement, predicate=predicate, min_ns=low, max_ns=high, fields=[])
             keys = list_buckets(reader, request, self._cancelled)
-            size_bytes = sum(map(len, keys)) + _KEY_BYTES * (len(keys) + 4) + len(repr(predicate))
-            if size_bytes <= _MAX_CACHED_BYTES:
-                self._cache.put(entry, keys, size_bytes)
-        return keys
+            return keys, sum(map(len, keys)) + _KEY_BYTES * len(keys)
+
+        (group,) = reader_groups([reader], [reader.rows_token(low, high)])
+        return group.cached(self._cache, repr(("buckets", measurement, predicate)), find)
 
     def measurements(self) -> list[str]:
         """Return all measurements of the underlying shards."""

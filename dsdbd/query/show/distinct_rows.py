@@ -58,6 +58,9 @@ class DistinctRows:
         self._table = self._last = TagTable()
         self._distinct_count = 0
 
+    def __bool__(self) -> bool:
+        return bool(self._table.count)
+
     def add(self, table: TagTable) -> None:
         """Add the rows of a table."""
         if table.equals(self._last):  # Without churn, all shards have the same series.

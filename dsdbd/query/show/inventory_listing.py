@@ -12,6 +12,7 @@ from dsdbd.influxql import ast
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.predicate import TagPredicate
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.show.conditions import fact_predicates
 from dsdbd.query.show.distinct_rows import DistinctRows, first_series, first_values, projected, table_of
 from dsdbd.query.show.partial_listing import NameListing, SeriesListing, Strings
@@ -23,7 +24,6 @@ Kind = Literal["measurements", "facts", "fields", "tag keys", "tag values", "ser
 _Entry = tuple[str, str] | None
 """A group of a listing and a string in it, or None for the name of the measurement alone."""
 _MAX_LIST = 256
-_ENTRY_BYTES = 500
 
 
 class Extract(NamedTuple):
@@ -38,11 +38,6 @@ class Extract(NamedTuple):
     entries: list[tuple[_Entry, list[str]]]
     tables: dict[str, TagTable]
     unsure: list[str]
-
-    def size_bytes(self) -> int:
-        """Return the approximate memory used. The measurement names belong to the manifest."""
-        lists = [self.unsure, *(names for _, names in self.entries)]
-        return sum(_ENTRY_BYTES + 8 * len(one) for one in lists) + sum(map(TagTable.size_bytes, self.tables.values()))
 
 
 class Question(NamedTuple):
@@ -60,12 +55,12 @@ class Question(NamedTuple):
     accepts: Callable[[str], bool]
     limit: int
 
-    def extract(self, inventory: Inventory, names: Sequence[str], times_ns: tuple[int, int]) -> Extract:
-        """Answer the question for the given measurements and an inclusive time range."""
+    def extract(self, inventory: Inventory, names: Sequence[str], times_ns: tuple[int, int] | None) -> Extract:
+        """Answer the question for the given measurements, and for an inclusive time range or all times."""
         rows = np.zeros(inventory.tags.count, np.bool_)
         for predicate, some in self.predicates(names).items():
             rows |= inventory.rows_of(some) & inventory.tags.matches(predicate)
-        certain, doubtful = inventory.between(*times_ns)
+        certain, doubtful = inventory.between(*times_ns or (MIN_TIME_NS, MAX_TIME_NS))
         is_unsure = inventory.measurements_of(rows & doubtful)
         rows &= certain
         if self.kind in ("measurements", "fields"):

@@ -27,8 +27,8 @@ More strings are sent as a compressed Arrow stream.
 """
 _STRING_BYTES = 64
 """The estimated memory usage of one string in a list."""
-_SET_BYTES = 32 << 10
-"""The fixed memory cost that is assumed for merging one measurement's series in a SHOW result, in bytes."""
+_SET_BYTES = 2_000
+"""The memory used by the objects that hold one measurement's series."""
 _ROWS_PER_BATCH = 1 << 16
 _EncodedStrings: TypeAlias = list[str] | bytes
 Strings: TypeAlias = Any
@@ -136,7 +136,7 @@ class SeriesListing:
                 f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
             )
         tags = {key: series.tags[key] for key in used}
-        series = msgspec.structs.replace(series, tags=tags, groupings=None)
+        series = msgspec.structs.replace(series, all_keys=(), tags=tags, groupings=None)
         first = self._sets.get(name)
         if first is None:
             self._sets[name] = series
@@ -162,8 +162,10 @@ class SeriesListing:
         return dict(sorted(self._sets.items()))
 
     def size_bytes(self) -> int:
-        """Return the approximate amount of memory needed to merge the series."""
-        return sum(_SET_BYTES + _STRING_BYTES * len(one) * (1 + len(one.tags)) for one in self._sets.values())
+        """Return the approximate memory use of this partial SHOW result in bytes."""
+        columns = [column for one in self._sets.values() for column in one.tags.values()]
+        tag_bytes = sum(column.codes.nbytes + _STRING_BYTES * len(column.values) for column in columns)
+        return tag_bytes + sum(_SET_BYTES + one.numbers.nbytes for one in self._sets.values())
 
     def encode(self) -> bytes:
         """Encode this partial SHOW result as MessagePack with embedded Arrow streams."""

@@ -13,20 +13,20 @@ from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
 from dsdbd.query.summaries.stored_rows import scan_overlapping
-from dsdbd.storage import CatalogReader
+from dsdbd.storage import StoredReader
 
 
 class SeriesInTime(msgspec.Struct, frozen=True):
     """Wraps ``reader`` so that only series with a point in an inclusive time range are listed."""
 
-    reader: ShardReader
+    reader: StoredReader
     min_ns: int
     max_ns: int
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have a point in the time range."""
         stored = self.reader.summary(measurement).fields
-        if isinstance(self.reader, CatalogReader) and not may_have_summaries(stored):
+        if not may_have_summaries(stored):
             series = self.reader.series_between(measurement, predicate, self.min_ns, self.max_ns)
             if series is not None:
                 return series

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
+from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
@@ -25,8 +26,11 @@ from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
+from dsdbd.query.plan.sources import select_measurements
+from dsdbd.query.schema import summaries_of
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.bucket_series import BucketSeries, depends_on_bounds, native_measurements
+from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
     comparisons,
@@ -36,6 +40,7 @@ from dsdbd.query.show.conditions import (
     series_predicates,
     series_to_count,
 )
+from dsdbd.query.show.distinct_rows import DistinctRows, table_of
 from dsdbd.query.show.inventory_listing import Kind, Question
 from dsdbd.query.show.inventory_reader import InventoryReader
 from dsdbd.query.show.partial_listing import (
@@ -51,7 +56,7 @@ from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import small_array
-from dsdbd.storage import CatalogReader
+from dsdbd.storage import StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.sized_cache import SizedCache
 
@@ -71,49 +76,113 @@ _FIELD_KEYS = (show.ShowFieldKeys, show.ShowFieldKeyCardinality)
 
 def show_partial(
     statement: show.SchemaStatement,
-    readers: Sequence[ShardReader],
+    readers: Sequence[StoredReader],
     now_ns: int,
     cancelled: Callable[[], bool],
-    extracts: SizedCache | None = None,
+    cache: SizedCache | None = None,
 ) -> Listing:
-    """Return the partial result of a SHOW statement for the given shards. ``extracts`` caches those of cold shards.
+    """Return the partial result of a SHOW statement for the given shards, which the caller must not modify.
 
-    Raises RequestError for an unsupported WHERE clause. May also raise QueryCancelled or WouldBlock.
+    ``cache`` keeps the listings of the shards that the time range covers. Raises RequestError for an unsupported WHERE
+    clause. May also raise QueryCancelled or WouldBlock.
     """
-    listing = _new_listing(statement)
     condition, times = _condition(statement, now_ns)
     if isinstance(statement, Cardinality):
         check_cardinality(statement, has_time=not times.is_unbounded)
     if isinstance(statement, show.ShowMeasurements) and condition is not None:
         list(comparisons(condition))
     accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
-    lists_all_values = condition is None and isinstance(statement, _TAG_VALUES)
-    inventories = InventoryReader(statement, partial(_question, statement, condition, accepts), extracts, cancelled)
-    parts = _shards_and_names(readers, times, inventories)
+    span = MIN_TIME_NS if times.min_ns is None else times.min_ns, MAX_TIME_NS if times.max_ns is None else times.max_ns
+    lister = _Lister(statement, condition, None if times.is_unbounded else span, accepts, cancelled)
+    readers = [within for reader in readers if (within := reader.between(*span)) is not None]
+    tokens = (None if cache is None else reader.series_token(*span) for reader in readers)
+    # The time range is not part of the question, because it covers every shard that has a token.
+    question = repr(replace(statement, condition=condition) if hasattr(statement, "condition") else statement)
+    parts = [one.cached(cache, question, partial(lister.list, one.readers)) for one in reader_groups(readers, tokens)]
     if depends_on_bounds(statement, condition, lists_bounds=isinstance(statement, _TAG_VALUES) and accepts(BOUND_TAG)):
-        parts = chain(parts, _bucket_series(statement, readers, times, extracts, cancelled))
-    for reader, names in parts:
-        if isinstance(listing, NameListing) and condition is None and isinstance(statement, _MEASUREMENTS):
-            listing.add_names(names)
-            continue
+        derived = _new_listing(statement)
+        for reader in readers:
+            if names := native_measurements(_sources(statement), reader):
+                lister.add_measurements(derived, BucketSeries(reader, span, cache, cancelled), names)
+        parts += [derived] if derived.size_bytes() else []
+    return _merged(statement, parts)
+
+
+class _Lister(NamedTuple):
+    """Lists shards for one statement. ``condition`` excludes the time range, which is None for all times."""
+
+    statement: show.SchemaStatement
+    condition: ast.Expr | None
+    times_ns: tuple[int, int] | None
+    accepts: Callable[[str], bool]
+    cancelled: Callable[[], bool]
+
+    def list(self, readers: Sequence[StoredReader]) -> tuple[Listing, int]:
+        """Return the listing of some shards, and its size in bytes."""
+        statement, condition, times_ns = self[:3]
+        listing, sources = _new_listing(statement), _sources(statement)
+        is_filtered = condition is not None or times_ns is not None
+        if isinstance(listing, NameListing) and isinstance(statement, _MEASUREMENTS) and not is_filtered:
+            check_may_wait()
+            listing.add_names(select_measurements(sources, set[str]().union(*(one.measurements() for one in readers))))
+            return listing, listing.size_bytes()
+        inventories = InventoryReader(sources, _question(statement, condition, self.accepts), times_ns, self.cancelled)
+        for reader in readers:
+            names = inventories.read(reader)
+            self.add_measurements(listing, reader if times_ns is None else SeriesInTime(reader, *times_ns), names)
+        inventories.found.add_to(listing)
+        if isinstance(listing, NameListing):
+            listing.measurements()  # This merges the groups, so that other threads can share the listing.
+        return listing, listing.size_bytes()
+
+    def add_measurements(self, listing: Listing, reader: ShardReader, names: Sequence[str]) -> None:
+        """Read measurements one by one. Those without points add nothing."""
+        statement, condition = self[:2]
         check_may_scan(_MEASUREMENT_COST * len(names))
-        if isinstance(whole := reader.reader if isinstance(reader, SeriesInTime) else reader, CatalogReader):
-            whole.load(names)
-        if isinstance(listing, NameListing) and isinstance(reader, CatalogReader) and lists_all_values:
-            listing.add_all(listed := reader.listed_tag_values(names, accepts))
-            names = [name for name in names if name not in listed] if len(listed) < len(names) else []
+        lists_all_keys = isinstance(statement, _TAG_KEYS) and condition is None and self.times_ns is None
+        summaries = {}
+        if lists_all_keys or isinstance(statement, (*_FIELD_KEYS, show.ShowMeasurements)):
+            summaries = {name: one for name, one in summaries_of(reader, names) if one.fields}
+            names = [*summaries]
         for name in names:
-            if cancelled():
+            if self.cancelled():
                 raise QueryCancelled("query interrupted")
             if isinstance(listing, SeriesListing):
                 check_may_wait()
                 if len(series := series_to_count(reader, name, condition)):
                     listing.add(name, series)
-            else:
-                for groups in _groups(statement, reader, name, condition, accepts):
-                    listing.add(name, groups)
-    inventories.found.add_to(listing)
-    return listing
+            elif isinstance(statement, _FIELD_KEYS):
+                if condition is None or len(series_to_count(reader, name, condition)):
+                    listing.add(name, _field_groups(summaries[name]))
+            elif lists_all_keys:
+                listing.add(name, {"": [*summaries[name].tags]})
+            elif isinstance(statement, show.ShowMeasurements) and condition is not None:
+                listing.add(name, measurement_facts(condition, reader, name))
+            elif (groups := _groups_of_series(statement, reader, name, condition, self.accepts)) is not None:
+                listing.add(name, groups)
+
+
+def _sources(statement: show.SchemaStatement) -> Sequence[ast.Source]:
+    if isinstance(statement, show.ShowMeasurements):
+        return () if statement.source is None else (statement.source,)
+    return statement.sources
+
+
+def _merged(statement: show.SchemaStatement, parts: Sequence[Listing]) -> Listing:
+    """Merge the listings of one node, without modifying them."""
+    if len(parts) == 1:
+        return parts[0]
+    listing: Any = _new_listing(statement)
+    rows = DistinctRows()  # A listing would index all series to merge them.
+    for part in parts:
+        if isinstance(part, SeriesListing):
+            rows.add(table_of(part.sets()))
+        else:
+            listing.merge(part)
+    for series in rows.series() if rows else ():
+        listing.add(series.measurement, series)
+    merged: Listing = listing
+    return merged
 
 
 def _question(
@@ -239,68 +308,11 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
         yield from count_rows(name, None, number)
 
 
-def _shards_and_names(
-    readers: Sequence[ShardReader], times: TimeRange, inventories: InventoryReader
-) -> Iterator[tuple[ShardReader, list[str]]]:
-    """Yield each shard reader that overlaps the time range, with the measurements that must be read one by one."""
-    for reader in readers:
-        low = MIN_TIME_NS if times.min_ns is None else times.min_ns
-        high = MAX_TIME_NS if times.max_ns is None else times.max_ns
-        within = reader if times.is_unbounded else reader.between(low, high)
-        if within is not None:
-            is_whole = times.is_unbounded or (isinstance(within, CatalogReader) and within.is_within(low, high))
-            names = inventories.read(within, None if is_whole else (low, high))
-            yield within if is_whole else SeriesInTime(within, low, high), names
-
-
-def _bucket_series(
-    statement: show.SchemaStatement,
-    readers: Sequence[ShardReader],
-    times: TimeRange,
-    extracts: SizedCache | None,
-    cancelled: Callable[[], bool],
-) -> Iterator[tuple[ShardReader, list[str]]]:
-    """Yield a reader for the derived series of each measurement that has native histograms."""
-    low = MIN_TIME_NS if times.min_ns is None else times.min_ns
-    high = MAX_TIME_NS if times.max_ns is None else times.max_ns
-    for reader in readers:
-        if (within := reader.between(low, high)) is not None:
-            for name in native_measurements(statement, within):
-                yield BucketSeries(within, (low, high), extracts, cancelled), [name]
-
-
 def _rows_needed(statement: show.SchemaStatement) -> int:
     """Return the maximum number of rows per measurement that a shard must supply, or 0 if all rows are needed."""
     if isinstance(statement, show.ShowSeries | show.ShowTagValues) and statement.limit:
         return statement.limit + statement.offset
     return 0
-
-
-def _groups(
-    statement: show.SchemaStatement,
-    reader: ShardReader,
-    name: str,
-    condition: ast.Expr | None,
-    accepts: Callable[[str], bool],
-) -> Iterator[Groups]:
-    """Yield the strings that a SHOW statement lists for one measurement, or nothing if no series matches.
-
-    The strings arrive in batches, and are grouped by tag key or field key if the statement lists tag values or field
-    types. ``accepts`` selects the tag keys.
-    """
-    if isinstance(statement, _FIELD_KEYS):
-        if condition is None or len(series_to_count(reader, name, condition)):
-            yield _field_groups(reader.summary(name))
-    elif condition is None and isinstance(statement, _TAG_KEYS) and not isinstance(reader, SeriesInTime):
-        yield {"": list(reader.summary(name).tags)}
-    elif condition is None and isinstance(statement, _TAG_VALUES) and isinstance(reader, CatalogReader):
-        yield reader.read_tag_values(name, accepts)
-    elif condition is None and isinstance(statement, show.ShowSeries) and isinstance(reader, CatalogReader):
-        yield {"": reader.series_keys(name, _rows_needed(statement))}
-    elif condition is not None and isinstance(statement, show.ShowMeasurements):
-        yield measurement_facts(condition, reader, name)
-    else:
-        yield from _groups_of_series(statement, reader, name, condition, accepts)
 
 
 def _groups_of_series(
@@ -309,24 +321,26 @@ def _groups_of_series(
     name: str,
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
-) -> Iterator[Groups]:
-    """Select the matching series of a measurement, and yield the strings that a SHOW statement lists for them."""
+) -> Groups | None:
+    """Return the strings that a SHOW statement lists for the matching series of a measurement, or None if none match.
+
+    Tag values are grouped by the keys that ``accepts`` selects.
+    """
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
         series = series_to_count(reader, name, condition, absent_differs=of_values)
     else:
         series = reader.series(name, listing_predicate(condition, name))
     if not len(series):
-        return
+        return None
     if isinstance(statement, show.ShowSeries):
         limit = _rows_needed(statement)
-        yield {"": series.first_keys(limit) if limit else series.distinct_keys()}
-    elif isinstance(statement, _TAG_KEYS):
-        yield {"": [key for key in series.tags if len(series.present(key).codes)]}
-    elif isinstance(statement, _TAG_VALUES):
-        yield {key: series.present(key).distinct() for key in series.tags if accepts(key)}
-    else:
-        yield {}
+        return {"": series.first_keys(limit) if limit else series.distinct_keys()}
+    if isinstance(statement, _TAG_KEYS):
+        return {"": [key for key in series.tags if len(series.present(key).codes)]}
+    if isinstance(statement, _TAG_VALUES):
+        return {key: series.present(key).distinct() for key in series.tags if accepts(key)}
+    return {}
 
 
 def _field_groups(summary: MeasurementSummary) -> dict[str, Strings]:

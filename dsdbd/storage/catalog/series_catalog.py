@@ -220,7 +220,6 @@ class SeriesCatalog:
         sample_keys: The cached keys and IDs of series that were written as samples.
         id: A process-wide unique ID, used in the keys of caches that hold series IDs.
         meter: The catalog's memory usage, which counts towards ``memory``.
-        schema_version: A counter that is incremented by ``note_schema_changes``.
     """
 
     def __init__(self, memory: SeriesMemory | None = None) -> None:
@@ -230,9 +229,6 @@ class SeriesCatalog:
         self.fields = FieldNumbers(self.meter)
         self.known_columns: OrderedDict[bytes, FileColumns] = OrderedDict()
         self._changes = IntegerMap()
-        self.schema_version = 0
-        self._schema_versions = IntegerMap()
-        self._schema_lock = threading.Lock()
         self.sample_keys = SampleKeys()
         self._entries: dict[str, CatalogEntry] = {}
 
@@ -286,16 +282,6 @@ class SeriesCatalog:
     def note_changes(self, measurements: Int64s) -> None:
         """Record that the rows of the measurements with the given IDs may have changed."""
         self._changes[measurements] = next(_changes)
-
-    def note_schema_changes(self, measurements: Int64s) -> None:
-        """Record that the measurements with the given IDs may have gained or lost series or fields."""
-        with self._schema_lock:
-            self._schema_versions[measurements] = self.schema_version + 1
-            self.schema_version += 1
-
-    def schema_changes_since(self, version: int) -> list[str]:
-        """Return the names of the measurements whose schema changed after the given ``schema_version``."""
-        return list(map(self.fields.measurement_name, self._schema_versions.keys_above(version).tolist()))
 
     def cache_columns(self, digest: bytes, columns: FileColumns) -> None:
         """Cache the field and series IDs of a segment file's columns, so that files with equal columns reuse them.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import TypeVar
 
 import numpy as np
@@ -19,18 +20,21 @@ from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
 from dsdbd.storage.cold.shared_parts import SharedParts
-from dsdbd.storage.cold.small_measurements import SmallMeasurements, small_measurements
+from dsdbd.storage.cold.small_measurements import cached_small_measurements, small_measurements
 from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
-from dsdbd.storage.inventory.stored import stored_inventory
+from dsdbd.storage.inventory.stored import inventory_of_file, stored_inventory
+from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.manifest.contents import Part
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
 from dsdbd.storage.reading import changed_types
+from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
 from dsdbd.storage.scan.live_content import live_series
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.view import rows_token
 from dsdbd.storage.sized_cache import SizedCache
 
 _T = TypeVar("_T")
@@ -38,17 +42,17 @@ _SELECTIONS_PER_CACHE = 8
 """A selection is cached only if the cache has room for this many selections of its size."""
 _KEY_BYTES = 150
 """The approximate memory used by each field or tag key of a cached summary."""
-_SCAN_COST = 10 * SHARD_COST
+_SCAN_COST, _TOKEN_COST = 10 * SHARD_COST, 50
 _MANY_MEASUREMENTS = 16
 """The number of measurements from which one pass over the shard is faster than examining each measurement."""
+_MAX_DIRECT_SERIES = 1_000
+"""The number of series up to which reading a few measurements is faster than reading an inventory."""
+_MAX_MEASUREMENTS_FROM_FILES = 4
+_IS_SHARED = attrgetter("is_shared")
 
 
 class ColdShard:
-    """Reads one shard for one query, with the same results as a ``ShardSet``. It keeps nothing between calls.
-
-    The times have the same meaning as in a ``ShardSpan``. Every method may raise OSError, ShardUnavailable
-    and WouldBlock, and RequestError or Overloaded if the selected series do not fit in the query's memory.
-    """
+    """The ``StoredReader`` of one cold shard. It keeps nothing between calls, and has the times of a ``ShardSpan``."""
 
     def __init__(
         self,
@@ -89,7 +93,7 @@ class ColdShard:
 
     def may_have_summaries(self, measurements: Collection[str]) -> bool:
         """Return False if none of the measurements has downsampling summaries."""
-        if len(measurements) >= _MANY_MEASUREMENTS and self.version() is not None:
+        if len(measurements) >= _MANY_MEASUREMENTS and not self._is_written():
             return any(is_summary_field(key) for one in self.shard.manifest.current().schemas for key, _ in one.fields)
         return any(is_summary_field(key) for name in measurements for key in self.snapshot(name).types)
 
@@ -105,11 +109,49 @@ class ColdShard:
         found.update(name for name in unsure if _has_histograms(take_snapshot(shard, name, self._cache).types))
         return found if measurements is None else found.intersection(measurements)
 
-    def version(self) -> Hashable:
-        """Return a value that identifies the shard's rows, or None if some of them have not been flushed."""
+    def _is_written(self) -> bool:
         state = self.shard.state
         with locked(state.lock):
-            return None if state.heads() else self.shard.disk_files.version()
+            return bool(state.heads())
+
+    def rows_token(self, min_ns: int, max_ns: int) -> Token | None:
+        """Return a token that changes with any write or delete, or None unless the time range covers all rows."""
+        check_may_scan(_TOKEN_COST)
+        token = Token((self.shard.shard_id, self._last_visible_ns), rows_token(self.shard), self._is_written())
+        if self._is_within(min_ns, max_ns):
+            return token
+        if token.is_written:
+            return None
+        parts = self.shard.manifest.current().parts
+        return token if (parts.min_ns >= min_ns).all() and (parts.max_ns <= max_ns).all() else None
+
+    series_token = rows_token
+
+    def _is_within(self, min_ns: int, max_ns: int) -> bool:
+        return min_ns <= self.start_ns and self.end_ns - 1 <= max_ns
+
+    def inventories(self, request: InventoryRequest) -> Iterator[Inventory] | None:
+        """Return the inventories of the shard or of some files, or None if the measurements are small."""
+        check_may_read()
+        names = request.measurements
+        if names is not None and len(names) <= _MANY_MEASUREMENTS:
+            manifest = self.shard.manifest.estimate()
+            if sum(part.series for name in names for part in manifest.parts_of(name)) <= _MAX_DIRECT_SERIES:
+                return None
+        return self._inventories(request)
+
+    def _inventories(self, request: InventoryRequest) -> Iterator[Inventory]:
+        names, keys = request.measurements, request.tag_keys
+        # The tag values of a few large measurements must not wait for the whole shard's inventory to be built.
+        if keys is not None and names is not None and len(names) <= _MAX_MEASUREMENTS_FROM_FILES:
+            snapshots = list(map(self.snapshot, names))
+            files = [part.file for one in snapshots for part in one.parts]
+            if not any(one.unflushed or one.tombstones for one in snapshots) and not any(map(_IS_SHARED, files)):
+                with contextlib.suppress(CorruptData, FileNotFoundError):  # The stored inventory handles these errors.
+                    yield from (inventory_of_file(self.shard.directory / file.path, keys) for file in files)
+                    return
+        if (inventory := stored_inventory(self.shard, request.is_stopped)) is not None:
+            yield inventory
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
         """Yield the name and the summary of each measurement."""
@@ -134,7 +176,7 @@ class ColdShard:
         known: MeasurementSummary | None = None if snapshot.unflushed else self._cache.get(key)
         if known is not None:
             return known
-        small: SmallMeasurements | None = self._cache.get((snapshot.version, SmallMeasurements))
+        small = cached_small_measurements(self.shard, self._cache)
         if small is not None and snapshot.name in small.names:
             return small.summary(snapshot.name)
         check_may_read()
@@ -154,6 +196,10 @@ class ColdShard:
             measurement, wanted, lambda snapshot, rows: iter([_live_series(snapshot, rows, predicate)])
         )
         return found
+
+    def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
+        """Return the matching series if an inclusive time range covers the shard, and otherwise None."""
+        return self.series(measurement, predicate) if self._is_within(min_ns, max_ns) else None
 
     def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
         """Return True if the shard may have more than ``most`` matching series."""

@@ -22,6 +22,7 @@ from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.view import ShardView, rows_token
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
 
@@ -41,37 +42,37 @@ class SmallMeasurements(NamedTuple):
         return self.values.summary(name) if name in self.values else EMPTY_SUMMARY
 
 
+def cached_small_measurements(shard: Shard, cache: SizedCache) -> SmallMeasurements | None:
+    """Return the table if it has been built for the shard's current rows. Raises WouldBlock."""
+    found: SmallMeasurements | None = cache.get((SmallMeasurements, shard.shard_id), rows_token(shard))
+    return found
+
+
 def small_measurements(shard: Shard, wanted: int, cache: SizedCache) -> SmallMeasurements | None:
     """Return the table, or None if the ``wanted`` number of measurements should be read one by one.
 
     Raises OSError, WouldBlock or a query memory error.
     """
     check_may_wait()
-    with shard.state.files_lock:
-        state = shard.state
-        state.load_tombstones()
-        manifest, tombstones = shard.manifest.current(), state.tombstones.all
-        with state.lock:
-            if state.heads():
-                return None
-            version = shard.disk_files.version()
-    found: SmallMeasurements | None = cache.get((version, SmallMeasurements))
-    if found is not None:
+    if (found := cached_small_measurements(shard, cache)) is not None:
         return found
-    catalog, max_bytes = SeriesCatalog(), state.settings.manifest_cache_bytes // 2
+    view, manifest = ShardView.with_manifest(shard)
+    if view.dense or view.values:
+        return None
+    catalog, max_bytes = SeriesCatalog(), view.state.settings.manifest_cache_bytes // 2
     names = _small_names(manifest, wanted, max_bytes)
     try:
         table = _read(shard, manifest, names, catalog, max_bytes) if names else None
     except (CorruptData, FileNotFoundError):
         return None  # Reading the measurements one by one handles the error.
-    if table is None or shard.disk_files.version() != version:
+    if table is None or rows_token(shard) != view.token:
         return None
     values = JoinedValues(catalog, table)
     changed = values.changed
-    if tombstones:
-        values = JoinedValues(catalog, _without_deleted(table, values, tombstones))
+    if view.tombstones:
+        values = JoinedValues(catalog, _without_deleted(table, values, view.tombstones))
     found = SmallMeasurements(names - changed, values)
-    cache.put((version, SmallMeasurements), found, values.size_bytes + 2 * catalog.meter.size_bytes)
+    cache.put((SmallMeasurements, shard.shard_id), found, values.size_bytes + 2 * catalog.meter.size_bytes, view.token)
     return found
 
 

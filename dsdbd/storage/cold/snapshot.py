@@ -14,6 +14,7 @@ from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.view import rows_token
 from dsdbd.storage.sized_cache import SizedCache
 
 _ENTRY_BYTES = 700
@@ -54,7 +55,8 @@ class Snapshot(NamedTuple):
 
 def take_snapshot(shard: Shard, name: str, cache: SizedCache) -> Snapshot:
     """Return a snapshot with every write that was acknowledged before the call. Raises OSError or WouldBlock."""
-    found: Snapshot | None = cache.get((shard.disk_files.version(), name))
+    key, token = (Snapshot, shard.shard_id, name), rows_token(shard)
+    found: Snapshot | None = cache.get(key, token)
     if found is not None:
         return found
     check_may_read()
@@ -64,19 +66,19 @@ def take_snapshot(shard: Shard, name: str, cache: SizedCache) -> Snapshot:
         tombstones = state.tombstones.of(name)
         parts = [part for part in shard.manifest.parts_of(name) if not _is_deleted(part, tombstones)]
         with state.lock:
-            version, has_heads = shard.disk_files.version(), bool(state.heads())
-            tables = state.head_tables(name) if has_heads and state.find(name) else []
+            version = shard.disk_files.version()
+            tables = state.head_tables(name) if state.heads() and state.find(name) else []
             rows = [rows for table in tables for rows in table.all_rows() if len(rows)]
     types: dict[str, FieldType] = {}
-    for key, kind in (
+    for field_key, kind in (
         *(field for part in parts for field in part.schema.fields),
         *((key, column.type) for some in rows for key, column in some.fields.items()),
     ):
-        types.setdefault(key, kind)
+        types.setdefault(field_key, kind)
     unflushed = Unflushed(rows, state.catalog.entry(name).index) if rows else None
     found = Snapshot(name, version, parts, unflushed, tombstones, types)
-    if not has_heads:  # further writes would not change the version
-        cache.put((version, name), found, _ENTRY_BYTES * (1 + len(parts) + len(types) // 4))
+    if unflushed is None:  # the entry would keep the rows in memory after their flush
+        cache.put(key, found, _ENTRY_BYTES * (1 + len(parts) + len(types) // 4), token)
     return found
 
 

@@ -4,6 +4,7 @@ A series index covers one measurement, so a request without a measurement name w
 An inventory (``table``) answers it with a few array operations. It only knows the first and last timestamp of each
 series (``times``), so it tells which series certainly have points in a time range, and which ones require a scan.
 
-The inventory of loaded shards is updated by its readers, never by writes (``live``). That of a cold shard is built
-from its files (``files``) and kept in its manifest (``stored``, ``note``).
+An inventory adds up the series tables of a shard's ``parts``. That of loaded shards is updated by its readers, never by
+writes (``live``, ``cache``), and a request for one ``measurement`` needs none. That of a cold shard is built from its
+files (``files``) and kept in its manifest (``stored``, ``note``).
 """

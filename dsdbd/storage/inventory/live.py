@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import threading
 from collections.abc import Iterable, Iterator, Sequence
@@ -18,12 +17,12 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.blocks.value_table import ValueTable, fields_of, series_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.inventory.additions import Additions, ShardCursor
+from dsdbd.storage.inventory.parts import SeriesTable
 from dsdbd.storage.inventory.table import Inventory, StoredFields
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Deletes, Presence, RunBounds, SeriesTimes
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.nonblocking import WouldBlock, check_may_scan, check_may_wait, locked, must_not_block
-from dsdbd.storage.scan.run_selection import MAX_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
@@ -34,8 +33,6 @@ _MEASUREMENT_BYTES, _SHARD_BYTES = 50, 1_500
 _DERIVED_BYTES = 512 << 10
 _NEW_SERIES_COST = 100
 """The cost of adding a series, expressed as the number of values that can be scanned in the same time."""
-_Runs = tuple[Int64s, ...]
-"""The measurement ID, series ID, first timestamp, last timestamp and highest version of each run."""
 
 
 class LiveInventory:
@@ -147,12 +144,14 @@ class LiveInventory:
         if not added.shared and not added.blocks:
             return
         deletes, deleted_from = Deletes(added.tombstones, self._names), {one.measurement for one in added.tombstones}
-        of_shared = ((*self._split(catalog, file.columns), *file.bounds[1:]) for file in added.shared)
+        for file in added.shared:
+            self._owners_of(catalog, file.fields)
+        of_shared = (SeriesTable.of_shared(file, catalog.fields) for file in added.shared)
         of_blocks = (
-            _runs_of(block, catalog.fields.measurement(name), needs_version=name in deleted_from)
+            _table_of(block, catalog.fields.measurement(name), needs_version=name in deleted_from)
             for name, block in added.blocks
         )
-        for measurements, series, *bounds in _in_steps(itertools.chain(of_shared, of_blocks)):
+        for measurements, series, _, *bounds in _in_steps(itertools.chain(of_shared, of_blocks)):
             runs = RunBounds(self._rows_of(catalog, measurements, series), *bounds)
             yield runs, deletes.apply(runs, self._measurements, self._tags) if deletes else None
 
@@ -161,16 +160,16 @@ class LiveInventory:
     ) -> Iterator[RunBounds]:
         """Yield a run for each value that is not deleted."""
         for columns, time_ns, versions in _in_steps((part.column, part.time_ns, part.version) for part in parts):
-            runs = RunBounds(self._rows_of(catalog, *self._split(catalog, columns)), time_ns, time_ns, versions)
+            rows = self._rows_of(catalog, self._owners_of(catalog, fields_of(columns)), series_of(columns))
+            runs = RunBounds(rows, time_ns, time_ns, versions)
             oldest = int(versions.min()) if tombstones else 0
             if deletes := Deletes([one for one in tombstones if one.version > oldest], self._names):
                 is_left = ~deletes.apply(runs, self._measurements, self._tags)[0]
                 runs = RunBounds(*(array[is_left] for array in runs))
             yield runs
 
-    def _split(self, catalog: SeriesCatalog, columns: Int64s) -> tuple[Int64s, Int64s]:
-        """Return the measurement and series IDs of columns, and add their fields."""
-        fields = fields_of(columns)
+    def _owners_of(self, catalog: SeriesCatalog, fields: Int64s) -> Int64s:
+        """Return the measurement IDs of fields, and add the fields that are new."""
         owners = self._owners[fields]
         if owners.min(initial=0) < 0:
             check_may_wait()
@@ -182,7 +181,7 @@ class LiveInventory:
                 self._add_fields(catalog.fields.measurement(name), some)
             self._owners[new] = catalog.fields.measurements_of(new)
             owners = self._owners[fields]
-        return owners, series_of(columns)
+        return owners
 
     def _rows_of(self, catalog: SeriesCatalog, measurements: Int64s, series: Int64s) -> Int64s:
         """Return the rows of series, adding those that are new."""
@@ -252,18 +251,16 @@ def _values_around(file: SharedSegment, min_ns: int, max_ns: int) -> Iterator[Va
         yield from itertools.starmap(file.read, itertools.pairwise(file.group_starts().tolist()))
 
 
-def _runs_of(block: Segment | MemoryBlock, measurement: int, *, needs_version: bool) -> _Runs:
-    runs, newest = block.runs(), MAX_NS
-    if needs_version:
-        with contextlib.suppress(CorruptData, FileNotFoundError):
-            newest = block.newest_version() if isinstance(block, Segment) else int(block.version.max())
-    count = len(runs.series)
-    return np.full(count, measurement), runs.series, runs.first_ns, runs.last_ns, np.full(count, newest)
+def _table_of(block: Segment | MemoryBlock, measurement: int, *, needs_version: bool) -> SeriesTable:
+    try:
+        return SeriesTable.of_block(block, measurement, needs_version=needs_version)
+    except (CorruptData, FileNotFoundError):
+        return SeriesTable.of_block(block, measurement)  # Its series remain doubtful, and a scan handles the error.
 
 
-def _in_steps(parts: Iterable[_Runs]) -> Iterator[_Runs]:
+def _in_steps(parts: Iterable[tuple[Int64s, ...]]) -> Iterator[tuple[Int64s, ...]]:
     """Combine small parts and split large ones, which bounds both the overhead and the memory of each step."""
-    waiting: list[_Runs] = []
+    waiting: list[tuple[Int64s, ...]] = []
     count = 0
     for part in parts:
         for start in range(0, len(part[0]), _RUNS_PER_STEP):

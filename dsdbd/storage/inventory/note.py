@@ -64,7 +64,7 @@ class InventoryNote(msgspec.Struct, array_like=True):
 
     @staticmethod
     def of(files: bytes, manifest: Manifest, tags: TagTable, bounds: Int64s) -> InventoryNote:
-        """Pack the result of ``FileSeries.finish``."""
+        """Pack the result of ``CombinedFiles.finish``."""
         fields: list[StoredFields] = [frozenset()] * len(manifest.names)
         for name, schema in set(zip(manifest.parts.name.tolist(), manifest.parts.schema.tolist(), strict=True)):
             fields[name] = fields[name].union(manifest.schemas[schema].fields)

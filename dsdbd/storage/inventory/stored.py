@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 import msgspec
 import numpy as np
@@ -14,16 +15,16 @@ import numpy as np
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.blocks.value_table import fields_of
-from dsdbd.storage.inventory.files import FileSeries
+from dsdbd.storage.inventory.files import CombinedFiles
 from dsdbd.storage.inventory.note import InventoryNote, NoteTags
+from dsdbd.storage.inventory.parts import FileReader
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.inventory.times import Deletes, RunBounds, SeriesTimes
 from dsdbd.storage.manifest.contents import Manifest
 from dsdbd.storage.manifest.listing import fingerprint_of
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.shard.shard import Shard
-from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.shard.view import ShardView
 from dsdbd.system.memory import query_memory
 
 _NOTE = "inventory.1"
@@ -42,17 +43,23 @@ def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inv
     while not is_stopped():
         with contextlib.ExitStack() as cleanup:
             with shard.state.files_lock:
-                state = shard.state
-                state.load_tombstones()
-                unflushed, manifest, tombstones = _unflushed(state), shard.manifest.current(), state.tombstones.all
+                view, manifest = ShardView.with_manifest(shard)
                 files = _fingerprint(manifest)
                 if (note := _read(shard, files)) is None:
                     paths = [shard.directory / file.path for file in manifest.files]
-                    cleanup.enter_context(state.generations.keeping(paths))
+                    cleanup.enter_context(view.state.generations.keeping(paths))
             note = note or _build(shard, manifest, files, is_stopped)
         if note is not None:
-            return _unpack(note, manifest.names, tombstones)._replace(unlisted=unflushed)
+            return _unpack(note, manifest.names, view.tombstones)._replace(unlisted=view.unflushed_measurements())
     return None
+
+
+def inventory_of_file(path: Path, keys: Callable[[str], bool]) -> Inventory:
+    """Return the inventory of a dedicated segment, with only some tags and no fields. Raises CorruptData or OSError."""
+    table, series, _ = FileReader(keys=keys).read(path)
+    query_memory.reserve(_ROW_BYTES * len(table.series))
+    measurements, times = np.zeros(len(table.series), np.int32), SeriesTimes(np.stack([table.first_ns, table.last_ns]))
+    return Inventory(tuple(series.names), (frozenset(),), np.empty(0, np.int64), measurements, series.tags, times)
 
 
 def prepare_inventory(shard: Shard, is_stopped: Callable[[], bool]) -> None:
@@ -76,17 +83,6 @@ def _fingerprint(manifest: Manifest) -> bytes:
     return fingerprint_of(b"".join(array.tobytes() for array in arrays) + "\n".join(manifest.names).encode())
 
 
-def _unflushed(state: ShardState) -> frozenset[str]:
-    """Return the measurements that have rows in memory."""
-    with state.lock:
-        names = {name for head in state.heads() for name in head.dense}
-        columns = [head.values.columns() for head in state.heads()]
-    numbers = state.catalog.fields
-    for some in columns:
-        names.update(map(numbers.measurement_name, np.unique(numbers.measurements_of(fields_of(some))).tolist()))
-    return frozenset(names)
-
-
 def _read(shard: Shard, files: bytes) -> InventoryNote | None:
     encoded = shard.manifest.note(_NOTE, b"")
     note = None if encoded is None else decode_msgpack(encoded, InventoryNote)
@@ -95,12 +91,12 @@ def _read(shard: Shard, files: bytes) -> InventoryNote | None:
 
 def _build(shard: Shard, manifest: Manifest, files: bytes, is_stopped: Callable[[], bool]) -> InventoryNote | None:
     """Build and store the note. Return None if the work was stopped, or if the shard has lost one of the files."""
-    series = FileSeries(manifest)
+    series, reader = CombinedFiles(manifest), FileReader()
     for at, file in enumerate(manifest.files):
         if is_stopped():
             return None
         try:
-            series.add(shard.directory / file.path, at, is_shared=file.is_shared)
+            series.add(*reader.read(shard.directory / file.path)[:2], at)
         except (CorruptData, FileNotFoundError) as error:
             if isinstance(error, CorruptData):
                 shard.disk_files.quarantine(shard.directory / file.path, error)

@@ -119,13 +119,6 @@ class JoinedValues:
         """
         return self._summaries[self._codes[measurement]]
 
-    def series_numbers(self, measurement: str) -> Int64s:
-        """Return the IDs of a measurement's series that have values, in ascending order."""
-        parts = [
-            self._series[slice(*self._field_runs[at : at + 2].tolist())] for at in self._field_indexes(measurement)
-        ]
-        return np.unique(np.concatenate(parts)) if parts else np.empty(0, np.int64)
-
     @cached_property
     def _summaries(self) -> list[MeasurementSummary]:
         count = len(self.names)

@@ -2,32 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
+from functools import partial
 from operator import attrgetter
+from typing import TypeVar
 
 import msgspec
 import numpy as np
 
-from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
+from dsdbd.storage.inventory.measurement import have_points, live_series
+from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.joined_values import JoinedValues
-from dsdbd.storage.reading.measurement_cache import CachedMeasurement, MeasurementCache
+from dsdbd.storage.reading.measurement_cache import ENTRY_BYTES, CachedMeasurement, MeasurementCache
+from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
-from dsdbd.storage.shard.schema import ShardSchema
 
 _SHARD_ID, _STATE, _START, _END = map(attrgetter, ("shard_id", "state", "start_ns", "end_ns"))
-_CHANGES = attrgetter("changes")
+_CHANGES, _WRITES, _ID = map(attrgetter, ("changes", "write_changes", "id"))
+_T = TypeVar("_T", bound=Sized)
 _MIN_SHARDS_TO_CACHE = 12
 """The minimum number of shards that a query must read before small measurements are served from caches.
 
@@ -36,6 +40,11 @@ Smaller sets of shards are read directly, which avoids rebuilding cache entries 
 _MAX_CACHED_MEASUREMENT_CELLS = 1 << 18
 _MIN_MEASUREMENTS_TO_JOIN = 16
 """Minimum number of requested measurements that justifies loading the values of all small measurements."""
+_MIN_INVENTORY_MEASUREMENTS, _LARGE_MEASUREMENT_SERIES = 16, 1_000
+"""The number of measurements from which an inventory beats their indexes, and the size at which it barely does."""
+_SELECTION_COST, _SERIES_COST = 1_000, 10
+"""The cost of selecting series, and of each series, as the number of values that can be scanned in the same time."""
+_NAME_BYTES = 80
 
 
 class _Known:
@@ -47,18 +56,18 @@ class _Known:
         self.last_visible_ns = spans[0].last_visible_ns if spans else None
         self.last_start_ns = max(map(_START, spans), default=MIN_NS)
         self.first_end_ns = min(map(_END, spans), default=MAX_NS)
+        self.start_ns, self.end_ns = min(map(_START, spans), default=MAX_NS), max(map(_END, spans), default=MIN_NS)
         self.is_loaded = False
         self.schemas = list(map(attrgetter("schema"), spans))
-        self.schema_ids: tuple[int, ...] = ()
-        self.reported: tuple[int, ...] = ()
+        self.series_token: tuple[tuple[int, ...], Token] | None = None
         self.last_summary: tuple[object, MeasurementSummary] | None = None
 
 
 class ShardSet:
-    """Reads a set of shards that share a series catalog. Every method may raise OSError.
+    """The ``StoredReader`` of shards that share a series catalog.
 
     The cost of a query depends on the shards that contain the measurement, not on the total number of measurements and
-    shards.
+    shards. A set without a cache also has no tokens and no inventories.
     """
 
     _found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
@@ -164,34 +173,48 @@ class ShardSet:
             return False
         return len(catalog.fields.of(measurement)) == field_count and entry.index.has_only_tags(tags)
 
-    @property
-    def schemas(self) -> list[ShardSchema]:
-        """The schema of each shard."""
-        return self._known.schemas
+    def rows_token(self, min_ns: int, max_ns: int) -> Token | None:
+        """Return a token that changes with any write or delete, or None unless the time range covers all shards."""
+        return self._token(self.changes()) if self._is_within(min_ns, max_ns) else None
 
-    def report_changes(self) -> tuple[int, ...]:
-        """Report new and removed series and fields to the catalog, and return the IDs of the shards' schemas."""
+    def series_token(self, min_ns: int, max_ns: int) -> Token | None:
+        """Like ``rows_token``, but writes to existing series and fields rarely change the token."""
+        return self._series_token() if self._is_within(min_ns, max_ns) else None
+
+    def _is_within(self, min_ns: int, max_ns: int) -> bool:
+        self._load()
+        return self._cache is not None and min_ns <= self._known.start_ns and self._known.end_ns - 1 <= max_ns
+
+    def _token(self, version: tuple[int, ...]) -> Token:
         known = self._known
-        if (changes := self.changes()) != known.reported:
-            for schema in known.schemas:
-                if schema.changes.reported != schema.state.changes:
-                    schema.changes.report()
-            known.schema_ids = known.schema_ids or tuple([schema.id for schema in known.schemas])
-            known.reported = changes
-        return known.schema_ids
+        return Token((known.last_visible_ns, *map(_ID, known.schemas)), version, any(map(_WRITES, known.states)))
+
+    def _series_token(self) -> Token:
+        changes, last = self.changes(), self._known.series_token
+        if last is None or last[0] != changes:
+            version = tuple([schema.series_version.current() for schema in self._known.schemas])
+            last = self._known.series_token = changes, self._token(version)
+        return last[1]
+
+    def _until_series_change(self, name: str | None, find: Callable[[], _T], item_bytes: int) -> _T:
+        """Return the result of ``find`` for a measurement or for all of them, which is cached by the series token."""
+        self._load()
+        if self._cache is None:
+            return find()
+        key, token = (self._known.ids, name, SeriesSet), self._series_token()
+        found: _T | None = self._cache.get(key, token)
+        if found is None:
+            found = find()
+            self._cache.put(key, found, ENTRY_BYTES + item_bytes * len(found), token)
+        return found
 
     def measurements(self) -> list[str]:
         """Return the sorted names of the measurements that have points. Callers must not modify the list."""
-        if self._cache is None:
-            return self._measurements()
-        # Read the counters before the names, so that a concurrent change invalidates the cached list.
-        return self._cache.names(self._known.ids, self.changes(), self._measurements)
+        return self._until_series_change(None, self._measurements, _NAME_BYTES)
 
     def _measurements(self) -> list[str]:
-        names: set[str] = set()
-        for span in self.spans:
-            names |= span.schema.measurements()
-        return sorted(names)
+        check_may_read()
+        return sorted(set[str]().union(*(span.schema.measurements() for span in self.spans)))
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimates and time ranges. Raises WouldBlock.
@@ -254,18 +277,44 @@ class ShardSet:
             else:
                 yield name, only.values.summary(name)
 
+    def inventories(self, request: InventoryRequest) -> list[Inventory] | None:
+        """Return the inventory of all measurements, or None if the requested ones are best read one by one."""
+        self._load()
+        catalog, names = self.spans[0].state.catalog, request.measurements
+        count = (
+            catalog.fields.measurement_count if names is None else sum(catalog.find(one) is not None for one in names)
+        )
+        if self._cache is None or count < _MIN_INVENTORY_MEASUREMENTS:
+            return None
+        if request.prefers_index and catalog.series_count >= _LARGE_MEASUREMENT_SERIES * count:
+            return None
+        return [self._cache.inventories.current(self._known.schemas)]
+
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows. The set is empty for an unknown measurement."""
-        live = self._live_series(measurement)  # must come first, because it loads the shards
+        live = self._until_series_change(measurement, partial(live_series, self._known.schemas, measurement), 1)
         known = self.spans[0].state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
-        index = known.index
+        if not known.has_index:
+            check_may_read()
+        check_may_scan(_SELECTION_COST + _SERIES_COST * len(known))
         if predicate == EVERY_SERIES:
-            return index.subset(measurement, np.flatnonzero(live))
-        numbers = index.select(predicate)
+            return known.index.subset(measurement, np.flatnonzero(live))
+        numbers = known.index.select(predicate)
         numbers = numbers[numbers < len(live)]
-        return index.subset(measurement, numbers[live[numbers]])
+        return known.index.subset(measurement, numbers[live[numbers]])
+
+    def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
+        """Return the matching series with a row in an inclusive time range, or None if a scan is required."""
+        if self._cache is None:
+            return None
+        series = self.series(measurement, predicate)
+        if not len(series) or self._is_within(min_ns, max_ns):
+            return series
+        present = have_points(self._known.states, measurement, series.numbers, min_ns, max_ns)
+        index = self.spans[0].state.catalog.entry(measurement).index
+        return None if present is None else index.subset(measurement, series.numbers[present])
 
     def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
         """Return True if a shard may have more than ``most`` matching series.
@@ -292,22 +341,6 @@ class ShardSet:
             name: ShardSet([*missing, *self._shards_storing_separately(tables, name)], self._cache)
             for name in (measurements if missing else apart.intersection(measurements))
         }
-
-    def _live_series(self, measurement: str) -> Bools:
-        """Return a mask of the series IDs that have rows in any shard."""
-        tables, spans = self._parts(measurement)
-        live: Bools = np.zeros(0, dtype=np.bool_)
-        for span in spans:
-            mask = span.schema.live_series(measurement)
-            if len(mask) > len(live):
-                live, mask = mask.copy(), live
-            live[: len(mask)] |= mask
-        for table in tables:
-            numbers = table.series_numbers(measurement)
-            if int(numbers[-1]) >= len(live):
-                live = np.append(live, np.zeros(int(numbers[-1]) + 1 - len(live), dtype=np.bool_))
-            live[numbers] = True
-        return live
 
     # --- rows
 

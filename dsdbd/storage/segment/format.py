@@ -190,23 +190,34 @@ def encode_runs(lengths: Int64s, first_ns: Int64s, last_ns: Int64s, tags: Mappin
     return encoded
 
 
-def decode_runs(encoded: bytes) -> RunTable:
-    """Decode the list of a segment's series from ``encode_runs``. Raises an Arrow error if the data is invalid."""
-    with pa.ipc.open_stream(encoded, options=pa.ipc.IpcReadOptions(use_threads=False)) as reader:
-        batch = reader.read_next_batch()
-    columns = {name: batch.column(at) for at, name in enumerate(batch.schema.names)}
-    tags = {name.removeprefix(_TAG): _tag_column(column) for name, column in columns.items() if name.startswith(_TAG)}
-    return RunTable(columns[_LENGTH].to_numpy(), columns[_FIRST].to_numpy(), columns[_LAST].to_numpy(), tags)
+def decode_runs(encoded: bytes, keys: Collection[str] | None = None) -> RunTable:
+    """Decode the list of a segment's series from ``encode_runs``, with all tags or only those in ``keys``.
+
+    Raises an Arrow error if the data is invalid.
+    """
+    if keys is None:
+        with pa.ipc.open_stream(encoded, options=pa.ipc.IpcReadOptions(use_threads=False)) as reader:
+            batch = reader.read_next_batch()
+    else:
+        batch = _some_columns(encoded, {_LENGTH, _FIRST, _LAST, *(_TAG + key for key in keys)})
+    lengths, first_ns, last_ns = (batch.column(name).to_numpy() for name in (_LENGTH, _FIRST, _LAST))
+    return RunTable(lengths, first_ns, last_ns, _tag_columns(batch))
 
 
 def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
     """Return the series count and the given tag columns from a segment's encoded series list (run table).
 
-    The other columns are not decompressed. Raises an Arrow error if the data is invalid.
+    Raises an Arrow error if the data is invalid.
     """
+    batch = _some_columns(encoded, {_TAG + key for key in keys})
+    return batch.num_rows, _tag_columns(batch)
+
+
+def _some_columns(encoded: bytes, names: Collection[str]) -> pa.RecordBatch:
+    """Decode some columns of a run table, without decompressing the others."""
     schema = pa.ipc.open_stream(encoded).schema
-    tags = {at: name.removeprefix(_TAG) for at, name in enumerate(schema.names) if name.startswith(_TAG)}
-    wanted = [at for at, key in tags.items() if key in keys]
+    tags = [at for at, name in enumerate(schema.names) if name.startswith(_TAG)]
+    wanted = [at for at, name in enumerate(schema.names) if name in names]
     # Arrow decodes dictionaries even for excluded columns, so replace those with empty dictionaries.
     empty = pa.BufferOutputStream()
     with pa.ipc.new_stream(empty, schema) as writer:
@@ -221,8 +232,12 @@ def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[s
     for message in (head, *chosen, rows):
         message.serialize_to(stream)
     options = pa.ipc.IpcReadOptions(use_threads=False, included_fields=wanted or [0])
-    batch = pa.ipc.open_stream(stream.getvalue(), options=options).read_next_batch()
-    return batch.num_rows, {tags[at]: _tag_column(batch.column(place)) for place, at in enumerate(wanted)}
+    return pa.ipc.open_stream(stream.getvalue(), options=options).read_next_batch()
+
+
+def _tag_columns(batch: pa.RecordBatch) -> dict[str, TagColumn]:
+    columns = zip(batch.schema.names, batch.columns, strict=True)
+    return {name.removeprefix(_TAG): _tag_column(column) for name, column in columns if name.startswith(_TAG)}
 
 
 def _tag_column(array: pa.DictionaryArray) -> TagColumn:

@@ -217,9 +217,9 @@ class Segment:
         """Return the segment's series count and the given tag columns, uncached. Raises CorruptData or OSError."""
         return self._reading(lambda: decode_some_tags(self._encoded_runs(), keys))
 
-    def read_run_table(self) -> RunTable:
-        """Return the list of the segment's series with their tags, uncached. Raises CorruptData or OSError."""
-        return self._reading(self._read_table)
+    def read_run_table(self, keys: Collection[str] | None = None) -> RunTable:
+        """Return the list of the segment's series with all or some tags, uncached. Raises CorruptData or OSError."""
+        return self._reading(lambda: self._read_table(keys))
 
     def _table(self, *, with_tags: bool = False) -> RunTable:
         """Return the list of the segment's series (the run table), reading it from the file if necessary.
@@ -243,9 +243,9 @@ class Segment:
             raise CorruptData("checksum mismatch in the series run table")
         return encoded
 
-    def _read_table(self) -> RunTable:
-        table = decode_runs(self._encoded_runs())
-        if int(table.lengths.sum()) != self.rows or table.tags.keys() != self.tags.keys():
+    def _read_table(self, keys: Collection[str] | None = None) -> RunTable:
+        table = decode_runs(self._encoded_runs(), keys)
+        if int(table.lengths.sum()) != self.rows or table.tags.keys() != set(self.tags if keys is None else keys):
             raise CorruptData("the series run table does not match the row count or tags in the footer")
         return table
 

@@ -2,7 +2,8 @@
 
 ``Shard`` accepts writes and deletes. Its components share a ``ShardState``, which holds the data and the locks:
 
-- ``schema`` lists the measurements, fields, tags and series, and ``schema_changes`` detects changes to them.
+- ``schema`` lists the measurements, fields, tags and series, and ``series_version`` detects changes to them.
+- ``view`` gives readers the parts and tombstones of one moment, and the token by which they cache results.
 - ``flush``, ``dedicated_flush`` and ``shared_flush`` write in-memory rows to the segments that ``placement`` chooses.
 - ``separation`` moves large measurements out of shared segments.
 - ``merge`` compacts segments and purges deleted rows.

@@ -24,7 +24,7 @@ from dsdbd.storage.scan.live_content import LiveContent, live_content, sampled_c
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
-from dsdbd.storage.shard.schema_changes import SchemaChanges
+from dsdbd.storage.shard.series_version import SeriesVersion
 from dsdbd.storage.shard.state import ShardState
 
 _Part = HeadTable | Segment | SharedRows | Extent
@@ -44,7 +44,7 @@ class ShardSchema:
     def __init__(self, state: ShardState) -> None:
         self.state = state
         self.id = next(_ids)
-        self.changes = SchemaChanges(state)
+        self.series_version = SeriesVersion(state)
         self._names: tuple[int, frozenset[str]] | None = None
         self._with_values: dict[str, tuple[int, MeasurementSummary]] = {}
         """The fields and tag keys that were found to have values after deletes, with ``other_changes``."""

@@ -69,7 +69,7 @@ class Shard:
 
     ``state`` is shared by the shard's components, and ``schema`` lists its measurements, fields and series. ``move_to``
     replaces both, so an operation must read them only once, and an operation that changes files must read them after
-    taking its lock. Queries read shards through ``ShardSet``.
+    taking its lock. Queries read shards through a ``StoredReader``.
     """
 
     def __init__(

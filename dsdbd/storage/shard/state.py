@@ -401,6 +401,10 @@ class ShardState:
         """Return the names of all measurements that have ever had rows in the shard. Requires ``lock``."""
         return [self.catalog.fields.measurement_name(number) for number in self._changed.places().tolist()]
 
+    def has_deletes(self, name: str) -> bool:
+        """Return True if some of a measurement's known series or fields may have no values left. Requires ``lock``."""
+        return name in self.tombstones.measurements or (name in self.made and self.made[name].deleted_from)
+
     def with_tables(self) -> set[str]:
         """Return the measurements that have their own in-memory table or segment files, or deletes. Requires ``lock``.
 

@@ -4,56 +4,27 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.storage.blocks.rows import Rows, column_bytes
-from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
-from dsdbd.storage.blocks.value_table import ValueTable, fields_of, series_of
-from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.blocks.rows import column_bytes
+from dsdbd.storage.blocks.tombstone import by_measurement
+from dsdbd.storage.blocks.value_table import fields_of, series_of
+from dsdbd.storage.inventory.parts import SeriesTable
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
-from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.shard.view import ShardView
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Amounts, Usage, UsageBuilder
 from dsdbd.storage.usage.files import Interrupted
-from dsdbd.storage.usage.runs import Runs
+from dsdbd.storage.usage.runs import file_amounts, remaining_lengths
 
 _MIN_SERIES_FOR_COLUMNS = 4_096
 """The number of a measurement's new series from which reading their tags from the index beats parsing their keys."""
 _TIME_BYTES, _VALUE_BYTES, _FILE_BYTES = 8, 16, 1_000
-
-
-class Contents(NamedTuple):
-    """A consistent view of a shard's open files and unflushed rows. ``removals`` changes if rows may have been lost."""
-
-    catalog: SeriesCatalog
-    indexed: list[Segment | SharedSegment]
-    unindexed: list[Segment]
-    rows: list[tuple[str, list[Rows]]]
-    values: list[ValueTable]
-    tombstones: tuple[Tombstone, ...]
-    removals: int
-
-    @staticmethod
-    def of(state: ShardState) -> Contents:
-        """Return the current contents, without waiting for a flush."""
-        with state.lock:
-            heads, segments = state.heads(), state.segments() if state.loaded else []
-            unindexed = dict.fromkeys(one for one in segments if one.run_series is None)
-            return Contents(
-                state.catalog,
-                [*(one for one in segments if one not in unindexed), *(state.shared if state.loaded else ())],
-                list(unindexed),
-                [(name, rows) for head in heads for name, table in head.dense.items() if (rows := table.all_rows())],
-                [part for head in heads for part in head.values.parts()],
-                state.tombstones.all,
-                state.other_changes,
-            )
 
 
 class LoadedUsage:
@@ -72,19 +43,19 @@ class LoadedUsage:
         """The approximate memory used by this object."""
         return self._usage.size_bytes + len(self._usage.table) + len(self._is_sketched) + _FILE_BYTES * len(self._files)
 
-    def update(self, contents: Contents, is_stopped: Callable[[], bool]) -> Usage:
-        """Return the usage of all but the unindexed files. Raises OSError, CorruptData or Interrupted."""
-        counter, builder = _Counter(contents), UsageBuilder()
+    def update(self, view: ShardView, is_stopped: Callable[[], bool]) -> Usage:
+        """Return the usage of a view whose files are all indexed. Raises OSError, CorruptData or Interrupted."""
+        counter, builder = _Counter(view), UsageBuilder()
         known = np.pad(self._counts, (0, len(counter.counts) - len(self._counts)))
         is_sketched = np.zeros_like(counter.is_live)
         lengths = np.stack([known, counter.counts - known], axis=1).ravel()
         is_sketched[np.tile([True, False], len(known)).repeat(lengths)] = self._is_sketched
-        if contents.removals == self._removals:
+        if view.removals == self._removals:
             counter.is_live |= is_sketched
         else:
             self._files.clear()
-        self._files.update({file: counter.of_file(file) for file in contents.indexed if file not in self._files})
-        amounts = Amounts.joined([*(self._files[file] for file in contents.indexed), *counter.of_memory()])
+        self._files.update({file: counter.of_file(file) for file in view.files if file not in self._files})
+        amounts = Amounts.joined([*(self._files[file] for file in view.files), *counter.of_memory()])
         builder.add_amounts(counter.names, amounts)
         series, tags = self._usage.series, self._usage.tags
         if len(lost := np.flatnonzero(is_sketched & ~counter.is_live)):
@@ -98,7 +69,7 @@ class LoadedUsage:
             if is_stopped():
                 raise Interrupted
             builder.add_series(counter.names, measurements, table)
-        self._removals, self._counts, self._is_sketched = contents.removals, counter.counts, counter.is_live
+        self._removals, self._counts, self._is_sketched = view.removals, counter.counts, counter.is_live
         self._usage = builder.finish()
         return self._usage
 
@@ -110,39 +81,41 @@ def _joined(parts: Sequence[tuple[Int64s, ...]]) -> tuple[Int64s, ...]:
 class _Counter:
     """Counts rows, and marks their series in ``is_live``, which is ordered by measurement ID and series ID."""
 
-    def __init__(self, contents: Contents) -> None:
-        self._contents, self._catalog, self._fields = contents, contents.catalog, contents.catalog.fields
+    def __init__(self, view: ShardView) -> None:
+        self._view, self._catalog, self._fields = view, view.state.catalog, view.state.catalog.fields
         self.names = list(map(self._fields.measurement_name, range(self._fields.measurement_count)))
         self.counts = np.array([len(self._catalog.find(name) or ()) for name in self.names], np.int64)
         self.starts: Int64s = np.append(0, self.counts.cumsum())
         self.is_live: Bools = np.zeros(self.starts[-1], np.bool_)
-        tombstones = by_measurement(contents.tombstones)
+        tombstones = by_measurement(view.tombstones)
         self._tombstones = {at: tombstones[name] for at, name in enumerate(self.names) if name in tombstones}
 
     def of_file(self, file: Segment | SharedSegment) -> Amounts:
         if isinstance(file, SharedSegment):
-            runs = Runs(*self._of_columns(file.columns), *file.bounds)
+            table = self._across_measurements(SeriesTable.of_shared(file, self._fields))
         else:
-            stored = file.runs()
-            measurements, series = self._of_series(file.measurement, stored.series)
-            newest = np.broadcast_to(file.newest_version() if measurements[0] in self._tombstones else 0, len(series))
-            runs = Runs(measurements, series, stored.lengths, stored.first_ns, stored.last_ns, newest)
-        return runs.of_file(self._mark(runs), file.size_bytes, is_shared=isinstance(file, SharedSegment))
+            number = self._fields.measurement(file.measurement)
+            table = SeriesTable.of_block(file, number, needs_version=number in self._tombstones)
+            table = self._across_measurements(table)
+        return file_amounts(table, self._mark(table), file.size_bytes, is_shared=isinstance(file, SharedSegment))
 
     def of_memory(self) -> list[Amounts]:
         # Under load, each array operation may have to wait for the GIL, so the batches are combined first.
         parts = []
-        if values := self._contents.values:
+        if values := self._view.values:
             columns, time_ns, versions = _joined([(one.column, one.time_ns, one.version) for one in values])
-            parts.append((*self._of_columns(columns), time_ns, versions, np.full(len(columns), _VALUE_BYTES)))
-        for name, batches in self._contents.rows:
+            owners = self._fields.measurements_of(fields_of(columns))
+            parts.append((owners, series_of(columns), time_ns, versions, np.full(len(columns), _VALUE_BYTES)))
+        for name, batches in self._view.dense:
             series, time_ns, versions = _joined([(one.series, one.time_ns, one.version) for one in batches])
             size = sum(column_bytes(column) for one in batches for column in one.fields.values()) // len(series)
-            parts.append((*self._of_series(name, series), time_ns, versions, np.full(len(series), _TIME_BYTES + size)))
+            owners = np.broadcast_to(self._fields.measurement(name), len(series))
+            parts.append((owners, series, time_ns, versions, np.full(len(series), _TIME_BYTES + size)))
         if not parts:
             return []
-        measurements, series, time_ns, versions, sizes = _joined(parts)
-        left = self._mark(Runs(measurements, series, np.ones_like(series), time_ns, time_ns, versions))
+        *rows, sizes = _joined(parts)
+        measurements, series, _, time_ns, _, _ = table = self._across_measurements(SeriesTable.of_rows(*rows))
+        left = self._mark(table)
         found = Amounts(measurements, time_ns, time_ns, left, left * 0, sizes * left).by_measurement()
         # The fields of a point may be separate values, and a point may have been written twice.
         times = pa.array(time_ns).dictionary_encode()
@@ -150,18 +123,14 @@ class _Counter:
         counts = np.diff(points[np.diff(points, prepend=-1) > 0].searchsorted(self.starts * len(times.dictionary)))
         return [found._replace(points=counts[found.measurement])]
 
-    def _of_columns(self, columns: Int64s) -> tuple[Int64s, Int64s]:
-        measurements = self._fields.measurements_of(fields_of(columns))
-        return measurements, self.starts[measurements] + series_of(columns)
+    def _across_measurements(self, table: SeriesTable) -> SeriesTable:
+        return table._replace(series=self.starts[table.measurement] + table.series)
 
-    def _of_series(self, name: str, series: Int64s) -> tuple[Int64s, Int64s]:
-        number = self._fields.measurement(name)
-        return np.broadcast_to(number, len(series)), self.starts[number] + series
-
-    def _mark(self, runs: Runs) -> Int64s:
+    def _mark(self, runs: SeriesTable) -> Int64s:
         """Mark the series that have rows, and return the length of each run without its deleted rows."""
         present = np.flatnonzero(marks(runs.measurement, len(self.names))).tolist() if self._tombstones else []
-        left = runs.remaining({at: self._tombstones[at] for at in present if at in self._tombstones}, self._matches)
+        tombstones = {at: self._tombstones[at] for at in present if at in self._tombstones}
+        left = remaining_lengths(runs, tombstones, self._matches)
         self.is_live[runs.series[left > 0]] = True
         return left
 

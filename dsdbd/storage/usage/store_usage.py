@@ -19,12 +19,14 @@ from dsdbd.storage.inventory.stored import is_worth_preparing
 from dsdbd.storage.manifest.contents import shard_fingerprint
 from dsdbd.storage.manifest.listing import list_files
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE, read_note_index, read_notes
+from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
+from dsdbd.storage.shard.view import ShardView, rows_token
 from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
 from dsdbd.storage.usage.files import Interrupted, usage_of_files
-from dsdbd.storage.usage.loaded import Contents, LoadedUsage
+from dsdbd.storage.usage.loaded import LoadedUsage
 
 _NOTE = "usage.1"
 
@@ -55,11 +57,11 @@ class StoreUsage:
                 builder.combine_amounts()
             return builder.finish()
 
-        return self._cached(tuple(shard.shard_id for shard in shards), list(map(_version, shards)), add_up)
+        return self._cached(tuple(shard.shard_id for shard in shards), list(map(rows_token, shards)), add_up)
 
     def of(self, shard: Shard) -> Usage:
         """Return the usage of a shard, with every acknowledged write and delete."""
-        return self._cached(shard.shard_id, _version(shard), lambda: self._count(shard, bool))
+        return self._cached(shard.shard_id, rows_token(shard), lambda: self._count(shard, bool))
 
     def follow(self, shard: Shard, is_stopped: Callable[[], bool]) -> None:
         """Count a large shard during writes, so that few series are left for the next request or after a crash."""
@@ -90,12 +92,12 @@ class StoreUsage:
                 if version == shard.disk_files.version() and not shard.manifest.note(_NOTE, basis):
                     _store(shard, basis, usage.with_file_amounts())
 
-    def _cached(self, key: Hashable, version: object, count: Callable[[], Usage]) -> Usage:
-        known: tuple[object, Usage] | None = self._cache.get((Usage, key))
-        if known is None or known[0] != version:
-            known = version, count()
-            self._cache.put((Usage, key), known, known[1].size_bytes)
-        return known[1]
+    def _cached(self, key: Hashable, token: object, count: Callable[[], Usage]) -> Usage:
+        usage: Usage | None = self._cache.get((Usage, key), token)
+        if usage is None:
+            usage = count()
+            self._cache.put((Usage, key), usage, usage.size_bytes, token)
+        return usage
 
     def _count(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
         with self._locks.setdefault(shard, threading.Lock()):
@@ -117,35 +119,34 @@ class StoreUsage:
             with state.files_lock:  # If the shard is being loaded, its index will be faster to count than its files.
                 state = shard.state
         # A flush holds ``files_lock``, so the manifest of a shard that is being written is avoided.
-        if _is_written(state) and (state.is_numbered or _note_without_lock(shard) is None):
-            contents = Contents.of(state)
-            if paths := [one.path for one in contents.unindexed]:
-                deletes, version = by_measurement(contents.tombstones), (paths, contents.removals)
-                key = shard.shard_id, state.catalog.id, "unindexed"
-                builder.add(self._cached(key, version, lambda: usage_of_files(shard, paths, deletes, is_stopped)))
+        avoids_manifest = _is_written(state) and (state.is_numbered or _note_without_lock(shard) is None)
+        if avoids_manifest and (view := ShardView.of(shard)).state is state:
+            unindexed = dict.fromkeys(one for one in view.files if isinstance(one, Segment) and one.run_series is None)
+            if paths := [one.path for one in unindexed]:
+                deletes, token = by_measurement(view.tombstones), (paths, view.removals)
+                key = shard.shard_id, view.state.catalog.id, "unindexed"
+                builder.add(self._cached(key, token, lambda: usage_of_files(shard, paths, deletes, is_stopped)))
+                view = view._replace(files=[one for one in view.files if one not in unindexed])
         else:
-            with state.files_lock:
-                state = shard.state
-                state.load_tombstones()
-                contents, manifest = Contents.of(state)._replace(indexed=[]), shard.manifest.current()
-                note = shard.manifest.note(_NOTE, manifest.fingerprint)
+            view, manifest = ShardView.with_manifest(shard)
+            note = shard.manifest.note(_NOTE, manifest.fingerprint)
             if note is None:
                 paths = [shard.directory / file.path for file in manifest.files]
-                stored = usage_of_files(shard, paths, by_measurement(contents.tombstones), is_stopped)
+                stored = usage_of_files(shard, paths, by_measurement(view.tombstones), is_stopped)
                 _store(shard, manifest.fingerprint, stored)
             else:
                 stored = _decoded(note)
-            if not contents.rows and not contents.values:
+            if not view.dense and not view.values:
                 return stored
             builder.add(stored)
-        builder.add(self._count_loaded(state, contents, is_stopped))
+        builder.add(self._count_loaded(view, is_stopped))
         return builder.finish()
 
-    def _count_loaded(self, state: ShardState, contents: Contents, is_stopped: Callable[[], bool]) -> Usage:
-        key = LoadedUsage, weakref.ref(state), contents.catalog.id
+    def _count_loaded(self, view: ShardView, is_stopped: Callable[[], bool]) -> Usage:
+        key = LoadedUsage, weakref.ref(view.state), view.state.catalog.id
         loaded: LoadedUsage = self._cache.get(key) or LoadedUsage()
         self._cache.put(key, None, 1)
-        usage = loaded.update(contents, is_stopped)
+        usage = loaded.update(view, is_stopped)
         self._cache.put(key, loaded, loaded.size_bytes)
         return usage
 
@@ -162,10 +163,6 @@ def _note_without_lock(shard: Shard) -> bytes | None:
     files = list_files(shard.directory, shard.state.generations.withdrawn()).files
     is_current = location.basis == shard_fingerprint(files, shard.state.directory.encoded_tombstones())
     return read_notes(path, {_NOTE: location}).get(_NOTE) if is_current else None
-
-
-def _version(shard: Shard) -> Hashable:
-    return shard.changes, shard.disk_files.version()
 
 
 def _decoded(note: bytes) -> Usage:

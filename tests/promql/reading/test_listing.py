@@ -20,13 +20,13 @@ from dsdbd.model.predicate import TagEquals, TagMatches
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.series import Series
 from dsdbd.promql.labels import Matcher
+from dsdbd.promql.reading.inventory_search import possible_measurements
 from dsdbd.promql.reading.listing import ListRequest, list_labels, merge_lists
-from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.scan import SampleScan
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
-from dsdbd.storage import CatalogReader, Shard, ShardSet, ShardSpan, Store
+from dsdbd.storage import Shard, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
@@ -35,7 +35,7 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
-from tests.storage.live_catalog.test_live_catalog import History, insert, key_of
+from tests.storage.inventory.test_show import History, insert, key_of
 from tests.storage.storage_model import eventually, make_batch, make_shard, open_store
 
 WIDTH_MS = 100
@@ -99,8 +99,13 @@ def spans(store: Store) -> list[ShardSpan]:
     return [ShardSpan(one, one.shard_id * WIDTH_NS, (one.shard_id + 1) * WIDTH_NS) for one in store.shards()]
 
 
-def catalog_readers(store: Store) -> list[CatalogReader]:
-    return [CatalogReader(one, store.live_catalogs) for one in ShardSet.group(spans(store), store.measurement_cache)]
+def resident_readers(store: Store) -> list[ShardSet]:
+    return ShardSet.group(spans(store), store.measurement_cache)
+
+
+def plain_readers(store: Store) -> list[ShardSet]:
+    """Return readers without caches and inventories."""
+    return [ShardSet([span]) for span in spans(store)]
 
 
 def cold_readers(store: Store) -> list[ColdShard]:
@@ -114,10 +119,10 @@ def shown(readers: Sequence[Any], text: str, cache: SizedCache | None = None) ->
     return [(one.name, one.tags, [column.to_arrow().to_pylist() for column in one.data]) for one in tables]
 
 
-def scanned(readers: Sequence[Any], selection: Selection) -> list[Any]:
+def scanned(readers: Sequence[Any], selection: Selection, *, narrows: bool = False) -> list[Any]:
     scan = SampleScan(selection, 1 << 30, 0, bool)
     for reader in readers:
-        scan.read(reader)
+        scan.read(reader, possible_measurements(reader, selection, bool) if narrows else None)
     return sorted(labels for runs in scan.found.runs for labels in runs.labels)
 
 
@@ -183,15 +188,17 @@ class MetricHistory(History):
 
     def check(self) -> None:
         repeated = values_of(NAME_LABEL, times_ms=(self.random.choice([0, 0, 350]), 1_000))
+        cache, plain = self.store.manifest_cache, [ShardSet(one.spans) for one in resident_readers(self.store)]
         for request in (self.request(), self.random.choice([self.request(), repeated])):
-            found = listed(catalog_readers(self.store), request)
-            assert found == listed(ShardSet.group(spans(self.store), self.store.measurement_cache), request), request
-        self.check_samples(catalog_readers(self.store))
+            found = listed(resident_readers(self.store), request, cache)
+            assert found == listed(plain, request), request
+        for text in (STATEMENTS[0], self.random.choice(STATEMENTS)):
+            assert shown(resident_readers(self.store), text, cache) == shown(plain, text), text
+        self.check_samples(resident_readers(self.store))
 
     def check_samples(self, readers: Sequence[Any]) -> None:
         selection = self.request().selections[0]
-        fewer = [narrowed(one, self.store.live_catalogs, selection, bool) for one in readers]
-        assert scanned(fewer, selection) == scanned(readers, selection), selection
+        assert scanned(readers, selection, narrows=True) == scanned(readers, selection), selection
 
     def run(self, steps: int, *, deletes: bool) -> None:
         weights = {self.write: 20, self.flush: 4, self.adopt: 1, self.compact: 1, self.delete: 4 * deletes}
@@ -209,7 +216,7 @@ class ColdHistory(MetricHistory):
     def check(self) -> None:
         if self.random.random() < 0.7:
             self.store.flush()
-        cold, plain = cold_readers(self.store), [ShardSet([span]) for span in spans(self.store)]
+        cold, plain = cold_readers(self.store), plain_readers(self.store)
         request = self.random.choice([self.request(), self.request(), values_of(NAME_LABEL)])
         expected = listed(plain, request)
         if request.kind != "series":
@@ -243,14 +250,14 @@ def scrape(store: Store, time_ms: int, pods: Sequence[str], metrics: int = 100) 
 def test_lists_do_not_visit_every_measurement(store: Store, flushes: bool) -> None:
     for time_ms, pods in ((110, "ab"), (120, "ab"), (130, "ac")):
         scrape(store, time_ms, pods)
-        assert listed(catalog_readers(store), values_of("pod", times_ms=(time_ms, 200))) == list(pods)
+        assert listed(resident_readers(store), values_of("pod", times_ms=(time_ms, 200))) == list(pods)
     state = store.shards()[0].state
     assert not state.made
     if flushes:
         store.flush()
     for times_ms, count in (((115, 125), 100), ((121, 129), 0)):
         request = values_of(NAME_LABEL, Matcher("pod", "=", "a"), times_ms=times_ms)
-        assert len(listed(catalog_readers(store), request)) == count
+        assert len(listed(resident_readers(store), request)) == count
     assert len(state.made) <= 5
 
 
@@ -261,11 +268,11 @@ def test_repeated_lists_do_not_block(store: Store) -> None:
             return merge_lists([list_labels(readers, request, bool, store.manifest_cache)])
 
     scrape(store, 110, "ab")
-    listed(catalog_readers(store), values_of("pod"))
+    listed(resident_readers(store), values_of("pod"))
     scrape(store, 120, "ab")
-    assert pods(catalog_readers(store), 115) == ["a", "b"]
+    assert pods(resident_readers(store), 115) == ["a", "b"]
     scrape(store, 130, "c")
-    assert listed(catalog_readers(store), values_of("pod")) == ["a", "b", "c"]
+    assert listed(resident_readers(store), values_of("pod")) == ["a", "b", "c"]
     store.flush()
     listed(cold_readers(store), values_of("pod"), store.manifest_cache)
     assert pods(cold_readers(store), 105) == ["a", "b", "c"]
@@ -285,7 +292,7 @@ def test_show_with_many_loaded_measurements(store: Store) -> None:
         "SHOW TAG VALUES WITH KEY = pod WHERE pod != 'a'",
         "SHOW SERIES WHERE pod = 'c'",
     ]
-    found = [shown(catalog_readers(store), text) for text in texts]
+    found = [shown(resident_readers(store), text) for text in texts]
     assert not store.shards()[0].state.catalog.entry("r1").has_index
     assert found == [shown([ShardSet(spans(store))], text) for text in texts]
 
@@ -297,7 +304,7 @@ def test_unfiltered_show_does_not_index_each_metric(store: Store) -> None:
         ("SHOW FIELD KEYS", [["value"], ["float"]]),
         ("SHOW TAG VALUES WITH KEY = pod LIMIT 2", [["pod", "pod"], ["a", "b"]]),
     ):
-        assert [table[2] for table in shown(catalog_readers(store), text)] == [columns] * 500
+        assert [table[2] for table in shown(resident_readers(store), text)] == [columns] * 500
     assert not store.shards()[0].state.catalog.entry("r1").has_index
 
 
@@ -323,7 +330,8 @@ def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
             if number % 7 == 0:
                 store.flush()
             assert (
-                len(listed(catalog_readers(store), values_of("pod", Matcher("pod", "=~", f"{prefix}.*")))) == number + 1
+                len(listed(resident_readers(store), values_of("pod", Matcher("pod", "=~", f"{prefix}.*"))))
+                == number + 1
             )
 
     with ThreadPoolExecutor(4) as threads:

@@ -24,11 +24,11 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.show.partial_listing import NameListing, SeriesListing
 from dsdbd.storage.index.series_index import SeriesIndex
 from tests.helpers.examples import examples
-from tests.query.query_engine import parse_one, run_query
+from tests.query.query_engine import PlainReader, parse_one, run_query
 
 
 @dataclass
-class IndexedShard:
+class IndexedShard(PlainReader):
     """A shard of series without points."""
 
     keys: Sequence[bytes]
@@ -50,7 +50,8 @@ class IndexedShard:
         return self
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        index = self.indexes[measurement]
+        if (index := self.indexes.get(measurement)) is None:
+            return MeasurementSummary({}, frozenset(), ())
         fields = {"f": FieldType.FLOAT, f"n{self.shard_id}": FieldType.INTEGER}
         return MeasurementSummary(fields, index.tag_keys(np.arange(len(index))), ())
 

@@ -20,9 +20,10 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import MultiScanRequest, ScanRequest
-from dsdbd.storage import ColdShard, ShardKey, ShardReaders, ShardSet, Store, residency
+from dsdbd.storage import ShardKey, ShardReaders, ShardSet, Store, residency
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold import cold_shard, selection, small_measurements
+from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.segment import shared_segment
 from dsdbd.storage.shard import placement

@@ -8,17 +8,19 @@ from contextlib import closing
 import pytest
 
 from dsdbd.model.predicate import TagEquals
-from dsdbd.query.show import inventory_reader
-from dsdbd.storage import ShardSet
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.cold import cold_shard
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from tests.promql.reading.test_listing import WIDTH_MS, cold_readers, samples, shown, spans
-from tests.storage.live_catalog.test_live_catalog import key_of
+from tests.promql.reading.test_listing import WIDTH_MS, cold_readers, plain_readers, samples, shown
+from tests.storage.inventory.test_show import key_of
 from tests.storage.storage_model import open_store
 
 STATEMENTS = [
     f"SHOW TAG VALUES {text.format(where)}"
-    for where in ("", "WHERE b = '1'", "WHERE b != '1'", "WHERE a = '' OR c =~ /2/", "WHERE _name = 'n' AND z = ''")
+    for where in (
+        *("", "WHERE b = '1'", "WHERE b != '1'", "WHERE a = '' OR c =~ /2/", "WHERE _name = 'n' AND z = ''"),
+        "WHERE b = c AND time > 150ms AND time < 320ms",
+    )
     for text in (
         "FROM m WITH KEY = a {}",
         "WITH KEY = c {}",
@@ -28,6 +30,11 @@ STATEMENTS = [
         "CARDINALITY WITH KEY = c {}",
     )
 ]
+
+
+@pytest.fixture(autouse=True)
+def _no_measurement_is_small(monkeypatch):
+    monkeypatch.setattr(cold_shard, "_MAX_DIRECT_SERIES", 0)
 
 
 def write(store, rng, shard_id, count=8):
@@ -40,7 +47,7 @@ def write(store, rng, shard_id, count=8):
 
 def check(store):
     found = {text: shown(cold_readers(store), text) for text in STATEMENTS}
-    assert found == {text: shown([ShardSet([span]) for span in spans(store)], text) for text in STATEMENTS}
+    assert found == {text: shown(plain_readers(store), text) for text in STATEMENTS}
     assert found[STATEMENTS[0]]
 
 
@@ -56,15 +63,6 @@ def test_tag_values_need_no_inventory(tmp_path, seed):
         write(store, rng, 2)
         store.delete_all([(key_of(1), [Tombstone("m", TagEquals("b", "1"), MIN_NS, MAX_NS, 2)])])
         check(store)
-
-
-def test_many_values_are_read_from_the_inventory(tmp_path, monkeypatch):
-    monkeypatch.setattr(inventory_reader, "_MAX_VALUES_FROM_FILES", 3)
-    with closing(open_store(tmp_path, shared_values=0)) as store:
-        write(store, random.Random(0), 1)
-        store.flush()
-        check(store)
-        assert store.shards()[0].manifest.note("inventory.1", b"")
 
 
 def test_corrupt_file_is_quarantined(tmp_path):

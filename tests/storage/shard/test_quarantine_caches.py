@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.storage import ColdShard, Shard
+from dsdbd.storage import Shard
+from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.shard.replica import Replica

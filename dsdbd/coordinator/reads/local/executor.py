@@ -27,8 +27,8 @@ from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.model.metric_storage import NATIVE_LEVEL
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.summary_fields import LEVELS_WITHOUT_ESTIMATES
+from dsdbd.promql.reading.inventory_search import possible_measurements
 from dsdbd.promql.reading.listing import ListRequest, list_labels
-from dsdbd.promql.reading.narrowed import narrowed
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.scan import SampleScan, TooManySamples
 from dsdbd.promql.reading.selection import Selection
@@ -40,7 +40,6 @@ from dsdbd.query.histograms.view import with_histograms
 from dsdbd.query.logical_plan import Demands, predicate_from_wire
 from dsdbd.query.paging.pager import may_be_paged
 from dsdbd.query.select_limits import CountingReader, check_series
-from dsdbd.storage import CatalogReader, ShardSet
 from dsdbd.system.memory.large_buffers import packed
 
 if TYPE_CHECKING:
@@ -131,12 +130,12 @@ class LocalExecutor:
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
             cache = self._storage.require().manifest_cache
-            return query.show_partial(statement, self._with_catalogs(readers), request.now_ns, cancelled, cache)
+            return query.show_partial(statement, readers, request.now_ns, cancelled, cache)
         if request.kind == "samples":
             return self._samples(request, readers, cancelled)
         if request.kind == "labels":
             wanted, cache = decode_request(request.argument, ListRequest), self._storage.require().manifest_cache
-            return list_labels(self._with_catalogs(readers), wanted, cancelled, cache)
+            return list_labels(readers, wanted, cancelled, cache)
         if request.kind == "loads":
             return encode(survey(readers, request.now_ns, cancelled.check))
         if request.kind == "collisions":
@@ -149,18 +148,13 @@ class LocalExecutor:
             return encode(None)
         raise UnknownReadKind(f"{UNKNOWN_READ_KIND} {request.kind!r}; run the same version on all nodes")
 
-    def _with_catalogs(self, readers: Sequence[StoredReader]) -> list[query.ShardReader]:
-        catalogs = self._storage.require().live_catalogs
-        return [CatalogReader(one, catalogs) if isinstance(one, ShardSet) else one for one in readers]
-
     def _samples(self, request: ReadRequest, readers: Sequence[StoredReader], cancelled: Cancellation) -> OwnerResponse:
         settings, selection = self._node.config.cluster, decode_request(request.argument, Selection)
         scan = SampleScan(selection, request.most_rows, settings.max_select_series, cancelled)
         try:
-            for stored in readers:
-                reader = narrowed(stored, self._storage.require().live_catalogs, selection, cancelled)
-                most = settings.max_select_point
-                scan.read(CountingReader(reader, cancelled.points, most) if most else reader)
+            for reader in readers:
+                among, most = possible_measurements(reader, selection, cancelled), settings.max_select_point
+                scan.read(CountingReader(reader, cancelled.points, most) if most else reader, among)
         except TooManySamples:
             return NoResult.DECLINED
         if self._node.metadata.state.feature_level < NATIVE_LEVEL and not scan.found.has_packed_histograms():

@@ -1,4 +1,4 @@
-"""SHOW results from the live catalog match a simple model, and need little work after writes and restarts."""
+"""SHOW results from resident and cold shards match a simple model, and need little work after writes and restarts."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import Series
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
-from dsdbd.storage import CatalogReader, Shard, ShardKey, ShardSet, ShardSpan, Store
+from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.cold import cold_shard
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
-from dsdbd.storage.live_catalog.cache import LiveCatalogs
-from dsdbd.storage.live_catalog.reader import MAX_LISTED_STRINGS
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
+from dsdbd.storage.reading import shard_set
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.settings import StoreSettings
@@ -60,21 +60,24 @@ def key_of(shard_id: int) -> ShardKey:
     return ShardKey("db", "autogen", shard_id)
 
 
-def show(text: str, shards: Sequence[Shard], catalogs: LiveCatalogs | SizedCache, nodes: int = 1) -> Result:
-    """Run a statement with the shards split among ``nodes`` nodes, encoding all listings but the first.
+class Caches:
+    """The caches of a node, which reads all shards either as resident shards or as cold shards."""
 
-    With a ``SizedCache``, the shards are read as cold shards.
-    """
+    def __init__(self, *, is_cold: bool = False, max_bytes: int = 1 << 20) -> None:
+        self.is_cold, self.lists, self.resident = is_cold, SizedCache(max_bytes), MeasurementCache(StoreSettings())
+
+    def readers(self, shards: Sequence[Shard]) -> list[Any]:
+        times = {one: (one.shard_id * WIDTH, (one.shard_id + 1) * WIDTH) for one in shards}
+        if self.is_cold:
+            return [ColdShard(one, *times[one], self.lists, SharedParts()) for one in shards]
+        return ShardSet.group([ShardSpan(one, *times[one]) for one in shards], self.resident)
+
+
+def show(text: str, shards: Sequence[Shard], caches: Caches, nodes: int = 1) -> Result:
+    """Run a statement with the shards split among ``nodes`` nodes, encoding all listings but the first."""
     statement, listings = parse_one(text), []
     for node in range(nodes):
-        spans = [ShardSpan(one, one.shard_id * WIDTH, (one.shard_id + 1) * WIDTH) for one in shards[node::nodes]]
-        if isinstance(catalogs, SizedCache):
-            pairs = zip(shards[node::nodes], spans, strict=True)
-            cold = [ColdShard(one, span.start_ns, span.end_ns, catalogs, SharedParts()) for one, span in pairs]
-            listing = show_partial(statement, cold, 0, lambda: False, catalogs)
-        else:
-            sets = ShardSet.group(spans, MeasurementCache(StoreSettings()))
-            listing = show_partial(statement, [CatalogReader(one, catalogs) for one in sets], 0, lambda: False)
+        listing = show_partial(statement, caches.readers(shards[node::nodes]), 0, bool, caches.lists)
         listings.append(listing.encode() if node else listing)
     return {
         one.name: list(zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True))
@@ -138,6 +141,7 @@ class History:
         self.store = open_store(home, **self.settings)
         self.cells: set[Cell] = set()
         self.version = 0
+        self.caches = Caches(), Caches(is_cold=True)
 
     def next_version(self) -> int:
         self.version += 1
@@ -223,14 +227,17 @@ class History:
         results = list(expected_results(self.cells, self.random.choice(HOSTS), low, low + self.random.randrange(200)))
         shards, nodes = self.store.shards(), self.random.choice([1, 1, 1, 2])
         for text, expected in self.random.sample(results, by_profile(quick=6, full=12)):
-            assert (
-                show(text, shards, self.random.choice([self.store.live_catalogs, self.store.manifest_cache]), nodes)
-                == expected
-            ), text
+            assert show(text, shards, self.random.choice(self.caches), nodes) == expected, text
+        # These are checked after every change, so they find a cached list that should have been invalidated.
+        for text, expected in (results[4], results[-2], results[-1]):
+            assert all(show(text, shards, caches) == expected for caches in self.caches), text
 
 
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
-def test_results_equal_the_model(tmp_path: Path, seed: int) -> None:
+def test_results_equal_the_model(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    if seed % 4 > 1:
+        monkeypatch.setattr(shard_set, "_MIN_INVENTORY_MEASUREMENTS", 1)
+        monkeypatch.setattr(cold_shard, "_MAX_DIRECT_SERIES", 0)
     history = History(tmp_path, seed)
     weights = {
         history.write: 30,
@@ -262,7 +269,7 @@ def store(tmp_path: Path) -> Iterator[Store]:
 
 @pytest.mark.parametrize("as_samples", [True, False])
 def test_only_new_series_and_fields_invalidate(tmp_path: Path, as_samples: bool) -> None:
-    shard, catalogs = make_shard(tmp_path, pytest.fail), LiveCatalogs(1 << 20)
+    shard, caches = make_shard(tmp_path, pytest.fail), Caches()
 
     def write(name: str, host: str, field: str = "f") -> None:
         insert(shard, batch_of(1, [Cell(name, host, WIDTH, field)], as_samples=as_samples))
@@ -275,9 +282,9 @@ def test_only_new_series_and_fields_invalidate(tmp_path: Path, as_samples: bool)
         ]
         try:
             with nonblocking(SMALL_QUERY_VALUES):
-                assert all(show(text, [shard], catalogs) for text in texts)
+                assert all(show(text, [shard], caches) for text in texts)
         except WouldBlock:
-            assert all(show(text, [shard], catalogs) for text in texts)
+            assert all(show(text, [shard], caches) for text in texts)
             return False
         return True
 
@@ -290,18 +297,18 @@ def test_only_new_series_and_fields_invalidate(tmp_path: Path, as_samples: bool)
         assert (is_current("m"), is_current("n")) == (True, True)
         write("m", host, field)
         write("n", "a")
-        assert (is_current("m"), is_current("n")) == (False, True)
+        assert (is_current("m"), is_current("n")) == (False, False)
 
 
 @pytest.mark.parametrize("as_samples", [True, False])
 def test_series_that_the_head_does_not_reveal_are_listed(tmp_path: Path, as_samples: bool) -> None:
-    shard, catalogs = make_shard(tmp_path, pytest.fail), LiveCatalogs(1 << 20)
+    shard, caches = make_shard(tmp_path, pytest.fail), Caches()
 
     def write(version: int, host: str) -> None:
         insert(shard, batch_of(version, [Cell("m", host, WIDTH, "f")], as_samples=as_samples))
 
     def hosts() -> list[str]:
-        return [host for _, host in show("SHOW TAG VALUES WITH KEY = host", [shard], catalogs)["m"]]
+        return [host for _, host in show("SHOW TAG VALUES WITH KEY = host", [shard], caches)["m"]]
 
     write(1, "a")
     insert(shard, batch_of(1, [Cell("n", "a", WIDTH, "f")], as_samples=as_samples))
@@ -325,10 +332,10 @@ def reopened(directory: Path, hosts: Sequence[str], problems: list[str]) -> Shar
     return make_shard(directory, problems.append)
 
 
-@pytest.mark.parametrize("count", [6, MAX_LISTED_STRINGS + 1, 2 * MAX_LISTED_STRINGS])
+@pytest.mark.parametrize("count", [6, 4_097])
 def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count: int) -> None:
     hosts = sorted([r"c:\temp\ 1", *(f"h{number}" for number in range(count - 1))])
-    shard, catalogs = reopened(tmp_path, hosts, []), SizedCache()
+    shard, caches = reopened(tmp_path, hosts, []), Caches(is_cold=True)
     expected = {
         "SHOW TAG VALUES WITH KEY = host": {"m": [("host", host) for host in hosts]},
         "SHOW TAG VALUES WITH KEY = host WHERE zone = 'z1'": {"m": [("host", one) for one in hosts if one[-1] == "1"]},
@@ -336,11 +343,11 @@ def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count
         "SHOW MEASUREMENTS WHERE host = 'h1'": {"measurements": [("m",)]},
     }
     for _ in range(2):
-        assert {text: show(text, [shard], catalogs) for text in expected} == expected
+        assert {text: show(text, [shard], caches) for text in expected} == expected
     assert shard.state.catalog.series_count == 0
     assert not any(segment.pins for segment in shard.state.segments())
-    assert show("SHOW SERIES CARDINALITY", [shard], catalogs) == {"": [(count,)]}
-    assert {text: show(text, [shard], catalogs) for text in expected} == expected
+    assert show("SHOW SERIES CARDINALITY", [shard], caches) == {"": [(count,)]}
+    assert {text: show(text, [shard], caches) for text in expected} == expected
 
 
 def test_tag_value_of_only_the_last_series_is_listed() -> None:
@@ -355,23 +362,27 @@ def test_segment_with_a_corrupt_run_table_is_quarantined(tmp_path: Path) -> None
     shard = reopened(tmp_path, ["a", "b", "c"], problems)
     path = min(tmp_path.glob("m/*.parquet"))
     path.write_bytes(path.read_bytes().replace(b"t:host", b"t:hast"))
-    assert show("SHOW TAG VALUES WITH KEY = host", [shard], SizedCache()) == {"m": [("host", "b"), ("host", "c")]}
+    assert show("SHOW TAG VALUES WITH KEY = host", [shard], Caches(is_cold=True)) == {
+        "m": [("host", "b"), ("host", "c")]
+    }
     assert len(problems) == 1 and shard.damages
 
 
 def test_memory_is_bounded(tmp_path: Path) -> None:
     shard = make_shard(tmp_path, pytest.fail)
     insert(shard, batch_of(1, [Cell(f"m{number}", "a", WIDTH, "f") for number in range(200)], as_samples=True))
-    small, large = LiveCatalogs(50_000), LiveCatalogs(1 << 20)
-    for catalogs in (small, large):
-        assert len(show("SHOW TAG VALUES WITH KEY = host", [shard], catalogs)) == 200
-    assert small.size_bytes() <= 50_000 < large.size_bytes()
-    large.shrink()
-    assert large.size_bytes() == 0
+    small, large = Caches(max_bytes=50_000), Caches()
+    for caches in (small, large):
+        assert len(show("SHOW TAG VALUES WITH KEY = host", [shard], caches)) == 200
+    assert small.lists.size_bytes() == 0 < large.lists.size_bytes()
+    assert large.resident.inventories.size_bytes()
+    large.resident.inventories.shrink()
+    assert large.resident.inventories.size_bytes() == 0
 
 
 def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
     failures: list[BaseException] = []
+    caches = Caches()
 
     def write_and_list(name: str, *, as_samples: bool) -> None:
         try:
@@ -380,7 +391,7 @@ def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
                 store.submit(key_of(1), batch_of(1, cells, as_samples=as_samples)).result(20)
                 if number % 7 == 0:
                     store.flush()
-                found = show("SHOW TAG VALUES WITH KEY = host", store.shards(), store.live_catalogs)["m"]
+                found = show("SHOW TAG VALUES WITH KEY = host", store.shards(), caches)["m"]
                 assert sum(host.startswith(name) for _, host in found) == number + 1
         except BaseException as error:
             failures.append(error)
