@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -25,8 +25,14 @@ _KEYS_PER_STEP = 1 << 16
 _ROW_BYTES = 8
 
 
-def projected(inventory: Inventory, rows: Bools, keys: Iterable[str]) -> TagTable:
+def projected(inventory: Inventory, rows: Bools, keys: Sequence[str]) -> TagTable:
     """Return the distinct combinations of a measurement and the given tags in some rows of an inventory."""
+    if len(inventory.names) == len(keys) == 1 and not (rows & ~inventory.tags.with_key(keys[0])).any():
+        tag = inventory.tags.tag(keys[0])
+        values = StringDictionary(tag.values.filter(tag.used(rows)))
+        codes = np.arange(len(values), dtype=np.int32)
+        columns = {_MEASUREMENT: TagColumn(codes * 0, inventory.names), keys[0]: TagColumn(codes, values)}
+        return TagTable().plus_columns(len(values), columns)
     names = Tag(slice(0, len(rows)), inventory.measurements, pa.array(inventory.names, pa.large_string()))
     tags = {_MEASUREMENT: [names], **{key: [inventory.tags.tag(key)] for key in keys}}
     return _distinct(TagTable(len(rows), tags).where(rows))

@@ -101,6 +101,14 @@ class NameListing:
         self._later = {}
         return self._first
 
+    def finish(self) -> None:
+        """Merge the groups and convert short arrays to lists, so that later requests can share the result cheaply."""
+        for name, groups in self.measurements().items():
+            for key, texts in groups.items():
+                if type(texts) is not list and len(texts) <= _MAX_PLAIN_LIST:
+                    self._first[name] = {**self._first[name], key: texts.to_pylist()}
+                    self._size_bytes += _STRING_BYTES * len(texts)
+
     def encode(self) -> bytes:
         """Encode this partial SHOW result as MessagePack."""
         content: dict[str, dict[str, _EncodedStrings]] = {}

@@ -132,7 +132,7 @@ class _Lister(NamedTuple):
             self.add_measurements(listing, reader if times_ns is None else SeriesInTime(reader, *times_ns), names)
         inventories.found.add_to(listing)
         if isinstance(listing, NameListing):
-            listing.measurements()  # This merges the groups, so that other threads can share the listing.
+            listing.finish()
         return listing, listing.size_bytes()
 
     def add_measurements(self, listing: Listing, reader: ShardReader, names: Sequence[str]) -> None:

@@ -57,7 +57,7 @@ class Inventory(NamedTuple):
 
     def measurements_of(self, rows: Bools) -> Bools:
         """Return a mask of the measurements that have one of the chosen rows."""
-        return marks(self.measurements[rows], len(self.names))
+        return np.array([rows.any()]) if len(self.names) == 1 else marks(self.measurements[rows], len(self.names))
 
     def names_of(self, measurements: Bools) -> list[str]:
         """Return the names of the chosen measurements."""

@@ -154,15 +154,20 @@ class TagTable:
 
     def plus_columns(self, count: int, columns: Mapping[str, TagColumn]) -> TagTable:
         """Return a table with ``count`` further rows."""
-        tags = [
-            (key, Tag.of(rows + self.count, column.codes[rows], StringDictionary.of(column.values).array))
-            for key, column in columns.items()
-            if len(rows := np.flatnonzero(column.codes >= 0))
-        ]
+        tags = []
+        for key, column in columns.items():
+            values = StringDictionary.of(column.values).array
+            if column.codes.min(initial=0) >= 0 and count:
+                codes = column.codes.astype(np.min_scalar_type(len(values)))
+                tags.append((key, Tag(slice(self.count, self.count + count), codes, values)))
+            elif len(rows := np.flatnonzero(column.codes >= 0)):
+                tags.append((key, Tag.of(rows + self.count, column.codes[rows], values)))
         return self._plus(count, tags)
 
     def plus_table(self, other: TagTable) -> TagTable:
         """Return a table with the rows of both tables."""
+        if not self.count:
+            return other
         tags = ((key, other.tag(key)) for key in other.names())
         return self._plus(other.count, [(key, Tag.of(tag.row_numbers() + self.count, *tag[1:])) for key, tag in tags])
 
