@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.cluster.statistics import StatisticsRow
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.layout import same_layout
+from dsdbd.storage.reading import series_counts
 from dsdbd.storage.reading.series_counts import Pacing, SeriesCounts, count_series, unindexed_measurements
 from dsdbd.storage.shard.shard import ShardSizes
 
@@ -198,16 +199,15 @@ class StorageMetrics:
 
     def _examine(self, shard: Shard) -> bool:
         """Update the metrics of a shard. Return False if they can change without an announcement."""
-        (database, policy, one), state = self._shards[shard.shard_id], shard.state
-        is_due, is_settled = one.pacing.is_due, not state.head_bytes and (state.is_numbered or not state.loaded)
+        database, policy, one = self._shards[shard.shard_id]
+        is_due, was_settled = one.pacing.is_due, series_counts.is_settled(shard)
         one.sizes = sizes = one.pacing.run(shard.sizes) if is_due else shard.sizes(count_series=False)
         values = _Values(shard.points, shard.writes, sizes.file_bytes, sizes.files, shard.head_bytes, sizes.series)
         if values != one.values and policy.older and all(one is not other for other in policy.shards[-policy.newest :]):
             policy.older = None
         if (unindexed := unindexed_measurements(shard)) != one.unindexed:
             one.unindexed, database.unindexed, database.is_counted = unindexed, None, False
-        # After a delete, any write may re-create a series.
-        contents = state.loaded, state.is_numbered, sizes[2:], shard.changes if sizes.has_deleted else 0
+        contents = series_counts.count_token(shard, sizes)
         database.is_counted &= contents == one.contents
         one.values, one.contents = values, contents
-        return is_due and is_settled
+        return is_due and was_settled

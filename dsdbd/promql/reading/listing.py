@@ -25,10 +25,10 @@ from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
 from dsdbd.promql.reading.series_labels import series_labels
 from dsdbd.query.cancel import QueryCancelled
-from dsdbd.query.show.bucket_series import BucketSeries
+from dsdbd.query.show.bucket_series import bucket_series
 from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.conditions import take_series
-from dsdbd.query.show.series_in_time import SeriesInTime
+from dsdbd.query.show.series_in_time import series_in_time
 from dsdbd.query.summaries.stored_rows import scan_overlapping
 from dsdbd.storage import Inventory, InventoryRequest, StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
@@ -172,11 +172,11 @@ class _Lister(NamedTuple):
         """Add the series of the finite bounds of native histograms, which are in no index."""
         if not (found := self.reader.histograms(names)):
             return
-        derived = BucketSeries(self.reader, self.selection.times_ns(), None, self.cancelled)
+        derived = partial(bucket_series, self.reader, self.selection.times_ns(), None, self.cancelled)
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=list(found)):
             for metric in source.metrics if NATIVE in source.summary.fields else ():
                 if metric.field == VALUE and metric.has_name_tag is not False and not self.is_full():
-                    series = derived.series(source.measurement, source_predicate(source, with_infinite_bound=False))
+                    series = derived(source.measurement, source_predicate(source, with_infinite_bound=False))
                     if len(rows := _selected_rows(series, metric, source)):
                         self._add_metric(metric, take_series(series, rows))
 
@@ -293,7 +293,7 @@ def _series_by_metric(reader: StoredReader, source: Source, selection: Selection
     predicate, (min_ns, max_ns) = source_predicate(source, with_infinite_bound=False), selection.times_ns()
     shared = None
     if not selection.matchers or has_one_metric(source.summary):
-        shared = SeriesInTime(reader, min_ns, max_ns).series(source.measurement, predicate)
+        shared = series_in_time(reader, (min_ns, max_ns), source.measurement, predicate)
     for metric in source.metrics:
         if shared is not None:
             found = [shared]

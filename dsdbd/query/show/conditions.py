@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any
 
@@ -18,7 +18,6 @@ from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
-from dsdbd.query.shard_reader import ShardReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
@@ -26,6 +25,8 @@ KEY, MATCH = "k", "m"
 
 ``KEY`` means that the measurement has the tag key, and ``MATCH`` means that a series has a matching value.
 """
+SeriesOf = Callable[[str, TagPredicate], SeriesSet]
+"""Returns the series of a measurement that match a predicate."""
 
 
 def listing_predicate(condition: ast.Expr | None, measurement: str) -> TagPredicate:
@@ -46,7 +47,7 @@ def _predicate(
 
 
 def series_to_count(
-    reader: ShardReader, measurement: str, condition: ast.Expr | None, *, absent_differs: bool = False
+    series_of: SeriesOf, measurement: str, condition: ast.Expr | None, *, absent_differs: bool = False
 ) -> SeriesSet:
     """Return the series that a cardinality statement counts.
 
@@ -56,9 +57,9 @@ def series_to_count(
     """
     if condition is None or not _compares_tags(condition):
         comparison = _counting_comparison_of_present if absent_differs else _counting_comparison
-        return reader.series(measurement, _predicate(condition, measurement, comparison))
-    every = reader.series(measurement, AllOf(()))
-    return take_series(every, np.flatnonzero(_mask(condition, every, reader)))
+        return series_of(measurement, _predicate(condition, measurement, comparison))
+    every = series_of(measurement, AllOf(()))
+    return take_series(every, np.flatnonzero(_mask(condition, every, series_of)))
 
 
 def series_predicates(
@@ -159,22 +160,22 @@ def _compares_tags(expr: ast.Expr) -> bool:
     return False
 
 
-def _mask(expr: ast.Expr, every: SeriesSet, reader: ShardReader) -> Bools:
+def _mask(expr: ast.Expr, every: SeriesSet, series_of: SeriesOf) -> Bools:
     """Return a mask of the series in ``every`` that match the condition."""
     match expr:
         case ast.ParenExpr(inner):
-            return _mask(inner, every, reader)
+            return _mask(inner, every, series_of)
         case ast.BinaryExpr("AND", lhs, rhs):
-            return _mask(lhs, every, reader) & _mask(rhs, every, reader)
+            return _mask(lhs, every, series_of) & _mask(rhs, every, series_of)
         case ast.BinaryExpr("OR", lhs, rhs):
-            return _mask(lhs, every, reader) | _mask(rhs, every, reader)
+            return _mask(lhs, every, series_of) | _mask(rhs, every, series_of)
         case ast.BinaryExpr("=" | "!=" as op, ast.VarRef(left), ast.VarRef(right)) if left != "_name":
             left_texts = _tag_values(every, left)
             same: Bools = np.asarray(pc.equal(left_texts, _tag_values(every, right))) & np.asarray(
                 pc.not_equal(left_texts, "")
             )
             return same if op == "=" else ~same
-    matching = reader.series(every.measurement, _predicate(expr, every.measurement, _counting_comparison))
+    matching = series_of(every.measurement, _predicate(expr, every.measurement, _counting_comparison))
     # A cold shard numbers the series of each selection differently.
     matches: Bools = np.asarray(pc.is_in(every.key_array(), matching.key_array()))
     return matches
@@ -217,19 +218,20 @@ def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
             raise RequestError("invalid tag comparison operator")
 
 
-def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str) -> dict[str, list[str]]:
+def measurement_facts(
+    condition: ast.Expr, series_of: SeriesOf, measurement: str, keys: Container[str]
+) -> dict[str, list[str]]:
     """Evaluate the tag comparisons of a SHOW MEASUREMENTS condition for one measurement in a shard.
 
-    The result maps each comparison's index to flags: ``KEY`` if the measurement has the tag key, and also ``MATCH`` if
-    a series has a matching value.
+    The result maps each comparison's index to flags: ``KEY`` if its tag key is among the measurement's ``keys``, and
+    also ``MATCH`` if a series has a matching value.
     """
-    keys = reader.summary(measurement).tags
     facts: dict[str, list[str]] = {}
     for number, comparison in enumerate(comparisons(condition)):
         assert isinstance(comparison.lhs, ast.VarRef)
         key = comparison.lhs.name
         if key in keys:
-            matches = len(reader.series(measurement, _value_predicate(key, comparison.rhs)))
+            matches = len(series_of(measurement, _value_predicate(key, comparison.rhs)))
             facts[str(number)] = [KEY, MATCH] if matches else [KEY]
     return facts
 

@@ -29,10 +29,11 @@ from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
 from dsdbd.query.schema import summaries_of
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.show.bucket_series import BucketSeries, depends_on_bounds, native_measurements
+from dsdbd.query.show.bucket_series import bucket_series, depends_on_bounds, native_measurements
 from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
+    SeriesOf,
     comparisons,
     listing_predicate,
     measurement_facts,
@@ -52,7 +53,7 @@ from dsdbd.query.show.partial_listing import (
     distinct_strings,
     sort_strings,
 )
-from dsdbd.query.show.series_in_time import SeriesInTime
+from dsdbd.query.show.series_in_time import series_in_time
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import small_array
@@ -103,7 +104,7 @@ def show_partial(
         derived = _new_listing(statement)
         for reader in readers:
             if names := native_measurements(_sources(statement), reader):
-                lister.add_measurements(derived, BucketSeries(reader, span, cache, cancelled), names)
+                lister.add_measurements(derived, reader, names, partial(bucket_series, reader, span, cache, cancelled))
         parts += [derived] if derived.size_bytes() else []
     return _merged(statement, parts)
 
@@ -128,14 +129,16 @@ class _Lister(NamedTuple):
             return listing, listing.size_bytes()
         inventories = InventoryReader(sources, _question(statement, condition, self.accepts), times_ns, self.cancelled)
         for reader in readers:
-            names = inventories.read(reader)
-            self.add_measurements(listing, reader if times_ns is None else SeriesInTime(reader, *times_ns), names)
+            series_of = reader.series if times_ns is None else partial(series_in_time, reader, times_ns)
+            self.add_measurements(listing, reader, inventories.read(reader), series_of)
         inventories.found.add_to(listing)
         if isinstance(listing, NameListing):
             listing.finish()
         return listing, listing.size_bytes()
 
-    def add_measurements(self, listing: Listing, reader: ShardReader, names: Sequence[str]) -> None:
+    def add_measurements(
+        self, listing: Listing, reader: ShardReader, names: Sequence[str], series_of: SeriesOf
+    ) -> None:
         """Read measurements one by one. Those without points add nothing."""
         statement, condition = self[:2]
         check_may_scan(_MEASUREMENT_COST * len(names))
@@ -149,16 +152,16 @@ class _Lister(NamedTuple):
                 raise QueryCancelled("query interrupted")
             if isinstance(listing, SeriesListing):
                 check_may_wait()
-                if len(series := series_to_count(reader, name, condition)):
+                if len(series := series_to_count(series_of, name, condition)):
                     listing.add(name, series)
             elif isinstance(statement, _FIELD_KEYS):
-                if condition is None or len(series_to_count(reader, name, condition)):
+                if condition is None or len(series_to_count(series_of, name, condition)):
                     listing.add(name, _field_groups(summaries[name]))
             elif lists_all_keys:
                 listing.add(name, {"": [*summaries[name].tags]})
             elif isinstance(statement, show.ShowMeasurements) and condition is not None:
-                listing.add(name, measurement_facts(condition, reader, name))
-            elif (groups := _groups_of_series(statement, reader, name, condition, self.accepts)) is not None:
+                listing.add(name, measurement_facts(condition, series_of, name, summaries[name].tags))
+            elif (groups := _groups_of_series(statement, series_of, name, condition, self.accepts)) is not None:
                 listing.add(name, groups)
 
 
@@ -317,7 +320,7 @@ def _rows_needed(statement: show.SchemaStatement) -> int:
 
 def _groups_of_series(
     statement: show.SchemaStatement,
-    reader: ShardReader,
+    series_of: SeriesOf,
     name: str,
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
@@ -328,9 +331,9 @@ def _groups_of_series(
     """
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
-        series = series_to_count(reader, name, condition, absent_differs=of_values)
+        series = series_to_count(series_of, name, condition, absent_differs=of_values)
     else:
-        series = reader.series(name, listing_predicate(condition, name))
+        series = series_of(name, listing_predicate(condition, name))
     if not len(series):
         return None
     if isinstance(statement, show.ShowSeries):

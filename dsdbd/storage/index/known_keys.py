@@ -7,7 +7,6 @@ lookups.
 from __future__ import annotations
 
 import hashlib
-from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from typing import overload
 
@@ -16,42 +15,19 @@ import numpy as np
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.encoding.batch_codec import decode_keys
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
+from dsdbd.storage.sized_cache import SizedCache
 
 _DIGEST_BYTES = 16
 
 
-class KnownKeys:
-    """LRU cache that lets WAL replay skip the series lookups for a list of series keys that it has seen before.
+class KnownKeys(SizedCache):
+    """Lets WAL replay skip the series lookups for a list of series keys that it has seen before.
 
-    The series IDs are keyed by shard, measurement and the digest of the encoded key list. Only one thread may modify
-    the cache, but another may call ``has`` and read ``expects_new``. That flag is True if the last uncached list
-    contained only new series, which makes the same likely for the next list.
+    The series IDs are keyed by shard, measurement and the digest of the encoded key list. ``expects_new`` is True if
+    the last uncached list contained only new series, which makes the same likely for the next list.
     """
 
-    def __init__(self, max_bytes: int) -> None:
-        self.expects_new = True
-        self._max_bytes = max_bytes
-        self._bytes = 0
-        self._numbers: OrderedDict[tuple[int, str, bytes], Int32s] = OrderedDict()
-
-    def has(self, cache_key: tuple[int, str, bytes]) -> bool:
-        """Return True if the series IDs for a WAL record's list of series keys are cached."""
-        return cache_key in self._numbers
-
-    def find(self, cache_key: tuple[int, str, bytes]) -> Int64s | None:
-        """Return the series IDs for a WAL record's list of series keys as int64[n], or None if they are not cached."""
-        found = self._numbers.get(cache_key)
-        if found is None:
-            return None
-        self._numbers.move_to_end(cache_key)
-        return found.astype(np.int64)
-
-    def add(self, cache_key: tuple[int, str, bytes], numbers: Int64s) -> None:
-        """Cache the series IDs for a WAL record's list of series keys, evicting the least recently used lists."""
-        self._numbers[cache_key] = cached = numbers.astype(np.int32)
-        self._bytes += cached.nbytes
-        while self._bytes > self._max_bytes:
-            self._bytes -= self._numbers.popitem(last=False)[1].nbytes
+    expects_new = True
 
 
 class EncodedKeys(Sequence[bytes]):
@@ -91,7 +67,7 @@ class EncodedKeys(Sequence[bytes]):
 
     def parse_new(self) -> None:
         """Parse the series keys ahead of WAL replay if the series are probably new. Raises CorruptData."""
-        if self._cache.expects_new and not self._cache.has(self._cache_key):
+        if self._cache.expects_new and self._cache.get(self._cache_key) is None:
             keys = self.keys()
             self._parsed = keys, list(parse_uniform(keys))
 
@@ -101,9 +77,10 @@ class EncodedKeys(Sequence[bytes]):
 
     def numbers(self) -> Int64s | None:
         """Return the cached series IDs for these keys, or None if they are not cached."""
-        return self._cache.find(self._cache_key)
+        found: Int32s | None = self._cache.get(self._cache_key)
+        return None if found is None else found.astype(np.int64)
 
     def cache_numbers(self, numbers: Int64s, *, new: bool) -> None:
         """Cache the series IDs for these keys. ``new`` indicates that all of the series were new."""
-        self._cache.add(self._cache_key, numbers)
+        self._cache.put(self._cache_key, cached := numbers.astype(np.int32), cached.nbytes)
         self._cache.expects_new = new

@@ -15,7 +15,7 @@ from dsdbd.storage.blocks.value_table import fields_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.shard.schema import ShardSchema
-from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.shard import Shard, ShardSizes
 
 _T = TypeVar("_T")
 _SLOW_COUNT_THRESHOLD_S = 0.02
@@ -51,6 +51,18 @@ class Pacing:
         if (took_s := time.thread_time() - started_s) > _SLOW_COUNT_THRESHOLD_S:
             self._next_s = time.monotonic() + _RECOUNT_DELAY_FACTOR * took_s
         return result
+
+
+def is_settled(shard: Shard) -> bool:
+    """Return True unless the counts of a shard can change without an announcement."""
+    state = shard.state
+    return not state.head_bytes and (state.is_numbered or not state.loaded)
+
+
+def count_token(shard: Shard, sizes: ShardSizes) -> object:
+    """Return a value that changes whenever a shard's share of ``count_series`` may have changed."""
+    # After a delete, any write may re-create a series.
+    return shard.state.loaded, shard.state.is_numbered, sizes[2:], shard.changes if sizes.has_deleted else 0
 
 
 def unindexed_measurements(shard: Shard) -> tuple[str, ...]:

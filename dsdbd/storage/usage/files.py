@@ -62,7 +62,7 @@ class _FileCounter:
     def _add_later(self, name: str, tags: TagTable) -> None:
         if self._tags.count + tags.count > SERIES_PER_STEP:
             self.add_waiting()
-        self._tags = self._tags.plus_table(tags) if self._waiting else tags
+        self._tags = self._tags.plus_table(tags)
         self._waiting.append((name, tags.count))
 
     def add_waiting(self) -> None:
