@@ -123,6 +123,17 @@ def test_repeated_query_sees_new_shards(nodes):
             assert node.rows("SELECT count(value) FROM cpu WHERE host = 'a'", db="growing")[0][1] == day + 1
 
 
+def test_repeated_query_sees_a_group_that_a_backfill_creates_between_two_others(nodes):
+    nodes[0].rows("CREATE DATABASE gap WITH REPLICATION 2 SHARD DURATION 1d PARTITION BY host")
+    for days, expected in (((0, 2), 2), ((1,), 3)):
+        write(nodes[0], [f"cpu,host=a,core={day} value=1 {START + day * DAY}" for day in days], "gap")
+        nodes[0].cluster.barrier()
+        for node in nodes:
+            assert node.rows("SELECT count(value) FROM cpu WHERE host = 'a'", db="gap")[0][1] == expected
+            assert len(node.rows("SHOW SERIES WHERE host = 'a'", db="gap")) == expected
+    assert "1 of 5 shards" in str(nodes[0].rows("EXPLAIN SELECT value FROM cpu WHERE host = 'a'", db="gap"))
+
+
 def test_show_skips_older_groups_without_a_partition_tag(nodes):
     data.create(nodes[0], "upgraded", [None, data.BY_HOST], 5)
     write(nodes[0], [f"cpu,host=a,core={day} value=1 {START + day * DAY}" for day in (0, 1)], "upgraded")
