@@ -18,7 +18,6 @@ from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, NoResult
 from dsdbd.coordinator.reads.classic_buckets import native_measurements, with_classic_points
 from dsdbd.coordinator.reads.ended_groups import as_chosen
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
-from dsdbd.coordinator.reads.local.shards import LocalShards
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries
@@ -27,6 +26,7 @@ from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.read_origin import parse_origin
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
+from dsdbd.coordinator.reads.shard_choice import LocalShards
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.meta.state import hosts, lookups
@@ -38,11 +38,11 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.local.shards import FoundShards
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
+    from dsdbd.coordinator.reads.shard_choice import ShardChoice
     from dsdbd.meta.state import MetaState, RetentionPolicy
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
@@ -60,7 +60,7 @@ class LocalSchemas(msgspec.Struct, frozen=True):
     """The schemas of the local shards in a time range. The choice of shards is valid in the metadata ``state``."""
 
     schemas: dict[str, MeasurementSchema]
-    shards: FoundShards
+    shards: ShardChoice
     times: tuple[int, int]
     state: MetaState | None
 
@@ -300,7 +300,7 @@ class ClusterReader:
         return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
 
     def _scan(
-        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
     ) -> Iterator[Any]:
         def check() -> None:
             if self.rewrites.is_needed(request.database, cancelled.options) and (
@@ -322,7 +322,7 @@ class ClusterReader:
         times: tuple[int, int],
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None = None,
-    ) -> FoundShards | None:
+    ) -> ShardChoice | None:
         """Return the shards of a read if this node may read all of them directly, and None otherwise."""
         if cancelled.observer is not None:
             return None
@@ -405,7 +405,7 @@ class ClusterReader:
     async def _run(
         self,
         request: ReadRequest,
-        shards: FoundShards,
+        shards: ShardChoice,
         plan: SelectPlan | None,
         cancelled: Cancellation,
         when_behind: WhenBehind = WhenBehind.READ,

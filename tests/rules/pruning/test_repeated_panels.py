@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from dsdbd.coordinator.reads.local.shards import FoundShards
 from dsdbd.coordinator.reads.parsed_select import Panels
+from dsdbd.coordinator.reads.shard_choice import ShardChoice
 from dsdbd.query.plan.prepared import PreparedSelect
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.reading import shard_scan
@@ -51,7 +51,7 @@ def random_line(rng):
 def plain_result(node, text):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Panels, "bind", lambda *_: None)
-        patch.setattr(FoundShards, "cached_schema", lambda *_, **__: None)
+        patch.setattr(ShardChoice, "cached_schema", lambda *_, **__: None)
         patch.setattr(SeriesIndex, "selection", lambda index, name, wanted, select: index.subset(name, select(wanted)))
         return node.get("/query", q=text, db="d", prune="false").json
 
@@ -72,7 +72,7 @@ def test_panels_match_the_plain_path_while_the_data_changes(cluster, monkeypatch
     rng, nodes, used = random.Random(size), data.start(cluster, size), Counter()
     nodes[0].rows(f"CREATE DATABASE d WITH REPLICATION {min(size, 2)} SHARD DURATION 1d")
     count_results(monkeypatch, used, PreparedSelect, "plan")
-    count_results(monkeypatch, used, FoundShards, "cached_schema")
+    count_results(monkeypatch, used, ShardChoice, "cached_schema")
     for step in range(by_profile(quick=24, full=80)):
         write(nodes[0], [random_line(rng) for _ in range(4)], "d")
         if step % 8 == 7:

@@ -1,1 +1,1 @@
-"""Reads local shards for any coordinator: ``shards`` finds them, and ``executor`` reads them."""
+"""Reads local shards for any coordinator."""

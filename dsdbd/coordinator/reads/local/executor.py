@@ -17,9 +17,9 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
-from dsdbd.coordinator.reads.local.shards import CachedSchema, FoundShards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
+from dsdbd.coordinator.reads.shard_choice import CachedSchema, ShardChoice
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
@@ -68,7 +68,7 @@ class LocalExecutor:
         self._node = node
         self._storage = storage
 
-    def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+    def schema(self, request: ReadRequest, shards: ShardChoice) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
         with _CompletenessCheck(self._node, self._storage.opened, request, None, shards):
             return _read_schema(request, shards)
@@ -76,7 +76,7 @@ class LocalExecutor:
     def run(
         self,
         request: ReadRequest,
-        shards: FoundShards,
+        shards: ShardChoice,
         cancelled: Cancellation,
         plan: SelectPlan | None = None,
         *,
@@ -95,7 +95,7 @@ class LocalExecutor:
             return self._read(request, shards.readers.open(), cancelled, plan)
 
     def _schema_and_result(
-        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
     ) -> query.SchemaAndPartial:
         argument, readers = decode_request(request.argument, SchemaAndSelect), shards.readers.open()
         if (within := _between(readers, argument.min_ns, argument.max_ns)) == readers:
@@ -109,7 +109,7 @@ class LocalExecutor:
         return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
 
     def stream(
-        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
     ) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
         with (check := _CompletenessCheck(self._node, self._storage.opened, request, plan, shards)):
@@ -229,7 +229,7 @@ class _CompletenessCheck:
         store: Store | None,
         request: ReadRequest,
         plan: SelectPlan | None,
-        shards: FoundShards,
+        shards: ShardChoice,
         *,
         salvages: bool = False,
     ) -> None:
@@ -311,7 +311,7 @@ def _as_in_0_3_0(
     return plan
 
 
-def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+def _read_schema(request: ReadRequest, shards: ShardChoice) -> dict[str, MeasurementSchema]:
     version = shards.readers.version()  # If this read finds a corrupt file, the version changes.
     removals = only.removals() if (only := shards.readers.only_set()) else None
     found = query.shard_schema(shards.readers.open(), _measurement_filters(request))

@@ -39,7 +39,7 @@ class CachedSchema(msgspec.Struct, frozen=True):
     removals: int | None
 
 
-class FoundShards(msgspec.Struct, frozen=True):
+class ShardChoice(msgspec.Struct, frozen=True):
     """The shards that a query covers, with readers for the shards that contain points.
 
     ``sole_owner_in`` caches the metadata state for which this node was found to be the only owner of all these shards.
@@ -76,7 +76,7 @@ class LocalShards:
         self._health = health
         self._state: MetaState | None = None
 
-    def find(self, database: str, policy: str, min_ns: int, max_ns: int) -> FoundShards | None:
+    def find(self, database: str, policy: str, min_ns: int, max_ns: int) -> ShardChoice | None:
         """Return the shards that overlap a time range, or None if any of them cannot be read locally.
 
         Raises NotFound.
@@ -89,7 +89,7 @@ class LocalShards:
             if store is None:
                 return None
             if not groups:
-                return FoundShards((), ShardReaders(store, ()))
+                return ShardChoice((), ShardReaders(store, ()))
             if (known := cache.get(key := (database, policy, groups[0].id, groups[-1].id))) is None:
                 known = cache[key] = self._found(store, shards_between(state, database, policy, min_ns, max_ns))
             if len(groups) == 1 and known.places:
@@ -98,7 +98,7 @@ class LocalShards:
             return None
         return known
 
-    def of(self, places: tuple[ShardPlace, ...]) -> FoundShards | None:
+    def of(self, places: tuple[ShardPlace, ...]) -> ShardChoice | None:
         """Return the given shards, or None if any of them cannot be read locally."""
         store = self._storage.opened
         if store is None or not self._health.are_read_locally(places):
@@ -109,7 +109,7 @@ class LocalShards:
             known = cache[id(places)] = self._found(store, places)
         return known
 
-    def requested(self, places: Sequence[ShardPlace]) -> FoundShards:
+    def requested(self, places: Sequence[ShardPlace]) -> ShardChoice:
         """Return shards that the caller has chosen to read here. Raises ShardUnavailable while storage is opening."""
         if (store := self._storage.opened) is None:
             raise ShardUnavailable(self._storage.refusal)
@@ -119,15 +119,15 @@ class LocalShards:
             known = cache[key] = self._found(store, tuple(places))
         return known
 
-    def _found(self, store: Store, places: tuple[ShardPlace, ...]) -> FoundShards:
+    def _found(self, store: Store, places: tuple[ShardPlace, ...]) -> ShardChoice:
         state, alone = self._node.metadata.state, (self._node.data_id,)
         are_only_here = all(
             one.shard.owners == alone and state.databases.get(one.database.name) is one.database for one in places
         )
         replicated = [one.shard.id for one in places if len(one.shard.owners) > 1]
-        return FoundShards(places, shard_readers(store, places), state if are_only_here else None, replicated)
+        return ShardChoice(places, shard_readers(store, places), state if are_only_here else None, replicated)
 
-    def _cache(self, state: MetaState, store: Store) -> dict[object, FoundShards]:
+    def _cache(self, state: MetaState, store: Store) -> dict[object, ShardChoice]:
         cache = store.shard_lookups
         if self._state is not state or len(cache) >= _MAX_CACHED_LOOKUPS:
             self._state = state
