@@ -1,11 +1,13 @@
 """The read path: plan a SELECT, request a partial result from one owner of each shard, merge, and stream the result.
 
-``SelectExecutor.select`` executes a statement without subqueries in three steps:
+``SelectExecutor.execute`` runs a statement without subqueries in five steps:
 
-1. Get the fields and tags from the owners. If other nodes own some shards, the request includes a plan based on the
-   cached schemas, so that the response already contains the partial result (``prefetch``).
-2. Plan the statement. Fetch the partial results unless step 1 did, in several pages if the result is large.
-3. Compute the rows with ``query.merge`` and ``query.finish``.
+1. Choose the shards that can hold the statement's series (``shard_choice``).
+2. Get their fields and tags. If other nodes own some shards, the request includes a plan based on the cached schemas,
+   so that the response already contains the partial result (``prefetch``).
+3. Plan the statement.
+4. Fetch the partial results unless step 2 did, in several pages if the result is large, and merge them.
+5. Compute the rows with ``query.finish``, and yield them at the client's pace.
 
 ``ClusterReader`` is the entry point of all reads: SELECT, SHOW (``ShowExecutor``), PromQL (``PromqlExecutor``) and SQL
 (``RowReader``). ``LocalExecutor`` reads local shards. ``ScatterGather`` sends requests to remote owners, where

@@ -9,8 +9,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-import msgspec
-
 from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
@@ -20,13 +18,12 @@ from dsdbd.coordinator.reads.ended_groups import as_chosen
 from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_response, requested_plan
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
-from dsdbd.coordinator.reads.pruning.shards import ShardPruner, WantedSeries
-from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards, shards_between
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.read_origin import parse_origin
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
-from dsdbd.coordinator.reads.shard_choice import LocalShards
+from dsdbd.coordinator.reads.shard_choice import ShardChooser
 from dsdbd.errors import ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.meta.state import hosts, lookups
@@ -42,8 +39,8 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.query_threads import QueryThreads
     from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-    from dsdbd.coordinator.reads.shard_choice import ShardChoice
-    from dsdbd.meta.state import MetaState, RetentionPolicy
+    from dsdbd.coordinator.reads.shard_choice import ShardChoice, WantedSeries
+    from dsdbd.meta.state import RetentionPolicy
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, SelectPlan
     from dsdbd.replication.repair.read_repair import ReadRepair
@@ -54,15 +51,6 @@ _BARRIER_TIMEOUT_S = 5.0
 
 class ScanInterrupted(ShardUnavailable):
     """Raised if a lazy scan fails. Its consumer may discard the rows and read them again without a lazy scan."""
-
-
-class LocalSchemas(msgspec.Struct, frozen=True):
-    """The schemas of the local shards in a time range. The choice of shards is valid in the metadata ``state``."""
-
-    schemas: dict[str, MeasurementSchema]
-    shards: ShardChoice
-    times: tuple[int, int]
-    state: MetaState | None
 
 
 class ClusterReader:
@@ -80,9 +68,8 @@ class ClusterReader:
         self._storage = storage
         self._health = health
         self._threads = threads
-        self.local_shards = LocalShards(node, storage, health)
+        self.shards = ShardChooser(node, storage)
         self.rewrites = RewriteGuard(node.metadata)
-        self._pruner = ShardPruner()
         self._executor = LocalExecutor(node, storage)
         self._scatter = ScatterGather(node, health, repair, self._read_locally)
 
@@ -99,12 +86,25 @@ class ClusterReader:
             options.unconfirmed_nodes = await self._health.metadata.unconfirmed_nodes()
         return options
 
-    async def confirm_shards(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> None:
-        """Update the metadata if a quorum read could miss a new shard group. Call it before listing the shards."""
+    async def prepare(
+        self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
+    ) -> None:
+        """Update the metadata if a quorum read could miss a new shard group, and wait for schema changes."""
+        options = cancelled.options
         if self._must_confirm(request, times, options):
             policy = lookups.policy(self._node.metadata.state, request.database, request.policy or None)
             options.unconfirmed_nodes = await self._health.metadata.confirm(self._largest_minority(policy))
             options.has_synced_metadata = True
+        if self.rewrites.is_needed(request.database, options):
+            await self.rewrites.wait(_scope(request, plan, times), cancelled)
+
+    async def _check_result(
+        self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
+    ) -> None:
+        """Warn or fail if a finished read may have missed shards, or has overlapped a rewrite."""
+        self._check_known_shards(request, times, cancelled.options)
+        if self.rewrites.is_needed(request.database, cancelled.options):
+            await self.rewrites.wait(_scope(request, plan, times), cancelled)
 
     def _largest_minority(self, policy: RetentionPolicy) -> int:
         """Return how many hosts can be unreachable while every possible shard keeps a majority of its owners."""
@@ -131,6 +131,19 @@ class ClusterReader:
             reason = "this node has no leader, and the unreachable nodes may have shards that it does not know"
         options.accept_stale(policy, reason)
 
+    def choose(
+        self,
+        request: ReadRequest,
+        plan: SelectPlan | None,
+        times: tuple[int, int],
+        options: ReadOptions,
+        wanted: WantedSeries | None = None,
+    ) -> ShardChoice:
+        """Return the shards that can hold the series of a read. Call ``prepare`` first if they are to be read."""
+        if wanted is None and plan is not None:
+            wanted = partial(predicates.of_plan, plan, request.database, request.policy)
+        return self.shards.choose(request.database, request.policy, times, wanted if options.prunes else None)
+
     async def gather(
         self,
         request: ReadRequest,
@@ -141,13 +154,9 @@ class ClusterReader:
         wanted: WantedSeries | None = None,
     ) -> list[OwnerResponse]:
         """Send a request to one owner of each shard, and return one response per owner."""
-        await self.confirm_shards(request, times, cancelled.options)
-        if self.rewrites.is_needed(request.database, cancelled.options):
-            await self.rewrites.wait(_scope(request, plan, times), cancelled)
+        await self.prepare(request, plan, times, cancelled)
         responses = await self._gather(request, plan, times, cancelled, places, wanted)
-        self._check_known_shards(request, times, cancelled.options)
-        if self.rewrites.is_needed(request.database, cancelled.options):
-            await self.rewrites.wait(_scope(request, plan, times), cancelled)
+        await self._check_result(request, plan, times, cancelled)
         return responses
 
     async def _gather(
@@ -160,40 +169,16 @@ class ClusterReader:
         wanted: WantedSeries | None,
     ) -> list[OwnerResponse]:
         if places is None:
-            places = self.pruned(request, plan, times, cancelled.options, wanted)
-            if (shards := self._all_local(request, times, cancelled, places)) is not None:
-                points = cancelled.points.used
-                try:
-                    return [await self._run(request, shards, plan, cancelled)]
-                except Unavailable:
-                    cancelled.points.used = points
-            places = places or shards_between(self._node.metadata.state, request.database, request.policy, *times)
+            choice = self.choose(request, plan, times, cancelled.options, wanted)
+            if self._is_local(request, choice, times, cancelled):
+                if (response := await self._try_locally(request, choice, plan, cancelled)) is not None:
+                    return [response]
+                choice = self.choose(request, plan, times, cancelled.options, wanted)  # A shard may have moved.
+            places = choice.places
         read, state = ShardsRequest(request, places, plan, *times), self._node.metadata.state
         if plan is not None and (native := native_measurements(state, request, plan)):
             read = await with_classic_points(read, native, state, self._scatter, cancelled)
         return await self._scatter.gather(read, cancelled)
-
-    def pruned(
-        self,
-        request: ReadRequest,
-        plan: SelectPlan | None,
-        times: tuple[int, int],
-        options: ReadOptions,
-        wanted: WantedSeries | None = None,
-    ) -> tuple[ShardPlace, ...] | None:
-        """Return the shards that can hold the series of a read, or None if no shard can be skipped."""
-        if wanted is None and plan is not None:
-            wanted = partial(predicates.of_plan, plan, request.database, request.policy)
-        if wanted is None or not options.prunes:
-            return None
-        return self._pruner.shards(self._node.metadata.state, request.database, request.policy, times, wanted)
-
-    def places(
-        self, request: ReadRequest, times: tuple[int, int], options: ReadOptions, wanted: WantedSeries | None
-    ) -> tuple[ShardPlace, ...]:
-        """Return the shards in a time range that can hold the wanted series."""
-        pruned = self.pruned(request, None, times, options, wanted)
-        return pruned or shards_between(self._node.metadata.state, request.database, request.policy, *times)
 
     async def schemas(
         self,
@@ -205,79 +190,69 @@ class ClusterReader:
     ) -> dict[str, MeasurementSchema]:
         """Return the merged responses to a schema request."""
         if places is None:
-            await self.confirm_shards(request, times, cancelled.options)
-            if (direct := await self.local_schemas(request, times, cancelled, wanted)) is not None:
-                return direct.schemas
+            await self.prepare(request, None, times, cancelled)
+            choice = self.choose(request, None, times, cancelled.options, wanted)
+            if (found := await self.local_schemas(request, choice, times, cancelled)) is not None:
+                return found
         responses = await self.gather(request, None, times, cancelled, places, wanted)
         return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
 
     async def local_schemas(
         self,
         request: ReadRequest,
+        choice: ShardChoice,
         times: tuple[int, int],
         cancelled: Cancellation,
-        wanted: WantedSeries | None = None,
-        places: tuple[ShardPlace, ...] | None = None,
         *,
         needs_extents: bool = True,
-    ) -> LocalSchemas | None:
-        """Return the result of ``schemas`` if it needs no other node. Call ``confirm_shards`` first.
-
-        ``places`` may hold the result of ``pruned`` for the current metadata.
-        """
-        if is_guarded := self.rewrites.is_needed(request.database, cancelled.options):
-            await self.rewrites.wait(_scope(request, None, times), cancelled)
-        state = self._node.metadata.state
-        if wanted is not None and (places is None or is_guarded):
-            places = self.pruned(request, None, times, cancelled.options, wanted)
-        if (shards := self._all_local(request, times, cancelled, places)) is None:
+    ) -> dict[str, MeasurementSchema] | None:
+        """Return the schemas of shards that have just been chosen, or None if that needs another node."""
+        if not self._is_local(request, choice, times, cancelled):
             return None
-        if (found := shards.cached_schema(request, needs_extents=needs_extents)) is None:
-            read = partial(self._executor.schema, request, shards)
+        if (found := choice.cached_schema(request, needs_extents=needs_extents)) is None:
+            read = partial(self._executor.schema, request, choice)
             try:
                 found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
             except Unavailable:
                 return None
-            if self.rewrites.is_needed(request.database, cancelled.options):
-                await self.rewrites.wait(_scope(request, None, times), cancelled)
-        return LocalSchemas(found, shards, times, None if is_guarded else state)
+            await self._check_result(request, None, times, cancelled)
+        return found
 
-    async def gather_again(
+    async def local_result(
+        self, choice: ShardChoice, plan: SelectPlan, cancelled: Cancellation, most_rows: int, *, is_small: bool
+    ) -> OwnerResponse | None:
+        """Run a plan on the shards of ``local_schemas``. Return None if the caller must use ``gather``."""
+        request = ReadRequest("select", plan.sources[0].database, plan.sources[0].policy, [], most_rows=most_rows)
+        if choice.state is not self._node.metadata.state or self.rewrites.is_needed(
+            request.database, cancelled.options
+        ):
+            return None
+        response = await self._try_locally(request, choice, plan, cancelled, is_small=is_small)
+        if response is not None and choice.state is not self._node.metadata.state:
+            await self._check_result(request, plan, query.read_range(plan), cancelled)
+        return response
+
+    async def _try_locally(
         self,
-        known: LocalSchemas,
-        plan: SelectPlan,
+        request: ReadRequest,
+        choice: ShardChoice,
+        plan: SelectPlan | None,
         cancelled: Cancellation,
-        most_rows: int = 0,
         *,
         is_small: bool = False,
     ) -> OwnerResponse | None:
-        """Run a plan on the shards whose schemas it was built from. Return None if the caller must use ``gather``."""
-        first_ns, last_ns = times = query.read_range(plan)
-        if known.state is not self._node.metadata.state or not first_ns <= last_ns <= known.times[1]:
-            return None
-        if first_ns != known.times[0]:  # A transformation starts earlier, and a page may start later.
-            group = known.shards.places[0].group
-            if not group.start_ns <= first_ns < group.end_ns:
-                return None
-        request = ReadRequest("select", plan.sources[0].database, plan.sources[0].policy, [], most_rows=most_rows)
         points = cancelled.points.used
         try:
-            response = await self._run(request, known.shards, plan, cancelled, is_small=is_small)
+            return await self._run(request, choice, plan, cancelled, is_small=is_small)
         except Unavailable:
             cancelled.points.used = points
             return None
-        if known.state is not self._node.metadata.state:
-            self._check_known_shards(request, times, cancelled.options)
-            if self.rewrites.is_needed(request.database, cancelled.options):
-                await self.rewrites.wait(_scope(request, plan, times), cancelled)
-        return response
 
     def own_places(self, request: ReadRequest, times: tuple[int, int], options: ReadOptions) -> tuple[ShardPlace, ...]:
         """Return the shards in a time range that this node can read without involving their other owners."""
         if options.needs_quorum(lookups.policy(self._node.metadata.state, request.database, request.policy)):
             return ()
-        places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
-        return tuple(filter(self._health.is_read_locally, places))
+        return tuple(filter(self._health.is_read_locally, self.choose(request, None, times, options).places))
 
     def scan(
         self,
@@ -290,14 +265,14 @@ class ClusterReader:
 
         The iterator blocks, so consume it in a thread. It raises ScanInterrupted instead of failing over.
         """
-        if self._must_confirm(request, (plan.min_ns, plan.max_ns), cancelled.options):
+        times, options = (plan.min_ns, plan.max_ns), cancelled.options
+        if self._must_confirm(request, times, options):
             return None
-        if places is None:
-            places = self.pruned(request, plan, (plan.min_ns, plan.max_ns), cancelled.options)
-        elif native_measurements(self._node.metadata.state, request, plan):
+        if places is not None and native_measurements(self._node.metadata.state, request, plan):
             return None  # The other shards may store some of the buckets.
-        shards = self._all_local(request, (plan.min_ns, plan.max_ns), cancelled, places)
-        return None if shards is None or cancelled.options.unverified else self._scan(request, plan, shards, cancelled)
+        choice = self.choose(request, plan, times, options) if places is None else self.shards.of(places)
+        is_local = self._is_local(request, choice, times, cancelled) and not options.unverified
+        return self._scan(request, plan, choice, cancelled) if is_local else None
 
     def _scan(
         self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
@@ -316,39 +291,27 @@ class ClusterReader:
         except Unavailable as error:
             raise ScanInterrupted(error.message) from error
 
-    def _all_local(
-        self,
-        request: ReadRequest,
-        times: tuple[int, int],
-        cancelled: Cancellation,
-        places: tuple[ShardPlace, ...] | None = None,
-    ) -> ShardChoice | None:
-        """Return the shards of a read if this node may read all of them directly, and None otherwise."""
-        if cancelled.observer is not None:
-            return None
-        if places is None:
-            shards = self.local_shards.find(request.database, request.policy, *times)
-        else:
-            shards = self.local_shards.of(places)
-        if shards is None or (
-            shards.sole_owner_in is None and shards.places and cancelled.options.needs_quorum(shards.places[0].policy)
-        ):
-            return None
+    def _is_local(
+        self, request: ReadRequest, choice: ShardChoice, times: tuple[int, int], cancelled: Cancellation
+    ) -> bool:
+        """Return True if this node may read all shards of a current choice directly."""
+        places, are_only_here = choice.places, choice.sole_owner_in is not None
+        if cancelled.observer is not None or self._storage.opened is None:
+            return False
+        if not self._health.are_read_locally(places, are_only_here=are_only_here):
+            return False
+        if not are_only_here and cancelled.options.needs_quorum(places[0].policy):
+            return False
         self._check_known_shards(request, times, cancelled.options)
-        return shards
+        return True
 
     def owners(
         self, database: str, policy: str, plans: Sequence[SelectPlan], cancelled: Cancellation
     ) -> dict[int, list[ShardPlace]]:
         """Return the shards that plans read, grouped by the owner that the query uses. Raises ShardUnavailable."""
         request = ReadRequest("select", database, policy, [])
-        places: dict[int, ShardPlace] = {}
-        for plan in plans:
-            wanted = partial(predicates.of_plan, plan, database, policy)
-            places |= {
-                one.shard.id: one for one in self.places(request, query.read_range(plan), cancelled.options, wanted)
-            }
-        return self.owners_of(places.values(), cancelled)
+        choices = [self.choose(request, plan, query.read_range(plan), cancelled.options) for plan in plans]
+        return self.owners_of({one.shard.id: one for choice in choices for one in choice.places}.values(), cancelled)
 
     def owners_of(self, places: Iterable[ShardPlace], cancelled: Cancellation) -> dict[int, list[ShardPlace]]:
         """Group shards by the owner that the query uses. Raises ShardUnavailable."""
@@ -388,7 +351,7 @@ class ClusterReader:
             plan = requested_plan(request)
         if when_behind is WhenBehind.REPAIR:
             await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
-        answer = await self._run(request, self.local_shards.requested(places), plan, cancelled, when_behind)
+        answer = await self._run(request, self._requested(places), plan, cancelled, when_behind)
         if isinstance(answer, bytes):
             return answer
         if isinstance(answer, NoResult):
@@ -400,7 +363,12 @@ class ClusterReader:
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, when_behind: WhenBehind
     ) -> OwnerResponse:
         await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
-        return await self._run(part.request, self.local_shards.requested(places), part.plan, cancelled, when_behind)
+        return await self._run(part.request, self._requested(places), part.plan, cancelled, when_behind)
+
+    def _requested(self, places: Sequence[ShardPlace]) -> ShardChoice:
+        if self._storage.opened is None:
+            raise ShardUnavailable(self._storage.refusal)
+        return self.shards.of(places)
 
     async def _run(
         self,

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdbd import query
-from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
+from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse, use_of_select
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, Source, schema_requests
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.summary_review import have_summaries
@@ -21,8 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
 
     from dsdbd.influxql.where import TimePart
-    from dsdbd.meta.state import MetaState
-    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.meta.state import MetaState, RetentionPolicy
     from dsdbd.query.logical_plan import Demands
     from dsdbd.query.schema import Schemas
 
@@ -35,7 +34,7 @@ class Panel(msgspec.Struct, eq=False):
     Attributes:
         template: The plan for the most recent schema.
         has_small_plan: The result of ``is_small_plan`` for that plan.
-        pruning: The most recent choice of shards.
+        lookup: The result of ``ParsedSelect.pruned_lookup`` for the retention policy ``policy``.
     """
 
     prepared: PreparedSelect
@@ -43,19 +42,8 @@ class Panel(msgspec.Struct, eq=False):
     requests: dict[Source, ReadRequest]
     template: PlanTemplate | None = None
     has_small_plan: bool = False
-    pruning: Pruning | None = None
-
-
-class Pruning(msgspec.Struct, frozen=True):
-    """The shards that hold a statement's series in ``state``, from the first to the last of the group IDs ``span``.
-
-    ``lookup`` is None if the statement needs the schemas of all shards, and ``places`` is None if no shard is skipped.
-    """
-
-    state: MetaState
-    span: tuple[int, int]
+    policy: RetentionPolicy | None = None
     lookup: PrunedLookup | None = None
-    places: tuple[ShardPlace, ...] | None = None
 
 
 class ParsedSelect(msgspec.Struct, frozen=True):
@@ -77,6 +65,16 @@ class ParsedSelect(msgspec.Struct, frozen=True):
     use: SchemaUse | None = None
     since_ns: int | None = None
     demands: Demands | None = None
+
+    def pruned_lookup(self, policy: RetentionPolicy) -> PrunedLookup | None:
+        """Return the schema lookup in the statement's only retention policy, or None if it needs all shards."""
+        if (panel := self.panel) is not None and panel.policy is policy:
+            return panel.lookup
+        (request,), use = self.requests.values(), self.use or use_of_select(self.statement, self.times)
+        lookup = found if use and (found := PrunedLookup(use, request, policy)).has_stable_types() else None
+        if panel is not None:
+            panel.policy, panel.lookup = policy, lookup
+        return lookup
 
     def plan(self, schemas: Schemas) -> tuple[query.TypedPlans, bool]:
         """Return the plans of the statement, and whether its measurements have summaries. Raises RequestError."""

@@ -14,11 +14,11 @@ from dsdbd.meta.state.downsampling import replaced_shards
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
-    from dsdbd.meta.state import MetaState, RetentionPolicy
+    from dsdbd.meta.state import MetaState, RetentionPolicy, ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
 
 Source = tuple[str, str]
@@ -28,7 +28,7 @@ WITH_MIXED_FIELDS = b"mixed_fields"
 
 Such fields are reported in ``MeasurementSchema.mixed_fields``.
 """
-_start = attrgetter("group.start_ns")
+_start, _partition = attrgetter("group.start_ns"), attrgetter("partition")
 
 
 class SchemaAndSelect(msgspec.Struct, array_like=True):
@@ -58,6 +58,11 @@ def shards_between(
     """Return the shards of a retention policy that overlap an inclusive time range. Raises NotFound."""
     owner, policy = lookups.database(state, database), lookups.policy(state, database, policy_name)
     return lookups.shards_overlapping(owner, policy, min_ns, max_ns)
+
+
+def are_partitioned(groups: Iterable[ShardGroup]) -> bool:
+    """Return True if any of the shard groups has a partition tag."""
+    return any(map(_partition, groups))
 
 
 def is_covered(policy: RetentionPolicy, min_ns: int, max_ns: int) -> bool:

@@ -16,8 +16,7 @@ from dsdbd.coordinator.reads.explained_shards import shard_lines
 from dsdbd.coordinator.reads.owner_response import lacks_result, merged
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import has_columns, has_only_raw_points
-from dsdbd.coordinator.reads.pruning.shards import WantedSeries, are_partitioned
-from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, are_partitioned, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.coordinator.reads.summary_review import review
 from dsdbd.errors import ShardUnavailable
@@ -90,7 +89,7 @@ class RowReader:
             return None
         request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, [name])
 
-        async def sample(places: tuple[ShardPlace, ...] | None) -> MeasurementSchema | None:
+        async def sample(places: tuple[ShardPlace, ...]) -> MeasurementSchema | None:
             found = await self._cluster.schemas(request, _ALL_TIMES, cancelled, places) if places else {}
             if name not in found:
                 return None
@@ -99,9 +98,10 @@ class RowReader:
             return schema if has_columns(schema, fields, columns) else None
 
         recent = known.shard_groups[-2:][0].start_ns, MAX_TIME_NS  # The newest group may still be empty.
-        return await sample(self._cluster.own_places(request, recent, options)) or await sample(
-            self._cluster.pruned(request, None, _ALL_TIMES, options, lambda: likely)
-        )
+        if schema := await sample(self._cluster.own_places(request, recent, options)):
+            return schema
+        choice = self._cluster.choose(request, None, _ALL_TIMES, options, lambda: likely)
+        return await sample(choice.places) if choice.is_pruned else None
 
     async def review(self, plan: SelectPlan, kind: str, cancelled: Cancellation, shards: Collection[int]) -> str:
         """Return the warning for a read of ``rows`` or ``aggregates`` that uses estimates. Raises NeedsRawPoints."""
@@ -144,8 +144,9 @@ class RowReader:
     async def explain(self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int]) -> list[str]:
         """Return an EXPLAIN line for each shard that a plan reads."""
         if (places := self._places(plan, shards)) is None:
-            request, times = _request("rows", plan), (plan.min_ns, plan.max_ns)
-            places = self._cluster.places(request, times, cancelled.options, _series_of(plan))
+            places = self._cluster.choose(
+                _request("rows", plan), plan, (plan.min_ns, plan.max_ns), cancelled.options
+            ).places
         return shard_lines(self._node, self._cluster.owners_of(places, cancelled))
 
     def read(
@@ -188,14 +189,15 @@ class RowReader:
         if extents is None:
             request, times = _request("rows", plan, goal_rows), (plan.min_ns, plan.max_ns)
             # The rows of a few hosts usually fit in one response.
-            if self._cluster.pruned(request, plan, times, cancelled.options):
+            if self._cluster.choose(request, plan, times, cancelled.options).is_pruned:
                 points = cancelled.points.used
                 responses = await self._cluster.gather(request, plan, times, cancelled, places_of(plan))
                 if not lacks_result(responses):
                     yield await cancelled.guard(self._threads.run(_batches, responses))
                     return
                 cancelled.points.used = points
-            found = await self._cluster.schemas(_schema_request(plan), times, cancelled, wanted=_series_of(plan))
+            wanted = partial(predicates.of_plan, plan, request.database, request.policy)
+            found = await self._cluster.schemas(_schema_request(plan), times, cancelled, wanted=wanted)
             extents = [extent for schema in found.values() for extent in schema.extents]
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
         if plan.limit:
@@ -231,10 +233,6 @@ def _request(kind: str, plan: SelectPlan, most_rows: int = 0) -> ReadRequest:
 def _schema_request(plan: SelectPlan) -> ReadRequest:
     source = plan.sources[0]
     return ReadRequest("schema", source.database, source.policy, [], WITH_MIXED_FIELDS, [source.measurements[0].name])
-
-
-def _series_of(plan: SelectPlan) -> WantedSeries:
-    return partial(predicates.of_plan, plan, plan.sources[0].database, plan.sources[0].policy)
 
 
 def _batches(responses: Sequence[OwnerResponse]) -> list[Any]:

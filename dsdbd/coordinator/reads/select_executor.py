@@ -16,16 +16,14 @@ from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.coordinator.reads import prefetch, subqueries
-from dsdbd.coordinator.reads.cluster_reader import ClusterReader, LocalSchemas
+from dsdbd.coordinator.reads.cluster_reader import ClusterReader
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, merged, size_bytes
-from dsdbd.coordinator.reads.parsed_select import Panels, ParsedSelect, Pruning, analyze
+from dsdbd.coordinator.reads.parsed_select import Panels, ParsedSelect, analyze
 from dsdbd.coordinator.reads.promql_executor import PromqlExecutor
 from dsdbd.coordinator.reads.pruning import newest
-from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse, use_of_select
-from dsdbd.coordinator.reads.pruning.shards import are_partitioned
 from dsdbd.coordinator.reads.pruning.subqueries import narrowed
-from dsdbd.coordinator.reads.queried_shards import time_range
+from dsdbd.coordinator.reads.queried_shards import are_partitioned, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.row_reader import RowReader
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
@@ -48,18 +46,36 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.owner_response import OwnerResponse
-    from dsdbd.coordinator.reads.pruning.shards import WantedSeries
+    from dsdbd.coordinator.reads.pruning.schemas import PrunedLookup, SchemaUse
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
+    from dsdbd.coordinator.reads.shard_choice import ShardChoice
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan, Steps
     from dsdbd.query.logical_plan import Demands
     from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
 
-_MAX_SHARDS_OF_PANEL = 16
-"""A panel does not keep a larger choice of shards, which would exceed its estimated size."""
 EXACT_CASTS_LEVEL = 11
 """The feature level from which every shard owner supports casts such as ``::exact_integer``."""
+
+
+class _Chosen(msgspec.Struct, frozen=True):
+    """The shards for a schema request and an inclusive time range.
+
+    ``lookup`` is set if they are only some of the statement's shards, so that their schemas may not be enough.
+    """
+
+    request: ReadRequest
+    times: tuple[int, int]
+    shards: ShardChoice
+    lookup: PrunedLookup | None
+
+    def suits(self, plan: SelectPlan) -> bool:
+        """Return True if a plan needs no other shards. A transformation starts earlier, and a page may start later."""
+        first_ns, last_ns = query.read_range(plan)
+        if not plan.sources or not first_ns <= last_ns <= self.times[1]:
+            return False
+        return first_ns == self.times[0] or (group := self.shards.places[0].group).start_ns <= first_ns < group.end_ns
 
 
 class _Found(msgspec.Struct, frozen=True):
@@ -67,7 +83,7 @@ class _Found(msgspec.Struct, frozen=True):
 
     schemas: Schemas
     prefetched: prefetch.Prefetched | None = None
-    local: LocalSchemas | None = None
+    local: _Chosen | None = None
 
 
 class SelectExecutor:
@@ -110,25 +126,13 @@ class SelectExecutor:
     async def execute(self, parsed: ParsedSelect, cancelled: Cancellation) -> AsyncGenerator[ResultPart, None]:
         """Return the result of a statement that has already been analyzed, like ``select``."""
         await self._threads.wait_for_turn(cancelled)
-        statement = parsed.statement
-        has_buckets = ast.Call in map(type, statement.dimensions)
+        has_buckets = ast.Call in map(type, parsed.statement.dimensions)
         if parsed.is_small and not has_buckets and (emit := await self._latest(parsed, cancelled)):
             return self._stream(None, emit, cancelled)
-        found = await self._schemas(parsed, cancelled)
+        chosen = await self._choose(parsed, cancelled)
+        found = await self._schemas(parsed, chosen, cancelled)
         plans = await self._plans(parsed, found, cancelled)
-        if len(plans) == 1 and not plans[0].inner and (plan := plans[0].plan).demands is None:
-            if found.local and plan.sources and is_unpaged(plan):
-                is_small = parsed.panel is not None and parsed.panel.has_small_plan
-                answer = await self.cluster.gather_again(found.local, plan, cancelled, is_small=is_small)
-                if type(answer) is query.PartialResult:
-                    return self._stream(None, query.Emit(plan, answer, last=True), cancelled, has_small_plan=is_small)
-                found = _Found(found.schemas)
-            return await self._start(plans, found, cancelled)
-        review = StatementReview(self.cluster, plans, found.schemas, is_stored=statement.target is not None)
-        await review.update(self._node.metadata.state, cancelled)
-        parts = await self._start(plans, found, cancelled)
-        await review.update(self._node.metadata.state, cancelled)
-        return self._watched(parts, review, cancelled)
+        return await self._read(parsed, plans, found, cancelled)
 
     async def _latest(self, parsed: ParsedSelect, cancelled: Cancellation) -> query.Emit | None:
         """Return the result of ``last()`` if some of the newest shard groups determine it, and otherwise None."""
@@ -137,15 +141,15 @@ class SelectExecutor:
         groups, points = lookups.groups_overlapping(policy, *times), cancelled.points.used
         if len(groups) < 2 or len(parsed.times) > 1 or not newest.selects_latest_values(parsed.statement):
             return None
-        if not cancelled.options.prunes or (use := use_of_select(parsed.statement, parsed.times)) is None:
-            return None
-        lookup = PrunedLookup(use, request, policy, groups)
-        if not lookup.has_stable_types() or not (most := newest.max_groups(parsed.statement, lookup.series())):
+        parsed = replace(parsed, use=None)
+        lookup = parsed.pruned_lookup(policy) if cancelled.options.prunes else None
+        if lookup is None or not (most := newest.max_groups(parsed.statement, lookup.series())):
             return None
         for since_ns in newest.attempt_starts(groups, parsed.now_ns):
-            recent = replace(parsed, use=None, since_ns=since_ns)
-            await self.cluster.confirm_shards(request, (since_ns, times[1]), cancelled.options)
-            found = await self._look_up(recent, request, (since_ns, times[1]), cancelled, lookup.series)
+            recent, since = replace(parsed, since_ns=since_ns), (since_ns, times[1])
+            await self.cluster.prepare(request, None, since, cancelled)
+            shards = self.cluster.choose(request, None, since, cancelled.options, lookup.series)
+            found = await self._look_up(recent, _Chosen(request, since, shards, lookup), cancelled)
             if found.schemas[source] and lookup.suffices(found.schemas[source]):
                 plans = await self._plans(recent, found, cancelled)
                 plan = plans[0].plan
@@ -159,39 +163,115 @@ class SelectExecutor:
             cancelled.points.used = points
         return None
 
-    async def _watched(
-        self, parts: AsyncGenerator[ResultPart, None], review: StatementReview, cancelled: Cancellation
-    ) -> AsyncGenerator[ResultPart, None]:
-        """Yield the parts of a result, each of which may come from a shard group that has just been downsampled."""
-        async with contextlib.aclosing(parts):
-            async for part in parts:
-                await review.update(self._node.metadata.state, cancelled)
-                yield part
+    # --- choosing the shards
 
-    async def _start(
-        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
-    ) -> AsyncGenerator[ResultPart, None]:
-        if (result := await self._prefetched(plans, found, cancelled)) is not None:
-            return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
-        results = [
-            subqueries.parts(self, nested, found.schemas, cancelled)
-            if nested.inner
-            else await self.run(query.paginate(nested.plan, found.schemas), cancelled, found.local)
-            for nested in plans
-        ]
-        return results[0] if len(results) == 1 else interleave(results, ascending=plans[0].plan.ascending)
-
-    async def _prefetched(
-        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
-    ) -> PartialResult | None:
-        """Return the result that arrived with the schemas, if it is complete and was computed with the right plan."""
-        if (prefetched := found.prefetched) is None:
+    async def _choose(self, parsed: ParsedSelect, cancelled: Cancellation) -> _Chosen | None:
+        """Return the shards of a statement, or None if it reads several retention policies."""
+        if len(parsed.requests) > 1:
             return None
-        is_right = plans == prefetched.typed.plans
-        if is_right and (result := await self._merge(plans[0].plan, prefetched.answers, cancelled)) is not None:
-            return result
-        cancelled.points.used = prefetched.points_before
-        return None
+        (request,), times, options = parsed.requests.values(), time_range(parsed.times), cancelled.options
+        await self.cluster.prepare(request, None, times, cancelled)
+        policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
+        lookup = parsed.pruned_lookup(policy) if options.prunes and are_partitioned(policy.shard_groups) else None
+        shards = self.cluster.choose(request, None, times, options, lookup.series if lookup else None)
+        return _Chosen(request, times, shards, lookup if shards.is_pruned else None)
+
+    # --- getting the schemas
+
+    async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
+        """Return the fields and tags of every measurement that a statement may read."""
+        parsed = replace(analyze(statement, self._node.metadata.state, now_ns), is_small=False)
+        return (await self._schemas(parsed, await self._choose(parsed, cancelled), cancelled)).schemas
+
+    async def _schemas(self, parsed: ParsedSelect, chosen: _Chosen | None, cancelled: Cancellation) -> _Found:
+        """Return the schemas of the chosen shards if they are enough, and otherwise those of all shards."""
+        if chosen is not None:
+            points, found = cancelled.points.used, await self._look_up(parsed, chosen, cancelled)
+            if chosen.lookup is None or chosen.lookup.suffices(*found.schemas.values()):
+                return found
+            cancelled.points.used = points
+        requests, times = parsed.requests, time_range(parsed.times)
+        return _Found({key: await self.cluster.schemas(one, times, cancelled) for key, one in requests.items()})
+
+    async def _look_up(self, parsed: ParsedSelect, chosen: _Chosen, cancelled: Cancellation) -> _Found:
+        """Return the schemas of the chosen shards, and any prefetched results."""
+        request, times, shards = chosen.request, chosen.times, chosen.shards
+        source, prefetched = (request.database, request.policy), None
+        is_paged = parsed.panel is None or parsed.panel.template is None or may_be_paged(parsed.panel.template.plan)
+        found = await self.cluster.local_schemas(request, shards, times, cancelled, needs_extents=is_paged)
+        if found is not None:
+            # If the schemas of all shards were needed, the plan may still skip some.
+            return _Found({source: found}, None, chosen if chosen.lookup or not shards.is_divisible else None)
+        if parsed.is_small and (both := await self._prefetch(parsed, chosen, cancelled)) is not None:
+            found, prefetched = both
+            if parsed.use is not None:
+                found = prefetch.with_guessed_tags(found, prefetched.guessed[source])
+        else:
+            found = await self.cluster.schemas(request, times, cancelled, shards.places)
+        if parsed.is_small:
+            self._recent_schemas.put(request, found)
+        return _Found({source: found}, prefetched)
+
+    async def _prefetch(
+        self, parsed: ParsedSelect, chosen: _Chosen, cancelled: Cancellation
+    ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
+        """Request the schemas together with the query result, using a plan built from cached schemas.
+
+        This saves a round trip if the schemas have not changed. Returns None if no such request is possible.
+        """
+        request, times, shards, lookup = chosen.request, chosen.times, chosen.shards, chosen.lookup
+        recent = self._recent_schemas.get(request)
+        if lookup is not None:
+            if not recent and parsed.use is not None:
+                # The plan groups by all tags, and the hosts in this node's shards probably have the same tag keys.
+                own = self.cluster.own_places(request, times, cancelled.options)
+                recent = await self.cluster.schemas(request, times, cancelled, own)
+            recent = prefetch.with_registered_fields(recent or {}, request, self._node.metadata.state)
+        if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
+            return None
+        try:
+            typed = self._plan(parsed, guessed, cancelled)
+        except RequestError:
+            return None  # Planning failed with the cached schemas, but may succeed with the actual schemas.
+        step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None
+        if step is None:
+            return None
+        first_ns, last_ns = query.read_range(step.plan)
+        if first_ns > last_ns or times[0] > times[1]:
+            return None
+        both = min(first_ns, times[0]), max(last_ns, times[1])
+        if both != times:
+            await self.cluster.prepare(request, None, both, cancelled)
+            shards = self.cluster.choose(request, None, both, cancelled.options, lookup.series if lookup else None)
+        combined = prefetch.combined_request(request, times, step)
+        points = cancelled.points.used
+        answers = await self.cluster.gather(combined, step.plan, both, cancelled, shards.places)
+        is_small = sum(len(one) for one in answers if isinstance(one, bytes)) <= MAX_INLINE_BYTES
+        split = await self._threads.step(partial(prefetch.split_responses, answers), cancelled, may_be_small=is_small)
+        if split is None:
+            cancelled.points.used = points
+            return None
+        return split[0], prefetch.Prefetched(guessed, typed, split[1], points)
+
+    async def shard_schemas(
+        self,
+        places: tuple[ShardPlace, ...],
+        names: Sequence[str] | None,
+        cancelled: Cancellation,
+        min_ns: int = MIN_TIME_NS,
+        max_ns: int = MAX_TIME_NS,
+    ) -> dict[str, MeasurementSchema]:
+        """Return the schemas of the named measurements (None for all) in shards of one retention policy.
+
+        A quorum read first repairs the replicas for the given time range. Raises ShardUnavailable.
+        """
+        if not places:
+            return {}
+        wanted, patterns = ([], [""]) if names is None else (list(names), [])
+        request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
+        return await self.cluster.schemas(request, (min_ns, max_ns), cancelled, places)
+
+    # --- planning
 
     async def _plans(self, parsed: ParsedSelect, found: _Found, cancelled: Cancellation) -> list[query.NestedPlan]:
         if found.prefetched and prefetch.have_same_columns(found.prefetched.guessed, found.schemas):
@@ -229,11 +309,104 @@ class SelectExecutor:
                 return typed._replace(plans=plans)
         return typed
 
+    # --- reading
+
+    async def _read(
+        self, parsed: ParsedSelect, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
+    ) -> AsyncGenerator[ResultPart, None]:
+        """Read the first part of the result, and return a generator of all parts."""
+        if len(plans) == 1 and not plans[0].inner and (plan := plans[0].plan).demands is None:
+            if found.local and is_unpaged(plan) and found.local.suits(plan):
+                is_small = parsed.panel is not None and parsed.panel.has_small_plan
+                answer = await self.cluster.local_result(found.local.shards, plan, cancelled, 0, is_small=is_small)
+                if type(answer) is query.PartialResult:
+                    return self._stream(None, query.Emit(plan, answer, last=True), cancelled, has_small_plan=is_small)
+                found = _Found(found.schemas)
+            return await self._start(plans, found, cancelled)
+        review = StatementReview(self.cluster, plans, found.schemas, is_stored=parsed.statement.target is not None)
+        await review.update(self._node.metadata.state, cancelled)
+        parts = await self._start(plans, found, cancelled)
+        await review.update(self._node.metadata.state, cancelled)
+        return self._watched(parts, review, cancelled)
+
+    async def _start(
+        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
+    ) -> AsyncGenerator[ResultPart, None]:
+        if (result := await self._prefetched(plans, found, cancelled)) is not None:
+            return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
+        results = [
+            subqueries.parts(self, nested, found.schemas, cancelled)
+            if nested.inner
+            else await self.run(query.paginate(nested.plan, found.schemas), cancelled, found.local)
+            for nested in plans
+        ]
+        return results[0] if len(results) == 1 else interleave(results, ascending=plans[0].plan.ascending)
+
+    async def _prefetched(
+        self, plans: Sequence[query.NestedPlan], found: _Found, cancelled: Cancellation
+    ) -> PartialResult | None:
+        """Return the result that arrived with the schemas, if it is complete and was computed with the right plan."""
+        if (prefetched := found.prefetched) is None:
+            return None
+        is_right = plans == prefetched.typed.plans
+        if is_right and (result := await self._merge(plans[0].plan, prefetched.answers, cancelled)) is not None:
+            return result
+        cancelled.points.used = prefetched.points_before
+        return None
+
     async def run(
-        self, steps: Steps, cancelled: Cancellation, local: LocalSchemas | None = None
+        self, steps: Steps, cancelled: Cancellation, local: _Chosen | None = None
     ) -> AsyncGenerator[ResultPart, None]:
         """Execute the steps of a paginated query plan, and return a generator that yields the result in chunks."""
         return self._stream(steps, await self._advance(steps, cancelled, local), cancelled)
+
+    async def _advance(self, steps: Steps, cancelled: Cancellation, local: _Chosen | None = None) -> query.Emit | None:
+        """Fetch from the shards until the next chunk of the query result is ready.
+
+        Returns None after the last chunk.
+        """
+        reply: PartialResult | None = None
+        while True:
+            try:
+                step = steps.send(reply)
+            except StopIteration:
+                return None
+            if isinstance(step, query.Emit):
+                return step
+            reply, local = await self.fetch(step, cancelled, local), None
+
+    async def fetch(
+        self, step: query.Fetch, cancelled: Cancellation, local: _Chosen | None = None
+    ) -> PartialResult | None:
+        """Run one page of a query on all its shards, and return the merged partial result.
+
+        Returns None if a node exceeded the page's row limit. ``local`` may hold the shards of the plan's only source.
+        """
+        cancelled.fetches += 1
+        if cancelled.fetches > 1:  # Even small fetches must not block the event loop when there are many of them.
+            await self._threads.wait_for_turn(cancelled)
+        answers: list[OwnerResponse] = [] if step.onto is None else [step.onto]
+        if local and not step.groups and local.suits(step.plan):
+            answer = await self.cluster.local_result(local.shards, step.plan, cancelled, step.most_rows, is_small=False)
+            if answer is not None:
+                return await self._merge(step.plan, [*answers, answer], cancelled)
+        kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
+        for source in step.plan.sources:
+            request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
+            answers += await self.cluster.gather(request, step.plan, times, cancelled)
+        return await self._merge(step.plan, answers, cancelled)
+
+    async def _merge(
+        self, plan: SelectPlan, answers: Sequence[OwnerResponse], cancelled: Cancellation
+    ) -> PartialResult | None:
+        if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
+            return answers[0]
+        if lacks_result(answers):
+            return None
+        is_small = sum(map(size_bytes, answers)) <= MAX_INLINE_BYTES
+        return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
+
+    # --- responding
 
     async def _stream(
         self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation, *, has_small_plan: bool = False
@@ -253,177 +426,14 @@ class SelectExecutor:
                     ahead.cancel()
                     await asyncio.gather(ahead, return_exceptions=True)
 
-    async def _advance(
-        self, steps: Steps, cancelled: Cancellation, local: LocalSchemas | None = None
-    ) -> query.Emit | None:
-        """Fetch from the shards until the next chunk of the query result is ready.
-
-        Returns None after the last chunk.
-        """
-        reply: PartialResult | None = None
-        while True:
-            try:
-                step = steps.send(reply)
-            except StopIteration:
-                return None
-            if isinstance(step, query.Emit):
-                return step
-            reply, local = await self.fetch(step, cancelled, local), None
-
-    async def fetch(
-        self, step: query.Fetch, cancelled: Cancellation, local: LocalSchemas | None = None
-    ) -> PartialResult | None:
-        """Run one page of a query on all its shards, and return the merged partial result.
-
-        Returns None if a node exceeded the page's row limit. ``local`` may hold the shards of the plan's only source.
-        """
-        cancelled.fetches += 1
-        if cancelled.fetches > 1:  # Even small fetches must not block the event loop when there are many of them.
-            await self._threads.wait_for_turn(cancelled)
-        answers: list[OwnerResponse] = [] if step.onto is None else [step.onto]
-        if local and step.plan.sources and not step.groups:
-            answer = await self.cluster.gather_again(local, step.plan, cancelled, step.most_rows)
-            if answer is not None:
-                return await self._merge(step.plan, [*answers, answer], cancelled)
-        kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
-        for source in step.plan.sources:
-            request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
-            answers += await self.cluster.gather(request, step.plan, times, cancelled)
-        return await self._merge(step.plan, answers, cancelled)
-
-    async def _merge(
-        self, plan: SelectPlan, answers: Sequence[OwnerResponse], cancelled: Cancellation
-    ) -> PartialResult | None:
-        if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
-            return answers[0]
-        if lacks_result(answers):
-            return None
-        is_small = sum(map(size_bytes, answers)) <= MAX_INLINE_BYTES
-        return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
-
-    # --- schemas
-
-    async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
-        """Return the fields and tags of every measurement that a statement may read."""
-        parsed = replace(analyze(statement, self._node.metadata.state, now_ns), is_small=False)
-        return (await self._schemas(parsed, cancelled)).schemas
-
-    async def _schemas(self, parsed: ParsedSelect, cancelled: Cancellation) -> _Found:
-        requests, times = parsed.requests, time_range(parsed.times)
-        if len(requests) > 1:
-            return _Found({key: await self.cluster.schemas(one, times, cancelled) for key, one in requests.items()})
-        ((source, request),) = requests.items()
-        if cancelled.options.needs_quorum(policy := lookups.policy(self._node.metadata.state, *source)):
-            await self.cluster.confirm_shards(request, times, cancelled.options)
-            policy = lookups.policy(self._node.metadata.state, *source)
-        if not are_partitioned(groups := lookups.groups_overlapping(policy, *times)) or not cancelled.options.prunes:
-            return await self._look_up(parsed, request, times, cancelled, None)
-        state, span, panel = self._node.metadata.state, (groups[0].id, groups[-1].id), parsed.panel
-        if panel is None or (pruning := panel.pruning) is None or pruning.state is not state or pruning.span != span:
-            pruning, use = Pruning(state, span), parsed.use or use_of_select(parsed.statement, parsed.times)
-            if use is not None and (new := PrunedLookup(use, request, policy, groups)).may_suffice():
-                places = self.cluster.pruned(request, None, times, cancelled.options, new.series)
-                pruning = Pruning(state, span, new, places)
-            if panel is not None and len(pruning.places or groups) <= _MAX_SHARDS_OF_PANEL:
-                panel.pruning = pruning
-        if (lookup := pruning.lookup) is None:
-            # The plan may still need fewer shards than the schemas.
-            return replace(await self._look_up(parsed, request, times, cancelled, None), local=None)
-        points = cancelled.points.used
-        found = await self._look_up(parsed, request, times, cancelled, lookup.series, pruning.places)
-        if lookup.suffices(found.schemas[source]):
-            return found
-        cancelled.points.used = points
-        return _Found({source: await self.cluster.schemas(request, times, cancelled)})
-
-    async def _look_up(
-        self,
-        parsed: ParsedSelect,
-        request: ReadRequest,
-        times: tuple[int, int],
-        cancelled: Cancellation,
-        wanted: WantedSeries | None,
-        places: tuple[ShardPlace, ...] | None = None,
-    ) -> _Found:
-        """Return the schemas of the shards that can hold the wanted series, and any prefetched results."""
-        is_paged = parsed.panel is None or parsed.panel.template is None or may_be_paged(parsed.panel.template.plan)
-        local = await self.cluster.local_schemas(request, times, cancelled, wanted, places, needs_extents=is_paged)
-        if local is not None:
-            return _Found({(request.database, request.policy): local.schemas}, None, local)
-        prefetched = None
-        if parsed.is_small and (both := await self._prefetch(parsed, request, times, cancelled, wanted)) is not None:
-            found, prefetched = both
-            if parsed.use is not None:
-                found = prefetch.with_guessed_tags(found, prefetched.guessed[request.database, request.policy])
-        else:
-            places = self.cluster.places(request, times, cancelled.options, wanted)
-            found = await self.cluster.schemas(request, times, cancelled, places)
-        if parsed.is_small:
-            self._recent_schemas.put(request, found)
-        return _Found({(request.database, request.policy): found}, prefetched)
-
-    async def _prefetch(
-        self,
-        parsed: ParsedSelect,
-        request: ReadRequest,
-        times: tuple[int, int],
-        cancelled: Cancellation,
-        wanted: WantedSeries | None,
-    ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
-        """Request the schemas together with the query result, using a plan built from cached schemas.
-
-        This saves a round trip if the schemas have not changed. Returns None if no such request is possible.
-        """
-        recent = self._recent_schemas.get(request)
-        if wanted is not None:
-            if not recent and parsed.use is not None:
-                # The plan groups by all tags, and the hosts in this node's shards probably have the same tag keys.
-                own = self.cluster.own_places(request, times, cancelled.options)
-                recent = await self.cluster.schemas(request, times, cancelled, own)
-            recent = prefetch.with_registered_fields(recent or {}, request, self._node.metadata.state)
-        if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
-            return None
-        try:
-            typed = self._plan(parsed, guessed, cancelled)
-        except RequestError:
-            return None  # Planning failed with the cached schemas, but may succeed with the actual schemas.
-        step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None
-        if step is None:
-            return None
-        first_ns, last_ns = query.read_range(step.plan)
-        if first_ns > last_ns or times[0] > times[1]:
-            return None
-        both = min(first_ns, times[0]), max(last_ns, times[1])
-        if both != times:
-            await self.cluster.confirm_shards(request, both, cancelled.options)
-        places = self.cluster.places(request, both, cancelled.options, wanted)
-        combined = prefetch.combined_request(request, times, step)
-        points = cancelled.points.used
-        answers = await self.cluster.gather(combined, step.plan, both, cancelled, places)
-        is_small = sum(len(one) for one in answers if isinstance(one, bytes)) <= MAX_INLINE_BYTES
-        split = await self._threads.step(partial(prefetch.split_responses, answers), cancelled, may_be_small=is_small)
-        if split is None:
-            cancelled.points.used = points
-            return None
-        return split[0], prefetch.Prefetched(guessed, typed, split[1], points)
-
-    async def shard_schemas(
-        self,
-        places: tuple[ShardPlace, ...],
-        names: Sequence[str] | None,
-        cancelled: Cancellation,
-        min_ns: int = MIN_TIME_NS,
-        max_ns: int = MAX_TIME_NS,
-    ) -> dict[str, MeasurementSchema]:
-        """Return the schemas of the named measurements (None for all) in shards of one retention policy.
-
-        A quorum read first repairs the replicas for the given time range. Raises ShardUnavailable.
-        """
-        if not places:
-            return {}
-        wanted, patterns = ([], [""]) if names is None else (list(names), [])
-        request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
-        return await self.cluster.schemas(request, (min_ns, max_ns), cancelled, places)
+    async def _watched(
+        self, parts: AsyncGenerator[ResultPart, None], review: StatementReview, cancelled: Cancellation
+    ) -> AsyncGenerator[ResultPart, None]:
+        """Yield the parts of a result, each of which may come from a shard group that has just been downsampled."""
+        async with contextlib.aclosing(parts):
+            async for part in parts:
+                await review.update(self._node.metadata.state, cancelled)
+                yield part
 
 
 def _has_exact_cast(nested: query.NestedPlan) -> bool:

@@ -1,34 +1,37 @@
-"""Finds the local shards that a query reads, and caches the lookup until the shards change.
+"""Chooses the shards of a read, and caches the choice until the metadata or the set of local shards changes.
 
 Without the cache, a small query over years of weekly shards would spend most of its time finding the shards.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cached_property
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from dsdbd.coordinator.reads.queried_shards import shards_between
-from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state import lookups
+from dsdbd.meta.state.partitions import matching_positions
+from dsdbd.model.predicate import TagPredicate
 from dsdbd.storage import ShardReaders
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema
-    from dsdbd.storage import Store
 
-_MAX_CACHED_LOOKUPS = 64
-_SHARD, _GROUP = attrgetter("shard"), attrgetter("group")
+WantedSeries = Callable[[], TagPredicate]
+"""Returns a predicate that every series of a read satisfies. It is called only if a shard could be skipped."""
+_MAX_ENTRIES = 256
+_PLACE_KEY = attrgetter("shard", "group.end_ns", "group.original_end_ns")
+"""A shard with its owners, and the end of its group, which a coordinator may not know yet (``ended_groups``)."""
 
 
 class CachedSchema(msgspec.Struct, frozen=True):
@@ -39,19 +42,34 @@ class CachedSchema(msgspec.Struct, frozen=True):
     removals: int | None
 
 
-class ShardChoice(msgspec.Struct, frozen=True):
-    """The shards that a query covers, with readers for the shards that contain points.
+class ShardChoice:
+    """The shards of a read in the metadata ``state``. Reads of the same shards share an instance.
 
-    ``sole_owner_in`` caches the metadata state for which this node was found to be the only owner of all these shards.
-    ``replicated`` holds the IDs of the shards with several owners.
-    ``schemas`` holds recent responses to schema requests by measurement names.
+    Attributes:
+        is_divisible: Whether a predicate can skip shards of their groups.
+        is_pruned: Whether the predicate of the read has done so.
+        is_current: False if ``places`` has dropped shards, or is from older metadata.
+        sole_owner_in: The same as ``state`` if this node is the only owner of all these shards, and otherwise None.
+        replicated: The IDs of the shards with several owners.
+        schemas: Recent responses of the local shards to schema requests, by measurement names.
     """
 
-    places: tuple[ShardPlace, ...]
-    readers: ShardReaders
-    sole_owner_in: MetaState | None = None
-    replicated: list[int] = []
-    schemas: dict[tuple[str, ...], CachedSchema] = {}
+    def __init__(self, node: LocalNode, storage: LocalStore, state: MetaState, places: tuple[ShardPlace, ...]) -> None:
+        self._storage, self.state, self.places = storage, state, places
+        self.is_divisible = self.is_pruned = False
+        self.is_current = all(state.databases.get(one.database.name) is one.database for one in places)
+        are_only_here = self.is_current and all(one.shard.owners == (node.data_id,) for one in places)
+        self.sole_owner_in = state if are_only_here else None
+        self.replicated = [one.shard.id for one in places if len(one.shard.owners) > 1]
+        self.schemas: dict[tuple[str, ...], CachedSchema] = {}
+
+    @cached_property
+    def readers(self) -> ShardReaders:
+        """The readers for those shards that have local data. Raises Unavailable while storage is opening."""
+        store = self._storage.require()
+        found = [(shard, one.group) for one in self.places if (shard := store.shard(one.shard.id)) is not None]
+        ended = {shard.shard_id: group.last_visible_ns for shard, group in found if group.original_end_ns is not None}
+        return ShardReaders(store, [(shard, *group.digest_range) for shard, group in found], ended)
 
     def cached_schema(self, request: ReadRequest, *, needs_extents: bool) -> dict[str, MeasurementSchema] | None:
         """Return the previous response to a schema request if it still holds, and otherwise None.
@@ -67,76 +85,58 @@ class ShardChoice(msgspec.Struct, frozen=True):
         return known.found.copy() if known.version == self.readers.version() else None
 
 
-class LocalShards:
-    """Finds local shards for queries. Must be used on the event loop."""
+class ShardChooser:
+    """Returns the ``ShardChoice`` of each read in the current metadata. Use it on the event loop."""
 
-    def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth) -> None:
+    def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
         self._storage = storage
-        self._health = health
         self._state: MetaState | None = None
+        self._without_store: dict[object, Any] = {}
 
-    def find(self, database: str, policy: str, min_ns: int, max_ns: int) -> ShardChoice | None:
-        """Return the shards that overlap a time range, or None if any of them cannot be read locally.
+    def choose(
+        self, database: str, policy_name: str, times: tuple[int, int], wanted: WantedSeries | None = None
+    ) -> ShardChoice:
+        """Return the shards in an inclusive time range that can hold the wanted series. Raises NotFound."""
+        state, cache = self._cache()
+        policy = lookups.policy(state, database, policy_name)
+        groups = lookups.groups_overlapping(policy, *times)
+        span = (database, policy.name, groups[0].id, groups[-1].id) if groups else None
+        if (layouts := cache.get(span)) is None:
+            layouts = {(one.partition, len(one.shards)) for one in groups if one.partition and len(one.shards) > 1}
+            cache[span] = layouts
+        # The key has the positions that the predicate selects, so that the hosts of a shard share its readers.
+        positions = {}
+        if layouts and wanted is not None:
+            series = wanted()
+            for layout in layouts:
+                if len(selected := matching_positions(*layout, series)) < layout[1]:
+                    positions[layout] = tuple(selected)
+        choice: ShardChoice | None = cache.get(key := (span, *positions.items()))
+        if choice is None:
+            places = [
+                lookups.ShardPlace(state.databases[database], policy, group, group.shards[position])
+                for group in groups
+                for position in positions.get((group.partition, len(group.shards)), range(len(group.shards)))
+            ]
+            choice = cache[key] = ShardChoice(self._node, self._storage, state, tuple(places))
+            choice.is_divisible, choice.is_pruned = bool(layouts), bool(positions)
+        return choice
 
-        Raises NotFound.
-        """
+    def of(self, places: Sequence[ShardPlace]) -> ShardChoice:
+        """Return shards that the caller has already chosen, possibly from older metadata."""
+        state, cache = self._cache()
+        choice: ShardChoice | None = cache.get(key := tuple(map(_PLACE_KEY, places)))
+        if choice is None and (choice := ShardChoice(self._node, self._storage, state, tuple(places))).is_current:
+            cache[key] = choice
+        return choice
+
+    def _cache(self) -> tuple[MetaState, dict[object, Any]]:
+        """Return the current metadata and the cache for it. The store empties the cache when its shards change."""
         state, store = self._node.metadata.state, self._storage.opened
-        cache = {} if store is None else self._cache(state, store)
-        known = cache.get((database, policy))  # Successive queries usually read the same single shard group.
-        if known is None or not (group := known.places[0].group).start_ns <= min_ns <= max_ns < group.end_ns:
-            groups = lookups.groups_overlapping(lookups.policy(state, database, policy), min_ns, max_ns)
-            if store is None:
-                return None
-            if not groups:
-                return ShardChoice((), ShardReaders(store, ()))
-            if (known := cache.get(key := (database, policy, groups[0].id, groups[-1].id))) is None:
-                known = cache[key] = self._found(store, shards_between(state, database, policy, min_ns, max_ns))
-            if len(groups) == 1 and known.places:
-                cache[database, policy] = known
-        if not self._health.are_read_locally(known.places, are_only_here=known.sole_owner_in is not None):
-            return None
-        return known
-
-    def of(self, places: tuple[ShardPlace, ...]) -> ShardChoice | None:
-        """Return the given shards, or None if any of them cannot be read locally."""
-        store = self._storage.opened
-        if store is None or not self._health.are_read_locally(places):
-            return None
-        # ShardPruner returns the same tuple for the same shards. The entry keeps the tuple, so its ID is not reused.
-        cache = self._cache(self._node.metadata.state, store)
-        if (known := cache.get(id(places))) is None:
-            known = cache[id(places)] = self._found(store, places)
-        return known
-
-    def requested(self, places: Sequence[ShardPlace]) -> ShardChoice:
-        """Return shards that the caller has chosen to read here. Raises ShardUnavailable while storage is opening."""
-        if (store := self._storage.opened) is None:
-            raise ShardUnavailable(self._storage.refusal)
-        cache = self._cache(self._node.metadata.state, store)
-        key = *map(id, map(_SHARD, places)), *map(id, map(_GROUP, places))  # The entry keeps these objects alive.
-        if (known := cache.get(key)) is None:
-            known = cache[key] = self._found(store, tuple(places))
-        return known
-
-    def _found(self, store: Store, places: tuple[ShardPlace, ...]) -> ShardChoice:
-        state, alone = self._node.metadata.state, (self._node.data_id,)
-        are_only_here = all(
-            one.shard.owners == alone and state.databases.get(one.database.name) is one.database for one in places
-        )
-        replicated = [one.shard.id for one in places if len(one.shard.owners) > 1]
-        return ShardChoice(places, shard_readers(store, places), state if are_only_here else None, replicated)
-
-    def _cache(self, state: MetaState, store: Store) -> dict[object, ShardChoice]:
-        cache = store.shard_lookups
-        if self._state is not state or len(cache) >= _MAX_CACHED_LOOKUPS:
+        cache = self._without_store if store is None else store.shard_lookups
+        if self._state is not state or len(cache) >= _MAX_ENTRIES:
             self._state = state
+            self._without_store.clear()
             cache.clear()
-        return cache
-
-
-def shard_readers(store: Store, places: Iterable[ShardPlace]) -> ShardReaders:
-    """Return readers for the given shards, skipping shards that have no local data."""
-    found = [(shard, place.group) for place in places if (shard := store.shard(place.shard.id)) is not None]
-    ended = {shard.shard_id: group.last_visible_ns for shard, group in found if group.original_end_ns is not None}
-    return ShardReaders(store, [(shard, *group.digest_range) for shard, group in found], ended)
+        return state, cache

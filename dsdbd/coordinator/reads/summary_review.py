@@ -90,16 +90,14 @@ class StatementReview:
             nested += [inner for number, inner in enumerate(one.inner) if one.reads(number)]
         self._plans = [one.stored() for one in nested if one.plan.demands is not None]
         self._stores_points = is_stored and not any(one.plan.calls for one in nested)
-        self._reviewed: dict[int, dict[int, int]] = (
-            {} if have_summaries(schemas) else {id(one): {} for one in self._plans}
-        )
+        self._reviewed: list[dict[int, int] | None] = [None if have_summaries(schemas) else {}] * len(self._plans)
 
     async def update(self, state: MetaState, cancelled: Cancellation) -> None:
         """Review the plans, unless their downsampled shard groups are unchanged. Raises NeedsRawPoints."""
-        for plan in self._plans:
-            if self._reviewed.get(id(plan)) == (ends := downsampled_ends(state, plan)):
+        for number, plan in enumerate(self._plans):
+            if self._reviewed[number] == (ends := downsampled_ends(state, plan)):
                 continue
-            self._reviewed[id(plan)] = ends
+            self._reviewed[number] = ends
             if warning := await review(self._cluster, state, plan, "select", cancelled):
                 is_filtered = any(one.filter_fields for source in plan.sources for one in source.measurements)
                 if self._stores_points and (is_filtered or not is_copy(plan)):

@@ -8,17 +8,13 @@ pruned schema is enough only if it resolves each name in the statement as the co
 from __future__ import annotations
 
 from itertools import chain, repeat
-from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
-
-import msgspec
 
 from dsdbd.coordinator.reads.pruning.predicates import of_condition
 from dsdbd.influxql import ast
 from dsdbd.model.field_type import field_of, has_changed_types
-from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.patterns import Pattern, pattern_of
-from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches, required_values
+from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, TagMatches
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.schema import matching_names
 
@@ -33,11 +29,6 @@ if TYPE_CHECKING:
     from dsdbd.query import MeasurementSchema
 
 _PATTERNS = (ast.Wildcard, ast.RegexLiteral)
-_PARTITION, _TAG = attrgetter("partition"), attrgetter("tag")
-_BYTES_PER_ENCODED_BYTE = 10
-_select_lists: LimitedDict[tuple[int, int], tuple[object, frozenset[str] | None, frozenset[str]]]
-_select_lists = LimitedDict(MemoLimit(1 << 20))
-"""The names in recent select lists and GROUP BY clauses, which statements of the same shape share as objects."""
 
 
 class SchemaUse(NamedTuple):
@@ -55,13 +46,10 @@ class SchemaUse(NamedTuple):
 
 
 class PrunedLookup:
-    """The lookup of a request's schemas in the shards of ``groups`` that hold a statement's series."""
+    """The lookup of a request's schemas in only the shards that hold a statement's series."""
 
-    def __init__(
-        self, use: SchemaUse, request: ReadRequest, policy: RetentionPolicy, groups: Sequence[ShardGroup]
-    ) -> None:
+    def __init__(self, use: SchemaUse, request: ReadRequest, policy: RetentionPolicy) -> None:
         self._use = use
-        self._groups = groups
         names = request.names
         if request.patterns:
             wanted: list[str | Pattern] = [*names, *map(pattern_of, request.patterns)]
@@ -72,13 +60,6 @@ class PrunedLookup:
     def series(self) -> TagPredicate:
         """Return the predicate by which the shards are selected."""
         return self._series
-
-    def may_suffice(self) -> bool:
-        """Return False if no shard is skipped, or if a referenced field has had several types."""
-        for tag in set(map(_TAG, filter(None, map(_PARTITION, self._groups)))):
-            if required_values(self._series, tag) is not None:
-                return self.has_stable_types()
-        return False
 
     def has_stable_types(self) -> bool:
         """Return False if a referenced field has had several types."""
@@ -138,18 +119,6 @@ def _without_fields(predicate: TagPredicate, registered: Collection[FieldTypes])
     return type(predicate)(tuple([_without_fields(part, registered) for part in predicate.parts]))
 
 
-def _listed_names(select: ast.Select) -> tuple[frozenset[str] | None, frozenset[str]]:
-    """Return the names in the select list and GROUP BY (None for a wildcard), and those in the select list alone."""
-    if (known := _select_lists.get(key := (id(select.fields), id(select.dimensions)))) is None:
-        columns: set[str] = set()
-        tags: set[str] = set()
-        has_pattern = add_names([field.expr for field in select.fields], columns, are_columns=True)
-        names = None if has_pattern or add_names(select.dimensions, tags) else frozenset(columns | tags)
-        known = (select.fields, select.dimensions), names, frozenset(columns)
-        _select_lists.put(key, known, _BYTES_PER_ENCODED_BYTE * len(msgspec.msgpack.encode(known)))
-    return known[1:]
-
-
 def use_of_select(select: ast.Select, times: Sequence[TimePart] = ()) -> SchemaUse | None:
     """Return what a SELECT and its subqueries need from the schemas, or None if they need all fields or tags.
 
@@ -157,11 +126,12 @@ def use_of_select(select: ast.Select, times: Sequence[TimePart] = ()) -> SchemaU
     """
     if select.target is not None:
         return None  # SELECT INTO is split according to the types of all columns.
-    listed, columns = _listed_names(select)
-    if listed is None:
+    columns: set[str] = set()
+    names: set[str] = set()
+    if add_names([one.expr for one in select.fields], columns, are_columns=True) or add_names(select.dimensions, names):
         return None
     condition = times[0].condition if len(times) == 1 else select.condition
-    add_names([condition], names := set(listed))
+    add_names([condition], names := names | columns)
     if ast.SubQuery not in map(type, select.sources):
         return SchemaUse(of_condition(condition), names, columns)
     inner = [use_of_select(source.statement) for source in select.sources if type(source) is ast.SubQuery]

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from dsdbd import query
 from dsdbd.coordinator.reads.pruning.predicates import of_condition
 from dsdbd.coordinator.reads.pruning.schemas import add_names
-from dsdbd.coordinator.reads.pruning.shards import are_downsampled
 from dsdbd.coordinator.reads.queried_shards import schema_requests
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name
@@ -44,7 +43,7 @@ def narrowed(select: ast.Select, state: MetaState) -> ast.Select:
 def _partition_tags(state: MetaState, policies: Collection[tuple[str, str]]) -> list[str]:
     """Return the partition tags by which subqueries on these retention policies may be narrowed."""
     groups = [group for names in policies for group in lookups.policy(state, *names).shard_groups]
-    if are_downsampled(groups):
+    if any(group.downsampled_ns for group in groups):
         # The summaries of any series can make a function fail, and transformations read beyond the time range.
         return []
     return sorted({group.partition.tag for group in groups if group.partition is not None})
