@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.cluster_reader import ScanInterrupted
-from dsdbd.coordinator.reads.pruning.shards import are_partitioned
+from dsdbd.coordinator.reads.queried_shards import are_partitioned
 from dsdbd.errors import DSDBError, RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups

@@ -22,8 +22,8 @@ TARGETS = {
         "coordinator/writes/replicated_batch.py",
         "cluster/metadata_relay.py confirm _reaches_next_leader unconfirmed_nodes",
         (
-            "coordinator/reads/cluster_reader.py begin confirm_shards _largest_minority _must_confirm "
-            "_check_known_shards _all_local"
+            "coordinator/reads/cluster_reader.py begin prepare _largest_minority _must_confirm "
+            "_check_known_shards _is_local"
         ),
         "coordinator/reads/read_options.py",
         "coordinator/reads/replica_health.py",

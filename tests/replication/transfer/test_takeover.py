@@ -139,15 +139,17 @@ def test_requests_to_new_owner_wait_for_sync_with_previous_owners(
 
 def test_shard_is_not_read_locally_during_takeover(tmp_path: Path) -> None:
     async def act(moment: Moment) -> None:
-        reads = moment.services.reader
+        reads, request = moment.services.reader.cluster, ReadRequest("schema", "d", "p", [], names=["m"])
+
+        async def local_schemas() -> object:
+            return await reads.local_schemas(request, reads.shards.choose("d", "p", (0, 9)), (0, 9), Cancellation())
+
         moment.takeover.prepare(TAKING, 2, SINCE)
         await moment.now_by(Shard(7, (1,)))
-        assert reads.cluster.local_shards.find("d", "p", 0, 9) is None
+        assert await local_schemas() is None
         moment.pulls.let.set()
         await moment.ended()
-        found = reads.cluster.local_shards.find("d", "p", 0, 9)
-        assert found is not None
-        assert found.readers.open() == []
+        assert await local_schemas() == {}
 
     during(tmp_path, act)
 

@@ -22,7 +22,7 @@ def test_share_of_a_busy_host(cluster, monkeypatch, is_sampled, has_stray_points
     assert node.write("\n".join(lines), db="d").status == 204
 
     def survey(services):
-        shards = services.reader.cluster.local_shards.find("d", "autogen", 0, 1)
+        shards = services.reader.cluster.shards.choose("d", "autogen", (0, 1))
         return load_survey.survey(shards.readers.open(), 10**18, lambda: None)
 
     found, busy = node.call(survey), sum("busy" in line for line in lines)
