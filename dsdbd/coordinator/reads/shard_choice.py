@@ -109,9 +109,9 @@ class ShardChooser:
         positions = {}
         if layouts and wanted is not None:
             series = wanted()
-            for layout in layouts:
-                if len(selected := matching_positions(*layout, series)) < layout[1]:
-                    positions[layout] = tuple(selected)
+            for partition, count in layouts:
+                if len(selected := matching_positions(partition, count, series)) < count:
+                    positions[partition, count] = tuple(selected)
         choice: ShardChoice | None = cache.get(key := (span, *positions.items()))
         if choice is None:
             places = [
@@ -127,8 +127,10 @@ class ShardChooser:
         """Return shards that the caller has already chosen, possibly from older metadata."""
         state, cache = self._cache()
         choice: ShardChoice | None = cache.get(key := tuple(map(_PLACE_KEY, places)))
-        if choice is None and (choice := ShardChoice(self._node, self._storage, state, tuple(places))).is_current:
-            cache[key] = choice
+        if choice is None:
+            choice = ShardChoice(self._node, self._storage, state, tuple(places))
+            if choice.is_current:
+                cache[key] = choice
         return choice
 
     def _cache(self) -> tuple[MetaState, dict[object, Any]]:
