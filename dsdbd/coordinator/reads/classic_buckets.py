@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
 from dsdbd.coordinator.reads.queried_shards import SchemaAndSelect, shards_between
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
 from dsdbd.meta.state import lookups
 from dsdbd.model.metric_storage import BOUND_TAG, NATIVE, NATIVE_LEVEL, VALUE
@@ -31,11 +32,7 @@ _Item = TypeVar("_Item")
 def native_measurements(state: MetaState, request: ReadRequest, plan: SelectPlan) -> list[MeasurementPlan]:
     """Return the measurements for which a read may derive buckets from native histograms."""
     policy = lookups.find_policy(state, request.database, request.policy)
-    if (
-        policy is None
-        or state.feature_level < NATIVE_LEVEL
-        or request.kind not in ("query", "select", "rows", "aggregates")
-    ):
+    if policy is None or state.feature_level < NATIVE_LEVEL or not read_kind(request.kind).derives_buckets:
         return []
     found = [
         one

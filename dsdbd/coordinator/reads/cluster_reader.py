@@ -19,6 +19,7 @@ from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_respons
 from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, is_covered, requested_shards
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.read_options import parse_read_options
 from dsdbd.coordinator.reads.read_origin import parse_origin
 from dsdbd.coordinator.reads.rewrite_guard import ReadScope, RewriteGuard
@@ -212,7 +213,7 @@ class ClusterReader:
         if (found := choice.cached_schema(request, needs_extents=needs_extents)) is None:
             read = partial(self._executor.schema, request, choice)
             try:
-                found = await self._threads.step(read, cancelled, may_be_small=_has_few_measurements(request))
+                found = await self._threads.step(read, cancelled, may_be_small=_is_short(request))
             except Unavailable:
                 return None
             await self._check_result(request, None, times, cancelled)
@@ -380,19 +381,15 @@ class ClusterReader:
         *,
         is_small: bool = False,
     ) -> OwnerResponse:
-        if request.kind in ("show", "samples", "labels"):
-            is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
-        elif plan is None:
-            is_small = request.kind == "schema" and _has_few_measurements(request)
-        elif not is_small:
-            is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
+        if not is_small and read_kind(request.kind).may_be_inline:
+            is_small = _is_short(request) if plan is None else query.is_small_plan(plan)
         read = partial(self._executor.run, request, shards, cancelled, plan, salvages=when_behind is WhenBehind.SALVAGE)
         return await self._threads.step(read, cancelled, may_be_small=is_small)
 
 
 def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]) -> ReadScope | None:
     """Return the data that a query reads, or None if the request only lists names."""
-    if request.kind in ("show", "labels", "loads"):
+    if (kind := read_kind(request.kind)).lists_names:
         return None
     if request.kind == "schema" and (request.argument != WITH_MIXED_FIELDS or request.patterns == [""]):
         return None
@@ -403,9 +400,13 @@ def _scope(request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int]
         fields = [field_of_state(ref.name) or ref.name for ref in (*plan.refs, *(call.ref for call in plan.calls))]
         fields += [name for source in plan.sources for one in source.measurements for name in one.filter_fields]
         fields += [name for call in plan.calls for name in call.apart]
-    is_sql = request.kind in ("rows", "aggregates")
-    return ReadScope(request.database, request.policy, names or request.names, patterns, times, fields, is_sql)
+    return ReadScope(
+        request.database, request.policy, names or request.names, patterns, times, fields, kind.has_all_rows
+    )
 
 
-def _has_few_measurements(request: ReadRequest) -> bool:
-    return 0 < len(request.names) <= _MAX_INLINE_MEASUREMENTS and not request.patterns
+def _is_short(request: ReadRequest) -> bool:
+    """Return True if a request without a decoded plan may be cheap enough for the event loop."""
+    if request.kind == "schema":
+        return 0 < len(request.names) <= _MAX_INLINE_MEASUREMENTS and not request.patterns
+    return len(request.argument) <= MAX_CACHED_STATEMENT_CHARS

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd import query
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import replaced_shards
@@ -89,7 +90,7 @@ def requested_shards(state: MetaState, by_id: Mapping[int, ShardPlace], request:
     places = sorted([place for place in found if place.policy is policy], key=_start)
     if len(places) == len(wanted):
         return tuple(places)
-    is_delete = not places and request.kind in ("schema", "rows", "whole histograms")
+    is_delete = not places and read_kind(request.kind).reads_dropped
     others = lookups.dropped_shards(state) if is_delete else replaced_shards(state)
     return (*places, *(place for place in others if place.shard.id in wanted))
 
