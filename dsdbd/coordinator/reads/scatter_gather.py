@@ -31,6 +31,7 @@ from dsdbd.cluster.load.batched import in_groups
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.outcomes import NoResult, UnknownReadKind, read_result
 from dsdbd.coordinator.reads.ended_groups import ended_parameter
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.read_options import ReadRange, StaleRead
 from dsdbd.coordinator.reads.read_origin import origin_parameters
 from dsdbd.coordinator.reads.replica_health import fewest_owners
@@ -440,20 +441,16 @@ class ScatterGather:
         try:
             response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except UnknownReadKind as error:
-            if request.kind in ("aggregates", "query") or request.kind.startswith("review"):
+            if read_kind(request.kind).has_fallback:
                 return NoResult.UNSUPPORTED  # The coordinator falls back to requests that every version supports.
-            if request.kind in ("samples", "labels"):
+            if read_kind(request.kind).is_promql:
                 raise ShardUnavailable(
                     f"{peer.tcp_addr} runs a release before DSDB 0.3.0, which cannot serve PromQL; upgrade it first"
                 ) from error
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
-        return (
-            response
-            if request.kind.startswith(("schema", "show", "labels", "loads", "collisions", "review"))
-            else read_result(response)
-        )
+        return response if read_kind(request.kind).always_responds else read_result(response)
 
     async def repair_local_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
         """Try to repair possibly stale local replicas before serving a read from another node."""
