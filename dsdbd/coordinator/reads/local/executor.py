@@ -18,6 +18,7 @@ from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
 from dsdbd.coordinator.reads.shard_choice import CachedSchema, ShardChoice
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
@@ -126,7 +127,7 @@ class LocalExecutor:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
-        if request.kind.removeprefix("review ") in ("select", "groups", "rows", "aggregates"):
+        if read_kind(request.kind).runs:
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
@@ -171,8 +172,8 @@ class LocalExecutor:
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[StoredReader], cancelled: Cancellation
     ) -> OwnerResponse:
         source = (request.database, request.policy)
-        if request.kind.startswith("review "):
-            return review_summaries(plan, source, readers, cancelled, request.kind.removeprefix("review ")).encode()
+        if (kind := read_kind(request.kind)).is_review:
+            return review_summaries(plan, source, readers, cancelled, kind.runs).encode()
         names = [one.name for part in plan.sources for one in part.measurements]
         limited = self._for_plan(plan, source, names, readers, cancelled)
         if request.kind == "groups":
