@@ -8,17 +8,18 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd import query
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import replaced_shards
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from dsdbd.influxql import ast
     from dsdbd.influxql.where import TimePart
-    from dsdbd.meta.state import MetaState, RetentionPolicy
+    from dsdbd.meta.state import MetaState, RetentionPolicy, ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
 
 Source = tuple[str, str]
@@ -28,7 +29,7 @@ WITH_MIXED_FIELDS = b"mixed_fields"
 
 Such fields are reported in ``MeasurementSchema.mixed_fields``.
 """
-_start = attrgetter("group.start_ns")
+_start, _partition = attrgetter("group.start_ns"), attrgetter("partition")
 
 
 class SchemaAndSelect(msgspec.Struct, array_like=True):
@@ -60,6 +61,11 @@ def shards_between(
     return lookups.shards_overlapping(owner, policy, min_ns, max_ns)
 
 
+def are_partitioned(groups: Iterable[ShardGroup]) -> bool:
+    """Return True if any of the shard groups has a partition tag."""
+    return any(map(_partition, groups))
+
+
 def is_covered(policy: RetentionPolicy, min_ns: int, max_ns: int) -> bool:
     """Return whether the known shard groups leave no room for another group in an inclusive time range."""
     if policy.pending_end is not None and max_ns >= policy.pending_end.from_ns:
@@ -84,7 +90,7 @@ def requested_shards(state: MetaState, by_id: Mapping[int, ShardPlace], request:
     places = sorted([place for place in found if place.policy is policy], key=_start)
     if len(places) == len(wanted):
         return tuple(places)
-    is_delete = not places and request.kind in ("schema", "rows", "whole histograms")
+    is_delete = not places and read_kind(request.kind).reads_dropped
     others = lookups.dropped_shards(state) if is_delete else replaced_shards(state)
     return (*places, *(place for place in others if place.shard.id in wanted))
 

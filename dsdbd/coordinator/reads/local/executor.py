@@ -17,9 +17,10 @@ from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.rpc.outcomes import ENCODED_NO_RESULT, UNKNOWN_READ_KIND, NoResult, UnknownReadKind
 from dsdbd.coordinator.reads.local.load_survey import survey
-from dsdbd.coordinator.reads.local.shards import CachedSchema, FoundShards
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
+from dsdbd.coordinator.reads.read_kinds import read_kind
 from dsdbd.coordinator.reads.scatter_gather import ShardsRequest
+from dsdbd.coordinator.reads.shard_choice import CachedSchema, ShardChoice
 from dsdbd.errors import NeedsRawPoints, ReplicaCorrupt, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
@@ -67,7 +68,7 @@ class LocalExecutor:
         self._node = node
         self._storage = storage
 
-    def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+    def schema(self, request: ReadRequest, shards: ShardChoice) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
         with _CompletenessCheck(self._node, self._storage.opened, request, None, shards):
             return _read_schema(request, shards)
@@ -75,7 +76,7 @@ class LocalExecutor:
     def run(
         self,
         request: ReadRequest,
-        shards: FoundShards,
+        shards: ShardChoice,
         cancelled: Cancellation,
         plan: SelectPlan | None = None,
         *,
@@ -94,7 +95,7 @@ class LocalExecutor:
             return self._read(request, shards.readers.open(), cancelled, plan)
 
     def _schema_and_result(
-        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
     ) -> query.SchemaAndPartial:
         argument, readers = decode_request(request.argument, SchemaAndSelect), shards.readers.open()
         if (within := _between(readers, argument.min_ns, argument.max_ns)) == readers:
@@ -108,7 +109,7 @@ class LocalExecutor:
         return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
 
     def stream(
-        self, request: ReadRequest, plan: SelectPlan, shards: FoundShards, cancelled: Cancellation
+        self, request: ReadRequest, plan: SelectPlan, shards: ShardChoice, cancelled: Cancellation
     ) -> Iterator[Any]:
         """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
         with (check := _CompletenessCheck(self._node, self._storage.opened, request, plan, shards)):
@@ -125,7 +126,7 @@ class LocalExecutor:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
-        if request.kind.removeprefix("review ") in ("select", "groups", "rows", "aggregates"):
+        if read_kind(request.kind).runs:
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
@@ -165,8 +166,8 @@ class LocalExecutor:
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[StoredReader], cancelled: Cancellation
     ) -> OwnerResponse:
         source = (request.database, request.policy)
-        if request.kind.startswith("review "):
-            return review_summaries(plan, source, readers, cancelled, request.kind.removeprefix("review ")).encode()
+        if (kind := read_kind(request.kind)).is_review:
+            return review_summaries(plan, source, readers, cancelled, kind.runs).encode()
         names = [one.name for part in plan.sources for one in part.measurements]
         limited = self._for_plan(plan, source, names, readers, cancelled)
         if request.kind == "groups":
@@ -223,7 +224,7 @@ class _CompletenessCheck:
         store: Store | None,
         request: ReadRequest,
         plan: SelectPlan | None,
-        shards: FoundShards,
+        shards: ShardChoice,
         *,
         salvages: bool = False,
     ) -> None:
@@ -305,7 +306,7 @@ def _as_in_0_3_0(
     return plan
 
 
-def _read_schema(request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+def _read_schema(request: ReadRequest, shards: ShardChoice) -> dict[str, MeasurementSchema]:
     version = shards.readers.version()  # If this read finds a corrupt file, the version changes.
     removals = only.removals() if (only := shards.readers.only_set()) else None
     found = query.shard_schema(shards.readers.open(), _measurement_filters(request))
