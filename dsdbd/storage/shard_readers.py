@@ -38,14 +38,20 @@ class ShardReaders:
         """The readers, once the series of all shards are in the index."""
 
     def version(self) -> list[tuple[int, ...]] | None:
-        """Return a token that changes with the rows, or None if a shard is cold or the store has a corrupt file."""
+        """Return a token that changes with the rows, or None if the results of these shards must not be cached."""
         if self._sets is None or self._store.quarantine.unrepaired:
             return None
         return list(map(ShardSet.changes, self._sets))
 
-    def only_set(self) -> ShardSet | None:
-        """Return the shared reader of all shards, if there is one and ``version`` is not None. Do not scan it."""
-        return self._sets[0] if self._sets and len(self._sets) == 1 and not self._store.quarantine.unrepaired else None
+    def removals(self) -> int | None:
+        """Return a token for ``keeps_columns``, or None if only ``version`` validates a schema. Raises WouldBlock."""
+        return self._sets[0].removals() if self._sets and len(self._sets) == 1 else None
+
+    def keeps_columns(self, removals: int, measurement: str, field_count: int, tags: frozenset[str]) -> bool:
+        """Return True if the fields and tag keys that were found after the call of ``removals`` are still exact."""
+        if not self._sets or self._store.quarantine.unrepaired:
+            return False
+        return self._sets[0].keeps_columns(removals, measurement, field_count, tags)
 
     def open(self) -> list[StoredReader]:
         """Return new readers that together cover the shards. Raises OSError or WouldBlock."""

@@ -78,9 +78,9 @@ class ShardChoice:
         """
         if request.patterns or (known := self.schemas.get(tuple(request.names))) is None:
             return None
-        if not needs_extents and known.removals is not None and (shards := self.readers.only_set()):
+        if not needs_extents and known.removals is not None:
             for name, schema in known.found.items():
-                if shards.keeps_columns(known.removals, name, len(schema.fields), schema.tags):
+                if self.readers.keeps_columns(known.removals, name, len(schema.fields), schema.tags):
                     return {name: schema}
         return known.found.copy() if known.version == self.readers.version() else None
 

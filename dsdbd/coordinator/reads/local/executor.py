@@ -308,7 +308,7 @@ def _as_in_0_3_0(
 
 def _read_schema(request: ReadRequest, shards: ShardChoice) -> dict[str, MeasurementSchema]:
     version = shards.readers.version()  # If this read finds a corrupt file, the version changes.
-    removals = only.removals() if (only := shards.readers.only_set()) else None
+    removals = shards.readers.removals()
     found = query.shard_schema(shards.readers.open(), _measurement_filters(request))
     if version and len(request.names) == 1 and not request.patterns and query.is_small_schema({("", ""): found}):
         if len(shards.schemas) >= _MAX_CACHED_SCHEMAS:
