@@ -162,7 +162,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     transfer = ShardReceiver(node, storage, versions, detector, repair.puller, takeovers)
     local_writer = LocalWriter(node, storage, repair)
     replicas = ReplicaWriter(node, versions, detector, handoff, local_writer)
-    reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, handoff, repair, takeovers), repair)
+    reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, repair.verdict), repair)
     field_types = FieldTypes(node, reader)
     partitions = PartitionAdvisor(node, reader.cluster)
     late = LatePoints(node, detector, reader.cluster)
@@ -219,7 +219,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     node, storage, detector = services.node, services.storage, services.detector
     config = node.config
     jobs: list[LeaderJob] = [
-        ReplicationFactor(node, storage, detector, services.repair),
+        ReplicationFactor(node, detector, services.repair),
         Balancer(services),
         DroppedCleanup(node, storage, detector),
         Downsampling(services),

@@ -76,7 +76,7 @@ class ClusterStatus:
             commit_index=0 if status is None else status.commit_index,
             term=0 if status is None else status.term,
             leader=node.metadata.leader(),
-            problems=(*problems, *self._repair.problems()),
+            problems=(*problems, *self._repair.verdict.problems()),
             notices=(*notices(node.config, node.metadata.state), *node.health.notices()),
             silent=tuple(sorted(self._detector.down_reasons())),
             kept_bytes=self._handoff.counters["bytes"],

@@ -7,6 +7,6 @@ and copied files in any order and more than once. Versions come from the coordin
 
 ``handoff`` stores the writes that an owner missed on their coordinator, and delivers them later. ``repair`` finds and
 pulls rows that are missing for any other reason. ``transfer`` copies shards to new owners. ``takeovers`` tracks the
-shards that this node owns but cannot serve yet. ``coordinator.reads.replica_health`` decides whether a replica may
-serve a read.
+shards that this node owns but cannot serve yet. ``repair.verdict`` decides whether a replica is complete enough
+for a read, a backup or a rewrite.
 """

@@ -1,8 +1,7 @@
 """Chooses the replica that serves a read, so that results do not omit points that another replica has.
 
-A replica may be stale after a restart, an outage, corruption or a coordinator crash, during a takeover, and while a
-coordinator cannot reach it. A stale replica rejects reads until the coordinator has requested a repair
-(``scatter_gather``).
+The ``Verdict`` says which replicas may be stale. Such a replica rejects reads until the coordinator has requested a
+repair (``scatter_gather``).
 """
 
 from __future__ import annotations
@@ -11,42 +10,34 @@ from typing import TYPE_CHECKING
 
 from dsdbd.cluster.metadata_relay import MetadataRelay
 from dsdbd.coordinator.reads.hedging import Hedging
-from dsdbd.errors import ReplicaBehind
 from dsdbd.meta.state import lookups
+from dsdbd.replication.repair.doubts import Doubt, Purpose
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.replication.handoff.service import HintedHandoff
-    from dsdbd.replication.repair.service import AntiEntropy
-    from dsdbd.replication.takeovers import PendingTakeovers
+    from dsdbd.replication.repair.verdict import Verdict
 
 _SIMILAR_FACTOR, _SIMILAR_S = 2.0, 0.02
 """Owners share the reads if their round-trip times are within this factor of the shortest one, plus this margin."""
+_READ = Purpose.DEFAULT_READ
 
 
 class ReplicaHealth:
-    """Tracks which replicas of each shard are reachable and up to date, as seen from this node."""
+    """Ranks the replicas of each shard, as seen from this node.
 
-    def __init__(
-        self,
-        node: LocalNode,
-        storage: LocalStore,
-        detector: FailureDetector,
-        handoff: HintedHandoff,
-        repair: AntiEntropy,
-        takeovers: PendingTakeovers,
-    ) -> None:
+    The verdict is asked about no measurement, because ``LocalExecutor`` checks for corrupt files when it has read them.
+    """
+
+    def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector, verdict: Verdict) -> None:
         self._node = node
         self._storage = storage
         self._detector = detector
-        self._handoff = handoff
-        self._repair = repair
-        self._takeovers = takeovers
+        self.verdict = verdict
         self.metadata = MetadataRelay(node, detector)
         self.hedging = Hedging()
         node.statistics.register("hedgedReads", self.hedging.counters)
@@ -77,72 +68,34 @@ class ReplicaHealth:
 
     def is_read_locally(self, place: ShardPlace) -> bool:
         """Return True if this node has a replica of the shard that can be read immediately. Thread-safe."""
-        own, shard = self._node.data_id, place.shard
-        if own is None or own not in shard.owners:
+        owners = place.shard.owners
+        if self._node.data_id not in owners:
             return False
-        if len(shard.owners) > 1 and self._repair.crashed_coordinators.may_miss_writes(shard.id):
-            return False
-        return self.is_clean_locally(place)
+        return (len(owners) == 1 and self.verdict.may_read_unreplicated()) or not self.verdict.obstacles(
+            _READ, place, ()
+        )
 
     def are_read_locally(self, places: Iterable[ShardPlace], *, are_only_here: bool = False) -> bool:
         """Return True if ``is_read_locally`` is true for all the given shards.
 
         Set ``are_only_here`` if this node is known to be the only owner of every shard.
         """
-        if self._storage.opened is None:
-            return False
-        return (are_only_here and not self._takeovers.by_shard) or all(map(self.is_read_locally, places))
-
-    def may_majority_be_stale(self, places: Iterable[ShardPlace]) -> bool:
-        """Return True if a coordinator may have written to a minority of the running owners, across broken links."""
-        return self._detector.knows_broken_link() or any(map(self._stale_majority, places))
-
-    def _stale_majority(self, place: ShardPlace) -> set[int]:
-        """Return the owners that missed a stopped coordinator's writes, if they are a majority.
-
-        Such owners agree with each other, so a comparison with a majority does not reveal the missing writes.
-        """
-        owners = place.shard.owners
-        groups = (group.intersection(owners) for group in self._detector.stranded)
-        return {owner for group in groups if 2 * len(group) > len(owners) > 1 for owner in group}
-
-    def _is_in_stale_majority(self, place: ShardPlace) -> bool:
-        return bool(self._detector.stranded) and self._node.data_id in self._stale_majority(place)
+        return (are_only_here and self.verdict.may_read_unreplicated()) or all(map(self.is_read_locally, places))
 
     def is_clean_locally(self, place: ShardPlace) -> bool:
-        """Return True if the local replica is known to have every point that a majority of the owners has."""
-        if self._storage.opened is None or self._takeovers.is_pending(place.shard.id):
-            return False
-        return len(place.shard.owners) == 1 or (
-            self._repair.is_clean(place.shard.id) and not self._is_in_stale_majority(place)
-        )
+        """Return True if the local replica needs no repair. After a coordinator's crash, every owner waits alike."""
+        found = self.verdict.obstacles(_READ, place, ())
+        return not found or found == [Doubt.CRASHED_COORDINATOR]
 
-    async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
-        """Wait until the local replicas have received any writes left by crashed coordinators and previous owners.
-
-        Raises ShardUnavailable. If ``refuse_behind`` is true, raise ReplicaBehind when a replica may be missing points
-        that other owners have.
-        """
-        node, repair = self._node, self._repair
-        shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        if is_behind := refuse_behind and not all(map(repair.is_clean, shared)):
-            await repair.wait_for_confirmation(places, node.config.cluster.shard_mapper_timeout_s / 2)
-            is_behind = not all(map(repair.is_clean, shared))
-        is_behind = is_behind or (refuse_behind and any(map(self._is_in_stale_majority, places)))
-        if not is_behind:
-            await repair.crashed_coordinators.wait_for(places)
-            is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))
-        if is_behind:
-            raise ReplicaBehind(f"data node {node.data_id} is still comparing its replicas with the other owners")
-        await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
+    def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> Awaitable[None]:
+        """Call ``Verdict.wait_for``. Without ``refuse_behind``, the coordinator has repaired the replicas or warns."""
+        return self.verdict.wait_for(_READ if refuse_behind else Purpose.QUORUM_READ, places)
 
     def _is_clean(self, owner: int, place: ShardPlace) -> bool:
         """Return True unless there is reason to believe that the owner's replica is missing points."""
         if owner == self._node.data_id:
             return self.is_clean_locally(place)
-        if owner in self._detector.aside:
-            return False
-        return not self._handoff.may_miss_points(owner, place.shard.id) and self._detector.is_clean(owner)
+        return self.verdict.is_fit(_READ, owner, place.shard.id)
 
     def _distance(self, owner: int) -> int:
         """Rank an owner by distance: 0 for this node, 1 for a sibling, 2 for the same zone, 3 for other zones.

@@ -495,7 +495,9 @@ class ScatterGather:
         if not incomplete:
             return
         names = None if wanted.measurements is None else sorted(wanted.measurements)
-        needs_all = not options.needs_quorum(places[0].policy) and self._health.may_majority_be_stale(incomplete)
+        needs_all = not options.needs_quorum(places[0].policy) and self._health.verdict.may_majority_be_stale(
+            incomplete
+        )
         repair = self._read_repair.repair_from_all if needs_all else self._read_repair.repair_from_majority
         await repair(owner, incomplete, names, part.min_ns, part.max_ns)
         options.note_repaired(owner, [place.shard.id for place in incomplete], wanted)

@@ -66,7 +66,7 @@ class MembershipHandlers:
             node.uuid,
             node.clock.host_ns(),
             services.storage.opened is not None,
-            services.repair.is_all_clean(),
+            services.repair.verdict.is_settled(),
             services.repair.stale_replicas.clear_index(),
             hint_lifetime_s(node),
             services.versions.last,
@@ -94,7 +94,7 @@ class MembershipHandlers:
             sync=services.detector.sync,
             sets_aside=services.detector.sets_aside(sender),
             is_set_aside=services.detector.is_set_aside,
-            behind=services.repair.behind(),
+            behind=services.repair.verdict.behind(),
             testimony=services.detector.outages.outlived_by(sender),
             lost_data=services.marks.may_have_lost_data,
         )

@@ -10,7 +10,8 @@ pause, a lost connection, corruption or a rejected write, it is not clean until 
 prefer other owners, or wait up to two seconds for a repair if no other owner is available. Three cases have a faster
 path than the regular comparison: ``coordinator_crash`` pulls the last writes of a failed coordinator, ``lost_hints``
 repairs an owner whose hints were lost, and ``read_repair`` repairs a replica before a read with ``consistency=quorum``.
-``gaps`` decides whether a comparison has restored the rows of a corrupt file.
+``gaps`` decides whether a comparison has restored the rows of a corrupt file. ``verdict`` combines all of this into the
+``doubts`` about a replica.
 
 Tombstones are compared like rows. An owner purges a tombstone only when every owner has it, no late write that it masks
 can still arrive (``tombstone_grace``), and no previous owner still has files of the shard (``stale_replicas``).

@@ -7,7 +7,6 @@ between acknowledging a write and storing its hints. After a crash, a node compa
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -18,7 +17,6 @@ from dsdbd.cluster.clocks.hybrid_logical_clock import SettledVersions
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.errors import DSDBError
-from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.coordinator_crash import CrashedCoordinators
 from dsdbd.replication.repair.digest_keeper import DigestKeeper
@@ -31,6 +29,7 @@ from dsdbd.replication.repair.puller import Pulled, Puller
 from dsdbd.replication.repair.read_repair import ReadRepair
 from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule, newest_first
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
+from dsdbd.replication.repair.verdict import Verdict
 from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
@@ -46,7 +45,7 @@ if TYPE_CHECKING:
     from dsdbd.replication.repair.progress import Row
     from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
     from dsdbd.replication.takeovers import PendingTakeovers
-    from dsdbd.storage import Shard, Store
+    from dsdbd.storage import Store
     from dsdbd.storage.quarantine import Gap
     from dsdbd.storage.shard.change_feed import Changes
 
@@ -62,10 +61,6 @@ _TIMEOUT_S = 10.0
 _MIN_SLEEP_S = 0.05
 _MAX_SLEEP_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
-_MAX_REPORTED_SHARDS = 1000
-"""The maximum number of shards that a heartbeat lists as behind. With more, all of the node's replicas count."""
-_CONFIRMATION_S = 5.0
-"""How long reads keep waiting for a confirmation that is overdue, counted from the first read that needed it."""
 
 
 class _Comparison(NamedTuple):
@@ -102,13 +97,15 @@ class AntiEntropy:
         self._config = node.config.anti_entropy
         self._clock = clock
         self._detector = detector
-        self._takeovers = takeovers
         self._enabled = self._config.enabled and node.config.data.enabled
+        self._schedule = RepairSchedule(self._config.check_interval_s)
+        self._gaps = Gaps(node, storage)
+        self.crashed_coordinators = crashes = CrashedCoordinators(node, detector, clock, self._pull_rated, self.suspect)
+        self.verdict = Verdict(node, storage, detector, handoff, takeovers, self._schedule, crashes, self._gaps)
         self.digest_server = DigestServer(node, storage, handoff, takeovers)
         self.puller = Puller(node, storage, self.digest_server, clock, grace)
         self._rated_puller = self.puller.at_rate(RateLimiter(self._config.max_throughput_bytes))
         self._settled = SettledVersions(_SETTLE_S)
-        self._schedule = RepairSchedule(self._config.check_interval_s)
         self.digest_server.on_difference = self._schedule.note_change
         self._keeper = DigestKeeper(node, storage, self.digest_server)
         self._feed: Changes | None = None
@@ -116,21 +113,18 @@ class AntiEntropy:
         self._changed = asyncio.Event()
         self._rounds: dict[int, asyncio.Task[None]] = {}
         self._seen_changes: dict[int, tuple[int, float]] = {}
-        self._known_corruptions: dict[int, tuple[Shard, int]] = {}
         self.stale_replicas = StaleReplicas(node, storage)
         self._owned: dict[int, tuple[int, ...]] = {}
         self._owned_index = 0
-        self._confirmation_due_s = math.inf
         self._may_forget_tombstones = False
         self._with_incoming: frozenset[int] = frozenset()
         self._seen_places: dict[int, ShardPlace] | None = None
         self.counters = dict.fromkeys(
             ("compared", "different", "rows", "bytes", "deletions", "failed", "completed", "unequal", "unverified"), 0
         )
-        fast, rated = (partial(self._pull, puller) for puller in (self.puller.for_reads(), self._rated_puller))
-        self.crashed_coordinators = CrashedCoordinators(node, detector, clock, rated, self.suspect)
-        self.read_repair = ReadRepair(node, self.counters, fast, rated)
-        self._gaps = Gaps(node, storage)
+        self.read_repair = ReadRepair(
+            node, self.counters, partial(self._pull, self.puller.for_reads()), self._pull_rated
+        )
         self._lost_hints = LostHints(node, detector, handoff, self.read_repair)
         if node.config.data.enabled:
             node.statistics.register("antiEntropy", self.counters)
@@ -141,62 +135,6 @@ class AntiEntropy:
         detector.on_missed_writes(self.suspect)
 
     # --- state of the replicas
-
-    def is_clean(self, shard_id: int) -> bool:
-        """Return True if the local replica is known to have everything that a majority of the owners has.
-
-        After a restart or a loss of contact with other owners, the result is False until the replica has been compared.
-        """
-        if self._detector.may_have_missed_writes():
-            return False
-        if not self._enabled:
-            return True
-        # Another thread may have found corruption that has not been reported to the schedule yet.
-        damages = self._corruptions(shard_id)
-        return (damages is None or damages == self._known_corruptions.get(shard_id)) and self._schedule.is_clean(
-            shard_id
-        )
-
-    def is_all_clean(self) -> bool:
-        """Return True if all local replicas are up to date. The result may be slightly stale."""
-        if not self._enabled:
-            return True
-        return (
-            self._schedule.all_clean() and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
-        )
-
-    def behind(self) -> frozenset[int] | None:
-        """Return the shards whose local replicas may be missing writes, or None if any of them may."""
-        shards = self._schedule.unclean()
-        if shards is None or len(shards) > _MAX_REPORTED_SHARDS or self._detector.may_have_missed_writes():
-            return None
-        return frozenset((*shards, *self._takeovers.by_shard))
-
-    def problems(self) -> list[str]:
-        """Return a message for ``dsdb status`` while replicas await comparison after startup or an outage.
-
-        Repair removes later differences routinely, so they are reported only if all other owners are down.
-        """
-        if not self._enabled:
-            return []
-        shards = self._schedule.unverified()
-        if shards is None:
-            shards = [shard_id for shard_id, others in self._other_owners().items() if others]
-        if not shards and (down := self._detector.down()) and (stranded := self._schedule.waiting_only_for(down)):
-            message = (
-                "this node's replicas may lack writes that only unreachable owners have, so queries warn or fail until "
-                f"one of those owners returns: {shard_list(sorted(stranded))}"
-            )
-            return [message]
-        event = "started" if shards else "lost contact with other owners"
-        if not (shards := shards or self._schedule.after_outage):
-            return []
-        count = "1 replica is" if len(shards) == 1 else f"{len(shards)} replicas are"
-        message = (
-            f"{count} unverified since this node {event} and may lack writes; keep the other owners running until "
-            f"they have been compared: {shard_list(sorted(shards))}"
-        )
-        return [message]
 
     def settled_tombstone_version(self, shard_id: int) -> int:
         """Return the write version up to which a shard's tombstones are known to exist on all owners.
@@ -215,42 +153,11 @@ class AntiEntropy:
         """Schedule a repair of replicas that rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
             self._schedule.suspect_after_failed_write(shard_id, self._now_s())
-        self._trust_last_replicas()
-
-    def _trust_last_replicas(self) -> None:
-        """Mark the intact replicas whose other owners are all down as up to date, if they have missed nothing."""
-        if self._schedule.unclean() is None or not self._detector.has_current_testimonies():
-            return
-        self._confirmation_due_s = math.inf
-        if down := self._detector.down():
-            confirmed = self._detector.outliving(self._schedule.waiting_only_for(down), down)
-            for shard_id in filter(self._is_intact, confirmed):
-                self._schedule.record_complete(shard_id)
-
-    def _is_intact(self, shard_id: int) -> bool:
-        return self._corruptions(shard_id) is None and not self._gaps.open_in(shard_id)
-
-    async def wait_for_confirmation(self, places: Sequence[ShardPlace], timeout_s: float) -> None:
-        """Wait while replicas whose other owners are all down are about to be confirmed as up to date."""
-        until_s = self._now_s() + timeout_s
-        while any(map(self._expects_confirmation, places)):
-            self._confirmation_due_s = min(self._confirmation_due_s, self._now_s() + _CONFIRMATION_S)
-            if self._now_s() >= min(until_s, self._confirmation_due_s):
-                return
-            await asyncio.sleep(_MIN_SLEEP_S)
-            self._trust_last_replicas()
-
-    def _expects_confirmation(self, place: ShardPlace) -> bool:
-        shard = place.shard
-        if len(shard.owners) < 2 or self._storage.opened is None or self.is_clean(shard.id):
-            return False
-        if self._detector.awaits_first_response():  # A node can be ready before any peer has testified.
-            return True
-        return bool(self._detector.outliving([shard.id], shard.owners)) and self._is_intact(shard.id)
+        self.verdict.trust_last_replicas()
 
     def on_damage(self, shard_id: int) -> None:
         """Schedule an immediate comparison of a shard in which a corrupt file was found."""
-        self._suspect_corrupt([shard_id])
+        self.verdict.suspect_corrupt([shard_id])
         self.suspect(shards={shard_id}, lightly=True)  # The file may have been quarantined before a restart.
 
     def progress(self) -> list[Row]:
@@ -258,6 +165,9 @@ class AntiEntropy:
         return self._recent.rows()
 
     # --- pulling from one peer
+
+    async def _pull_rated(self, place: ShardPlace, from_node: int, part: Range) -> Pulled:
+        return await self._pull(self._rated_puller, place, from_node, part)
 
     async def _pull(self, puller: Puller, place: ShardPlace, from_node: int, part: Range) -> Pulled:
         progress = RepairProgress.begin(place, from_node, self._node.data_id or 0, self._node.clock.now_ns())
@@ -329,10 +239,10 @@ class AntiEntropy:
             self._schedule.set_pairs(owned, now_s, seldom)
             self.digest_server.forget_except(owned)
             self._seen_changes = {one: seen for one, seen in self._seen_changes.items() if one in owned}
-            self._known_corruptions = {one: seen for one, seen in self._known_corruptions.items() if one in owned}
+            self.verdict.forget_except(owned)
         self._note_changes(self._storage.opened)
-        self._trust_last_replicas()
-        if (behind := self.behind()) is not None:
+        self.verdict.trust_last_replicas()
+        if (behind := self.verdict.behind()) is not None:
             self._detector.outages.note_complete(self._node.uuid, time.monotonic(), behind)
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
@@ -404,7 +314,7 @@ class AntiEntropy:
         places = [place for shard_id in shards if (place := self._node.shards.get(shard_id)) is not None]
         if peer is None or not places or self._node.data_id is None:
             return
-        self._suspect_corrupt(place.shard.id for place in places)
+        self.verdict.suspect_corrupt(place.shard.id for place in places)
         comparisons = {place.shard.id: self._start_comparison((place.shard.id, node_id)) for place in places}
         request = SummariesRequest(
             self._node.metadata.state.index,
@@ -483,26 +393,13 @@ class AntiEntropy:
 
     async def _pull_difference(self, place: ShardPlace, node_id: int, part: Range) -> Pulled:
         """Pull a shard, and separately its writes in flight, so that no file is read for them (see ``shard_sync``)."""
-        pull, store = partial(self._pull, self._rated_puller, place, node_id), self._storage.opened
+        pull, store = partial(self._pull_rated, place, node_id), self._storage.opened
         shard = None if store is None else store.shard(place.shard.id)
         if part.below or shard is None or self._now_s() - shard.written_s > _SETTLE_S or not shard.state.files():
             return await pull(part)
         bound = max(self._node.clock.now_ns(), self._clock.last) - int(_SETTLE_S * 1e9)
         older, newer = await pull(Range(below=bound)), await pull(Range(since=bound))
         return Pulled(older.equal and newer.equal, older.shared_tombstones, older.took_s + newer.took_s)
-
-    def _suspect_corrupt(self, shards: Iterable[int]) -> None:
-        """Schedule a repair of the replicas in which corrupt files were found since the last call."""
-        for shard_id in shards:
-            damages = self._corruptions(shard_id)
-            if damages is not None and self._known_corruptions.get(shard_id) != damages:
-                self._known_corruptions[shard_id] = damages
-                self._schedule.suspect(self._now_s(), shards={shard_id})
-
-    def _corruptions(self, shard_id: int) -> tuple[Shard, int] | None:
-        """Return a local shard and its number of corrupt files, or None if it has no corrupt files."""
-        shard = None if self._storage.opened is None else self._storage.opened.shard(shard_id)
-        return None if shard is None or not shard.damages else (shard, shard.damages)
 
     def _start_comparison(self, pair: tuple[int, int]) -> _Comparison:
         gaps = self._gaps.open_in(pair[0])

@@ -11,13 +11,13 @@ from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import CancelMoves, RemoveShardOwner
 from dsdbd.meta.placement import move_plans
+from dsdbd.replication.repair.doubts import Purpose
 from dsdbd.replication.transfer import file_client
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.services.placement import replica_counts
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
     from dsdbd.meta.state import DataNode
     from dsdbd.replication.repair.service import AntiEntropy
@@ -47,8 +47,7 @@ class ReplicationFactor(LeaderJob):
     name = "replication"
     _counters = ("replicationRaised", "copiesOrdered", "copiesGivenUp", "movesCancelled")
 
-    def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector, repair: AntiEntropy) -> None:
-        self._storage = storage
+    def __init__(self, node: LocalNode, detector: FailureDetector, repair: AntiEntropy) -> None:
         self._repair = repair
         self._grace_s = node.config.cluster.restore_grace_s
         # Check more often if the grace period is short, so that the setting takes effect promptly.
@@ -184,12 +183,8 @@ class ReplicationFactor(LeaderJob):
 
     def _complete_nodes(self) -> frozenset[int]:
         """Return the data nodes that are reachable, are not draining, and have up-to-date replicas."""
-        node = self._node
-        staying = {node.id for node in node.metadata.state.data_nodes if not node.draining}
-        found = {node_id for node_id in staying if self._detector.is_clean(node_id)}
-        if node.data_id is not None and (self._storage.opened is None or not self._repair.is_all_clean()):
-            found.discard(node.data_id)
-        return frozenset(found)
+        staying = (node.id for node in self._node.metadata.state.data_nodes if not node.draining)
+        return frozenset(one for one in staying if self._repair.verdict.is_fit(Purpose.REMOVAL, one))
 
     def _lost_nodes(self) -> frozenset[int]:
         """Return the data nodes that have been down for longer than ``restore-grace``, if that setting is enabled.

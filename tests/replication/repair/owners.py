@@ -15,6 +15,7 @@ from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.meta.state import DataNode, Shard
 from dsdbd.replication.repair import messages
+from dsdbd.replication.repair.doubts import Doubt
 from dsdbd.replication.repair.progress import RepairProgress
 from dsdbd.storage import ShardKey
 from tests.helpers.lone_node import END_NS, lone_node, services_of, state_of
@@ -37,6 +38,11 @@ def _id_at(address):
 
 def key(shard):
     return ShardKey("d", "p", shard)
+
+
+def is_clean(repair, shard):
+    """Return True if a local replica has been compared, and has missed no writes since."""
+    return {Doubt.UNCOMPARED, Doubt.MISSED_WRITES}.isdisjoint(repair.verdict.doubts(repair._node.shards.get(shard)))
 
 
 def simulated(test):

@@ -28,6 +28,7 @@ from dsdbd.replication.repair.service import AntiEntropy
 from dsdbd.storage import ShardKey
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from tests.helpers.lone_node import lone_node, services_of, state_of
+from tests.replication.repair.owners import is_clean
 from tests.storage.storage_model import make_batch, open_store
 
 KEY = ShardKey("d", "p", 7)
@@ -94,19 +95,19 @@ def test_only_full_comparison_makes_corrupt_replica_clean(tmp_path: Path) -> Non
     async def act(services: Services, repair: AntiEntropy, other: Equal) -> None:
         await repair._compare(2, [7])
         assert other.asked == [0], "the first comparison after a start is a full one"
-        assert repair.is_clean(7)
+        assert is_clean(repair, 7)
         await change(services)
         await repair._compare(2, [7])
         assert other.asked[1] > 0, "the newest writes are left out"
-        assert repair.is_clean(7)
+        assert is_clean(repair, 7)
         found_damaged(services)
-        assert not repair.is_clean(7), "before the schedule hears of it"
+        assert not is_clean(repair, 7), "before the schedule hears of it"
         repair.on_damage(7)
-        assert not repair.is_clean(7)
+        assert not is_clean(repair, 7)
         await change(services)
         await repair._compare(2, [7])
         assert other.asked[2] == 0
-        assert repair.is_clean(7)
+        assert is_clean(repair, 7)
 
     comparing(tmp_path, act)
 
@@ -121,11 +122,11 @@ def test_corruption_during_comparison_requires_new_comparison(tmp_path: Path, to
 
         other.meanwhile = damage
         await repair._compare(2, [7])
-        assert not repair.is_clean(7)
+        assert not is_clean(repair, 7)
         other.meanwhile = lambda: None
         await repair._compare(2, [7])
         assert other.asked == [0, 0]
-        assert repair.is_clean(7)
+        assert is_clean(repair, 7)
 
     comparing(tmp_path, act)
 
@@ -137,7 +138,7 @@ def test_replica_that_rejected_write_is_not_clean(tmp_path: Path, what: str) -> 
     async def act(services: Services, repair: AntiEntropy, _: Equal) -> None:
         await repair._compare(2, [7])
         store = services.storage.opened
-        assert repair.is_clean(7) and store is not None
+        assert is_clean(repair, 7) and store is not None
 
         def full(*_args: Any, **_kwargs: Any) -> Any:
             if what != "later":
@@ -155,8 +156,8 @@ def test_replica_that_rejected_write_is_not_clean(tmp_path: Path, what: str) -> 
             sent = services.writer.receive(7, encode_batch(make_batch(1, [("h", 1, {"f": 1.0})])), 1)
         with pytest.raises(DiskFull):
             await sent
-        assert not repair.is_clean(7) and not repair.is_all_clean()
+        assert not is_clean(repair, 7) and not repair.verdict.is_settled()
         await repair._compare(2, [7])
-        assert repair.is_clean(7)
+        assert is_clean(repair, 7)
 
     comparing(tmp_path, act)

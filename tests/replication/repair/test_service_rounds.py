@@ -12,7 +12,7 @@ from dsdbd.errors import NoLeader, ShardUnavailable
 from dsdbd.replication.repair.messages import DIGESTS_PATH, SUMMARIES_PATH
 from dsdbd.replication.repair.schedule import MAX_VERSION
 from dsdbd.storage.blocks.tombstone import Tombstone
-from tests.replication.repair.owners import key, simulated
+from tests.replication.repair.owners import is_clean, key, simulated
 from tests.storage.storage_model import open_store, put
 
 BOTH = (1, 2)
@@ -30,12 +30,12 @@ def counted(repair):
 async def test_new_and_suspect_replicas_are_compared_at_once_and_others_at_the_interval(owners):
     owners.assign({7: BOTH, 9: (2, 3)})
     repair = await owners.start()
-    assert repair.is_all_clean() and counted(repair) == {"compared": 1}
+    assert repair.verdict.is_settled() and counted(repair) == {"compared": 1}
     await owners.until(1.4)
     owners.assign({7: BOTH, 8: BOTH})
     await owners.until(2.6)
     repair.suspect(shards={8})
-    assert repair.is_clean(7) and not repair.is_clean(8) and not repair.is_all_clean()
+    assert is_clean(repair, 7) and not is_clean(repair, 8) and not repair.verdict.is_settled()
     await owners.until(12.5)
     assert compared(owners) == [(0.3, {7: 0}), (1.4, {8: 0}), (2.6, {8: 0}), (10, {7: 0}), (12, {8: 0})]
 
@@ -57,7 +57,7 @@ async def test_any_failure_is_retried_with_a_doubling_delay(owners, path, error,
     assert owners.times(path) == [0.3]
     await owners.until(3.5)
     assert owners.times(path) == [0.3, 1.3, 3.3] and repair.counters["failed"] == failed
-    assert not repair.is_clean(7) and not repair.progress()
+    assert not is_clean(repair, 7) and not repair.progress()
 
 
 @pytest.mark.parametrize("broken", BOTH)
@@ -75,7 +75,7 @@ async def test_an_unreadable_replica_is_retried_alone(owners, broken):
     path.mkdir()
     owners.assign({7: BOTH, 8: BOTH})
     repair = await owners.start()
-    assert not repair.is_clean(7) and repair.is_clean(8) and repair.counters["failed"] == (broken == 1)
+    assert not is_clean(repair, 7) and is_clean(repair, 8) and repair.counters["failed"] == (broken == 1)
     await owners.until(1.5)
     assert compared(owners) == [(0.3, {7: 0, 8: 0}), (1.3, {7: 0})]
 
@@ -86,13 +86,13 @@ async def test_nothing_is_trusted_before_the_metadata_is_current_and_the_store_i
     owners.faults["leader", "barrier"] = NoLeader("election")
     storage, owners[1].storage.opened = owners[1].storage, None
     repair = await owners.start()
-    assert not repair.is_all_clean() and not repair.is_clean(7) and repair.settled_tombstone_version(7) == 0
+    assert not repair.verdict.is_settled() and not is_clean(repair, 7) and repair.settled_tombstone_version(7) == 0
     owners.faults.clear()
     await owners.until(2.5)
     assert owners.times("barrier", "leader") == [0.3, 1.3] and not compared(owners)
     storage.opened = owners.store(1)
     await owners.until(2.7)
-    assert repair.is_all_clean()
+    assert repair.verdict.is_settled()
     storage.opened = None
     repair.suspect()
     await owners.until(3)
@@ -147,7 +147,7 @@ async def test_the_cost_of_both_digests_delays_the_comparison_after_a_repair(own
     owners.write([1], 7, 1)
     owners.digest_cost_s = 0.1
     repair = await owners.start()
-    assert counted(repair) == {"compared": 1, "different": 1, "unequal": 1} and repair.is_clean(7)
+    assert counted(repair) == {"compared": 1, "different": 1, "unequal": 1} and is_clean(repair, 7)
     await owners.until(2.5)
     assert owners.times(SUMMARIES_PATH) == [0.3, 2.3]
 
@@ -184,16 +184,16 @@ async def test_corruption_is_remembered_until_the_shard_is_dropped(owners):
     owners.write(BOTH, 7, 1)
     repair = await owners.start()
     repair.on_damage(7)
-    assert repair.is_all_clean(), "the file was quarantined before the node started"
+    assert repair.verdict.is_settled(), "the file was quarantined before the node started"
     await owners.until(0.7)
     shard = weakref.ref(owners.store(1).shard(7))
     shard().state.damages += 1
     repair.on_damage(7)
-    assert not repair.is_all_clean()
+    assert not repair.verdict.is_settled()
     await owners.until(0.8)
     owners.assign({7: BOTH})
     await owners.until(0.9)
-    assert repair.is_clean(7) and owners.times(SUMMARIES_PATH) == [0.3, 0.5, 0.7]
+    assert is_clean(repair, 7) and owners.times(SUMMARIES_PATH) == [0.3, 0.5, 0.7]
     owners.assign({})
     owners.store(1).retain(lambda _: False)
     await owners.until(3)
@@ -210,19 +210,23 @@ async def test_corruption_that_a_comparison_notices_makes_the_node_unclean(owner
     owners.faults[2, SUMMARIES_PATH] = 0.2
     repair.suspect(lightly=True)
     await owners.until(0.52)
-    assert not repair.is_all_clean() and not repair.is_clean(7)
+    assert not repair.verdict.is_settled() and not is_clean(repair, 7)
 
 
-@pytest.mark.parametrize(("owes", "is_clean"), [(False, True), (None, False), (True, False)])
+@pytest.mark.parametrize(("owes", "stays_clean"), [(False, True), (None, False), (True, False)])
 @simulated
-async def test_a_restarted_peer_leaves_a_replica_clean_only_if_it_reports_that_it_has_no_hints(owners, owes, is_clean):
+async def test_a_restarted_peer_leaves_a_replica_clean_only_if_it_reports_that_it_has_no_hints(
+    owners, owes, stays_clean
+):
     owners.assign({7: BOTH})
     repair = await owners.start()
     await owners.until(0.7)
     owners.faults[2, SUMMARIES_PATH] = 1
     owners.probes[2] = {"started_ns": 2, "owes": owes, "left_out": bool(owes)}
     await owners.until(1.2)
-    assert owners.times(SUMMARIES_PATH) == [0.3, 1] and repair.is_clean(7) == repair.is_all_clean() == is_clean
+    assert (
+        owners.times(SUMMARIES_PATH) == [0.3, 1] and is_clean(repair, 7) == repair.verdict.is_settled() == stays_clean
+    )
 
 
 @simulated
@@ -231,7 +235,7 @@ async def test_replicas_are_compared_when_a_peer_without_hints_reaches_this_node
     owners.probes[3] = {"owes": None, "links": [LinkReport("3" * 32, (owners[1].node.uuid,))]}
     repair = await owners.start()
     await owners.until(0.7)
-    assert not repair.is_clean(7) and not repair.is_all_clean()
+    assert not is_clean(repair, 7) and not repair.verdict.is_settled()
     owners.probes[3]["links"] = []
     await owners.until(1.2)
     assert owners.times(SUMMARIES_PATH) == [0.3, 1]
@@ -247,7 +251,7 @@ async def test_a_full_comparison_of_a_written_shard_pulls_old_and_recent_rows_se
     repair = await owners.start()
     older, newer = (one.body for one in owners.requests(DIGESTS_PATH))
     assert older.below == newer.since != 0
-    assert owners.stored(1, 7) == [1, 2, 3] and repair.is_clean(7)
+    assert owners.stored(1, 7) == [1, 2, 3] and is_clean(repair, 7)
 
 
 @simulated

@@ -18,7 +18,7 @@ def wait_stored(replicas, owner, times, timeout_s=5):
 
 
 def is_all_clean(node):
-    return node.call(lambda services: services.repair.is_all_clean())
+    return node.call(lambda services: services.repair.verdict.is_settled())
 
 
 def settled_version(replicas, node):

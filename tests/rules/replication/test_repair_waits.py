@@ -38,11 +38,11 @@ def test_a_new_owner_serves_neither_reads_nor_digests_during_its_takeover(cluste
 
     async def check(services):
         health, place = services.reader.health, services.node.shards.get(replicas.shard)
-        takeovers = health._takeovers
+        takeovers = health.verdict._takeovers
         takeover = takeovers.by_shard[replicas.shard] = PendingTakeover(place.shard, 0, {})
-        assert not health.are_read_locally([place], are_only_here=True) and services.repair.is_all_clean()
+        assert not health.are_read_locally([place], are_only_here=True) and services.repair.verdict.is_settled()
         takeover.overdue = True
-        assert not services.repair.is_all_clean()
+        assert not services.repair.verdict.is_settled()
         body = encode(messages.DigestsRequest(0, replicas.shard, {}, 0))
         digests = asyncio.ensure_future(services.repair.digest_server.digests(body))
         started_s = time.monotonic()
@@ -64,15 +64,15 @@ def test_one_suspect_replica_makes_an_owner_refuse_a_read_of_several_shards(clus
     async def check(services):
         repair, health, places = services.repair, services.reader.health, list(services.node.shards.all().values())
         for suspect in (repair.suspect_after_failed_write, lambda shard: repair.suspect(shards={shard})):
-            assert repair.is_all_clean() and health.are_read_locally(places)
+            assert repair.verdict.is_settled() and health.are_read_locally(places)
             await health.wait_until_caught_up(places, refuse_behind=True)
             suspect(replicas.shard)
-            assert not repair.is_all_clean() and not health.are_read_locally(places)
+            assert not repair.verdict.is_settled() and not health.are_read_locally(places)
             assert [health.is_read_locally(one) for one in places] == [False, True]
             with pytest.raises(ReplicaBehind):
                 await health.wait_until_caught_up(places, refuse_behind=True)
             await health.wait_until_caught_up(places)
-            while not repair.is_all_clean():
+            while not repair.verdict.is_settled():
                 await asyncio.sleep(0.1)
 
     replicas.meta.call(check)
@@ -140,8 +140,8 @@ def test_a_restarted_owner_trusts_nothing_until_its_metadata_is_current(cluster)
         third.kill()
         third.start(wait=False)
         cluster.advance(3)
-        assert not third.call(lambda services: services.repair.is_all_clean())
-    wait_until(lambda: third.call(lambda services: services.repair.is_all_clean()), "the node is clean")
+        assert not third.call(lambda services: services.repair.verdict.is_settled())
+    wait_until(lambda: third.call(lambda services: services.repair.verdict.is_settled()), "the node is clean")
     assert second.call(lambda services: services.repair.settled_tombstone_version(99)) == 0
 
 

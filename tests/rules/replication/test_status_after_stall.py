@@ -14,6 +14,6 @@ def test_status_lists_the_replicas_that_await_comparison(cluster):
         with stalled.frozen():
             cluster.advance(15)
         cluster.advance(15)
-        assert not stalled.call(lambda services: services.repair.is_all_clean())
+        assert not stalled.call(lambda services: services.repair.verdict.is_settled())
         assert "unverified since this node lost contact" in str(first.status()["problems"])
     wait_until(lambda: first.status()["status"] == "pass", "the replicas have been compared", 120)

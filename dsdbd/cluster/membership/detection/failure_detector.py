@@ -415,10 +415,10 @@ class FailureDetector:
             return None
         return time.monotonic() - watched.state.since_s
 
-    def is_clean(self, data_id: int) -> bool:
-        """Return True if a data node is up and last reported that its storage is open and its replicas are in sync."""
-        watched = self._by_data_id.get(data_id)
-        return watched is None or (watched.serves and watched.settled and not watched.state.is_down)
+    def reported(self, data_id: int) -> tuple[bool, bool]:
+        """Return whether a data node is up with open storage, and whether it last reported settled replicas."""
+        peer = self._by_data_id.get(data_id)
+        return (True, True) if peer is None else (peer.serves and not peer.state.is_down, peer.settled)
 
     def clear_indexes(self) -> dict[int, int]:
         """Return, for each reachable data node, a metadata index at which it had no files of shards it does not own.
