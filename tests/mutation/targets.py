@@ -63,6 +63,7 @@ TARGETS = {
         "replication/repair/comparison.py",
         "replication/repair/coordinator_crash.py",
         "replication/repair/digest_server.py",
+        "replication/repair/doubts.py",
         "replication/repair/gaps.py",
         "replication/repair/lost_hints.py",
         "replication/repair/puller.py",
@@ -72,6 +73,7 @@ TARGETS = {
         "replication/repair/shard_sync.py",
         "replication/repair/stale_replicas.py",
         "replication/repair/tombstone_grace.py",
+        "replication/repair/verdict.py",
         "storage/digest/diff.py",
     ),
     "copies": (

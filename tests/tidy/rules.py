@@ -46,6 +46,7 @@ PURE_MODULES = (
     "dsdbd/replication/handoff/coalesce.py",
     "dsdbd/cluster/load/batched.py",
     "dsdbd/replication/repair/comparison.py",
+    "dsdbd/replication/repair/doubts.py",
     "dsdbd/replication/repair/schedule.py",
     "dsdbd/replication/repair/progress.py",
     "dsdbd/query_tracking/running_queries.py",

@@ -52,7 +52,7 @@ def run(tmp_path):
             services.handoff.note_lost_hints(HINTED, [KEY])
             services.detector.stranded = list(stranded)
             if "takeover" in facts:
-                health._takeovers.by_shard[7] = PendingTakeover(Shard(7, (2,)), 2, {})
+                health.verdict._takeovers.by_shard[7] = PendingTakeover(Shard(7, (2,)), 2, {})
             if "crash" in facts:
                 services.repair.crashed_coordinators._on_lost(2, 0)
             await check(health, node.shards.get(7), node.shards.get(8))
@@ -121,7 +121,7 @@ def test_only_a_complete_replica_is_read_at_once(run, owners, facts, is_local):
 )
 def test_owners_that_missed_the_same_writes_are_distrusted_as_a_majority(run, owners, stranded, is_stale, is_clean):
     async def check(health, place, other):
-        assert health.may_majority_be_stale([other, place]) == is_stale
+        assert health.verdict.may_majority_be_stale([other, place]) == is_stale
         assert health.is_clean_locally(place) == is_clean
         assert await waited(health, [other, place], True) == (None if is_clean else ReplicaBehind, 0)
 
