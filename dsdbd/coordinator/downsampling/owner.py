@@ -19,6 +19,7 @@ from dsdbd.meta.state.downsampling import find_attempt
 from dsdbd.model.columns import Batch
 from dsdbd.query.downsampling.summarize import Summarizer, in_batches
 from dsdbd.query.downsampling.verify import find_difference
+from dsdbd.replication.repair.doubts import Purpose
 from dsdbd.replication.transfer.file_server import tree_bytes
 from dsdbd.storage import ShardSet, ShardSpan
 
@@ -80,16 +81,9 @@ class _LocalStep:
 
     async def _require_complete(self) -> None:
         """Raise ShardUnavailable if the raw points may be incomplete, because points cannot be added later."""
-        services, shard = self._services, self._source.shard
-        replica = f"the replica of shard {shard.id} on data node {self._node.data_id}"
-        if not services.reader.health.is_read_locally(self._source) or services.detector.may_have_missed_writes():
-            raise ShardUnavailable(f"{replica} may be missing writes until hinted handoff and repair have finished")
-        if shard.id in services.storage.losses.incomplete:
-            raise ShardUnavailable(f"{replica} has lost points that a backup could restore")
-        if (stored := self._store.shard(shard.id)) is not None:
-            await asyncio.to_thread(stored.load)
-        if self._store.quarantine.gaps(shard.id):
-            raise ShardUnavailable(f"{replica} has quarantined files")
+        if (stored := self._store.shard(self._source.shard.id)) is not None:
+            await asyncio.to_thread(stored.load)  # Loading finds the quarantined files.
+        self._services.repair.verdict.require(Purpose.DOWNSAMPLING, self._source)
 
     def _target(self) -> ShardPlace:
         """Return the hidden shard for the summaries. Raises Unavailable if the attempt was cancelled."""
