@@ -22,6 +22,7 @@ from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.columns import Batch
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.replication.repair.comparison import tombstone_id, tombstone_sum, total_of
+from dsdbd.replication.repair.doubts import Purpose
 from dsdbd.replication.repair.messages import (
     FRAME_ALIVE,
     FRAME_END,
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Points
     from dsdbd.model.digest import Grid
     from dsdbd.replication.handoff.service import HintedHandoff
+    from dsdbd.replication.repair.verdict import Verdict
     from dsdbd.replication.takeovers import PendingTakeovers
     from dsdbd.storage import Shard
     from dsdbd.storage.blocks.tombstone import Tombstone
@@ -108,12 +110,18 @@ class DigestServer:
     """
 
     def __init__(
-        self, node: LocalNode, storage: LocalStore, handoff: HintedHandoff, takeovers: PendingTakeovers
+        self,
+        node: LocalNode,
+        storage: LocalStore,
+        handoff: HintedHandoff,
+        takeovers: PendingTakeovers,
+        verdict: Verdict,
     ) -> None:
         self._node = node
         self._storage = storage
         self._handoff = handoff
         self._takeovers = takeovers
+        self._verdict = verdict
         self._background = ThreadPoolExecutor(1, thread_name_prefix="dsdb-repair")
         self._foreground = ThreadPoolExecutor(2, thread_name_prefix="dsdb-repair")
         self._is_closed = False
@@ -265,7 +273,7 @@ class DigestServer:
         for shard_id in request.shards:
             with contextlib.suppress(ShardUnavailable):
                 if (place := self._served(shard_id)) and not (await self.content(place, part)).totals:
-                    self._require_intact(shard_id, request.measurement)
+                    self._verdict.require(Purpose.REWRITE, place, [request.measurement])
                     if self._served(shard_id):  # A replica that has just moved away also appears to be empty.
                         found.append(shard_id)
         return encode(found)
@@ -278,14 +286,6 @@ class DigestServer:
     def _gaps(self, shard_id: int) -> list[Gap]:
         store = self._storage.opened
         return [] if store is None else store.quarantine.gaps(shard_id)
-
-    def _require_intact(self, shard_id: int, measurement: str) -> None:
-        storage = self._storage
-        if shard_id in storage.losses.incomplete or storage.require().quarantine.may_lack(shard_id, [measurement]):
-            raise ShardUnavailable(
-                f"shard {shard_id} has lost points on data node {self._node.data_id}, which could not be restored "
-                "after a rewrite; first resolve the problem that `dsdb status` reports"
-            )
 
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
         """Stream the rows that a peer requests to repair its replica, as response frames.
@@ -320,7 +320,7 @@ class DigestServer:
                     break
                 yield frame
             if request.must_be_intact:
-                self._require_intact(request.shard_id, request.measurement)
+                self._verdict.require(Purpose.REWRITE, place, [request.measurement])
         except (DSDBError, OSError) as error:
             code = error.code if isinstance(error, DSDBError) else ShardUnavailable.code
             yield _frame(FRAME_ERROR, msgspec.json.encode(ErrorBody(str(error), code)))

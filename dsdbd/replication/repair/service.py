@@ -102,7 +102,7 @@ class AntiEntropy:
         self._gaps = Gaps(node, storage)
         self.crashed_coordinators = crashes = CrashedCoordinators(node, detector, clock, self._pull_rated, self.suspect)
         self.verdict = Verdict(node, storage, detector, handoff, takeovers, self._schedule, crashes, self._gaps)
-        self.digest_server = DigestServer(node, storage, handoff, takeovers)
+        self.digest_server = DigestServer(node, storage, handoff, takeovers, self.verdict)
         self.puller = Puller(node, storage, self.digest_server, clock, grace)
         self._rated_puller = self.puller.at_rate(RateLimiter(self._config.max_throughput_bytes))
         self._settled = SettledVersions(_SETTLE_S)
