@@ -14,6 +14,7 @@ from dsdbd.coordinator.writes.shard_mapper import split_by_shard
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import batch_of
+from dsdbd.replication.repair.doubts import Purpose
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -33,9 +34,8 @@ def copy_obstacle(services: Services, shard_id: int) -> str:
     node, store = services.node, services.storage.require()
     if shard_id in node.shards.elsewhere() and store.shard(shard_id) is not None:
         return f"data node {node.data_id} is still handing over shard {shard_id}"
-    if shard_id in services.storage.losses.incomplete or store.quarantine.may_lack(shard_id, None):
-        return f"shard {shard_id} has lost points on data node {node.data_id}"
-    return ""
+    place = node.shards.get(shard_id)
+    return "" if place is None else services.repair.verdict.refusal(Purpose.REWRITE, place)
 
 
 async def copy_later_rows(services: Services, shard_id: int) -> list[Tombstone]:
@@ -45,7 +45,7 @@ async def copy_later_rows(services: Services, shard_id: int) -> list[Tombstone]:
     """
     node, (place, successor) = services.node, _attempt(services, shard_id)
     assert node.data_id is not None
-    await services.reader.health.wait_until_caught_up([place])
+    await services.repair.verdict.wait_for(Purpose.REWRITE, [place])
     await services.repair.read_repair.repair_from_all(node.data_id, [place], min_ns=successor.start_ns)
     if (replica := services.repair.digest_server.replica(place)) is None:
         return []
