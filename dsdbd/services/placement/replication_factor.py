@@ -11,7 +11,7 @@ from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import CancelMoves, RemoveShardOwner
 from dsdbd.meta.placement import move_plans
-from dsdbd.replication.repair.doubts import Purpose
+from dsdbd.replication.repair.doubts import Doubt, Purpose, intolerable
 from dsdbd.replication.transfer import file_client
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.services.placement import replica_counts
@@ -98,7 +98,7 @@ class ReplicationFactor(LeaderJob):
         freed: list[tuple[int, int]] = []
         for removal in plan.removals:
             try:
-                if len(freed) < _MAX_REMOVALS and not await self._is_needed_for_repair(*removal):
+                if len(freed) < _MAX_REMOVALS and not intolerable(Purpose.REMOVAL, await self._doubts(*removal)):
                     freed.append(removal)
             except DSDBError as error:
                 log.info("surplus replica kept", shard=removal[0], reason=error.message)
@@ -107,13 +107,13 @@ class ReplicationFactor(LeaderJob):
                 self.counters["copiesGivenUp"] += 1
         log.info("surplus replicas removed", copies=len(freed), waiting=len(plan.removals) - len(freed))
 
-    async def _is_needed_for_repair(self, shard_id: int, owner: int) -> bool:
-        """Return True if a replica may have the rows of another owner's corrupt file. Raises DSDBError."""
+    async def _doubts(self, shard_id: int, owner: int) -> list[Doubt]:
+        """Return what heartbeats omit about the other replicas: gaps that ``owner`` may fill. Raises DSDBError."""
         if (place := self._node.shards.get(shard_id)) is None:
-            return False
+            return []
         fetch = self._repair.puller.fetch_gaps
         scopes = {scope for other in place.shard.owners if other != owner for scope in await fetch(place, other)}
-        return bool(scopes) and not scopes.issubset(await fetch(place, owner))
+        return [Doubt.CORRUPT] if scopes and not scopes.issubset(await fetch(place, owner)) else []
 
     async def _assign_replicas(self) -> None:
         """Assign missing replicas to nodes, up to the limit on concurrent transfers."""
