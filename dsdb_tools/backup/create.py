@@ -40,6 +40,7 @@ from dsdbd.coordinator.backup.manifest import (
     grid_digests,
 )
 from dsdbd.errors import CorruptData, NoLeader, NotFound
+from dsdbd.replication.repair.doubts import Doubt, describe
 from dsdbd.storage.path_names import escape_name, folded, with_suffix
 from dsdbd.storage.segment.verification import verify_segment, verify_shared
 from dsdbd.text.counts import quantity
@@ -439,7 +440,7 @@ class Backup:
                     raise
                 self._report(f"shard {entry.id} was dropped during the backup; skipped")
                 return None
-            self._check_gaps(entry, opened, resource)
+            self._check_doubts(entry, opened, resource)
             self._deletes[entry.id] = opened.deletes
             if entry.id in self._copied and _is_copy_of(self._copied[entry.id], opened):
                 self._release(resource, {"owner": opened.owner, "token": opened.token})
@@ -459,22 +460,31 @@ class Backup:
                 self._stored = {identity: file for identity, file in self._stored.items() if identity.shard != entry.id}
             else:
                 break
-        if not (opened.clean or opened.has_gaps):
+        if not (opened.clean or opened.has_gaps or opened.doubts):
             self._report(
                 f"shard {entry.id}: a majority of its owners is not reachable; the replica on data node "
                 f"{opened.owner} was copied as is"
             )
         return record
 
-    def _check_gaps(self, entry: ShardEntry, opened: OpenedShard, resource: str) -> None:
-        """Raise CorruptData if a replica lacks the rows of a corrupt file, unless ``-stale`` accepts that."""
-        if not opened.has_gaps:
+    def _check_doubts(self, entry: ShardEntry, opened: OpenedShard, resource: str) -> None:
+        """Keep all earlier backups if a replica lacks points. Raises CorruptData unless that loss has been accepted.
+
+        An operator accepts a lost disk with ``-accept-lost-data``, and any other loss with ``-stale``.
+        """
+        if not (opened.has_gaps or opened.doubts):
             return
-        problem = (
-            f"shard {entry.id} of {entry.database} lacks the points of a corrupt file on data node {opened.owner}, "
-            "and no intact replica is reachable"
-        )
-        if not self._options.stale:
+        shard = f"shard {entry.id} of {entry.database}"
+        if is_accepted := opened.doubts == [Doubt.LOST]:
+            problem = f"{shard} has lost points with a disk (see `dsdb status`)"
+        elif Doubt.CORRUPT in opened.doubts or not opened.doubts:
+            problem = (
+                f"{shard} lacks the points of a corrupt file on data node {opened.owner}, and no intact replica is "
+                "reachable"
+            )
+        else:
+            problem = describe(opened.doubts[-1], entry.id, opened.owner)
+        if not (is_accepted or self._options.stale):
             self._release(resource, {"owner": opened.owner, "token": opened.token})
             raise CorruptData(f"{problem}; see `dsdb status`, or pass -stale to back up the remaining points")
         self._keep = 0

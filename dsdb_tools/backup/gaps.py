@@ -76,8 +76,9 @@ def replica_warnings(parts: Sequence[ShardPart]) -> Iterator[str]:
             shards.setdefault(_place(part.record), set()).add(part.record.id)
     for place, ids in shards.items():
         yield (
-            f"warning: the backup may lack points of {place}, because {named_shards(sorted(ids))} had a corrupt file "
-            "or no reachable majority of owners when it was taken; another backup may have those points (see -list)"
+            f"warning: the backup may lack points of {place}, because {named_shards(sorted(ids))} had a corrupt file, "
+            "a lost disk or no reachable majority of owners when it was taken; another backup may have those points "
+            "(see -list)"
         )
 
 
@@ -131,7 +132,7 @@ class Gaps:
         if self._at_ns:
             found += dict.fromkeys(
                 f"{_place(one.record)}: points that only another replica of shard {one.record.id} had, because the "
-                "copied one had a corrupt file, or most owners were unreachable"
+                "copied one had a corrupt file or a lost disk, or most owners were unreachable"
                 for one in parts
                 if not one.record.clean
             )

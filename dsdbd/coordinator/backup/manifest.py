@@ -191,8 +191,8 @@ class OpenedShard(msgspec.Struct, frozen=True):
 
     ``owner`` and ``uuid`` are the data node ID and the UUID of the node that holds the replica. ``clean`` is True if
     the replica has every point that a majority of the owners had just before it was opened. ``digests`` covers exactly
-    the points in the files, and is None if points were being written during the listing. ``has_gaps`` is True if the
-    replica lacks the rows of a corrupt file.
+    the points in the files, and is None if points were being written during the listing. ``doubts`` are those that a
+    backup does not tolerate. Clients before 0.5.0 know only ``has_gaps``, which is True for any but an accepted loss.
     """
 
     owner: int
@@ -204,6 +204,7 @@ class OpenedShard(msgspec.Struct, frozen=True):
     digests: dict[str, str] | None
     deletes: list[DeleteEntry] = []
     has_gaps: bool = False
+    doubts: list[str] = []
 
 
 class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

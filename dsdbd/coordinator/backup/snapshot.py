@@ -21,6 +21,7 @@ from dsdbd.coordinator.backup.discard_entries import UNKNOWN, discard_of, entry_
 from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, digest_text
 from dsdbd.errors import DSDBError, NotFound, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
+from dsdbd.replication.repair.doubts import Doubt, Purpose, intolerable
 from dsdbd.replication.repair.messages import COMPLETE_PATH, CompleteRequest
 from dsdbd.replication.transfer.messages import Listing, ListRequest
 from dsdbd.storage.blocks.tombstone import encode_tombstones
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.meta.state.meta_state import DataNode
+    from dsdbd.replication.repair.verdict import Verdict
     from dsdbd.storage import Store
 
 _TIMEOUT_S = 600.0
@@ -57,10 +59,11 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DigestsResponse(msgspec.Struct, frozen=True, array_like=True):
-    """The per-measurement digests of one replica of a shard, and whether it lacks the rows of a corrupt file."""
+    """The per-measurement digests of one replica of a shard, and its doubts. 0.4.0 sends only ``has_gaps``."""
 
     digests: dict[str, str]
     has_gaps: bool = False
+    doubts: list[str] = []
 
 
 class DeletesRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -79,14 +82,17 @@ class DeletesResponse(msgspec.Struct, frozen=True, array_like=True):
     deletes: list[DeleteEntry]
     discards: list[DeleteEntry] | None = None
     """The summaries of discarded values, or None before version 0.5.0."""
+    is_lost: bool = False
+    """Whether the replica has the doubt ``LOST``. The other replicas are then copies of what was left."""
 
 
 class BackupSource:
     """Opens shards for a backup and proxies their files. Each node has one instance, used on the event loop."""
 
-    def __init__(self, node: LocalNode, storage: LocalStore) -> None:
+    def __init__(self, node: LocalNode, storage: LocalStore, verdict: Verdict) -> None:
         self._node = node
         self._storage = storage
+        self._verdict = verdict
 
     # --- client requests
 
@@ -95,7 +101,7 @@ class BackupSource:
 
         The chosen owner first repairs its replica from a majority of the owners, so that it has every point
         acknowledged at quorum. If no majority is reachable, a replica is used without repair. The owner ``prefer`` is
-        tried first (0 means no preference), and a replica with a corrupt file is the last resort. The owner
+        tried first (0 means no preference), and a replica with ``has_gaps`` is the last resort. The owner
         ``suspect``, which has supplied a corrupt copy, checks its files and is tried last.
         Raises NotFound, or ShardUnavailable if all owners are unreachable.
         """
@@ -116,7 +122,7 @@ class BackupSource:
                         await self._complete(owner, shard_id)
                     opened = await self._open_at(owner, shard_id, clean=clean)
                     if not opened.has_gaps:
-                        return replace(opened, deletes=await self._deletes(owners, owner, shard_id))
+                        return await self._with_deletes(opened, owners, shard_id)
                     await self.close_shard(owner, opened.token)
                     corrupt.append(owner)
                 except Unavailable as error:
@@ -169,27 +175,32 @@ class BackupSource:
         if place is None or node.data_id not in place.shard.owners:
             raise ShardUnavailable(f"this node is not an owner of shard {wanted.shard_id}")
         store = self._storage.require()
+        await self._verdict.wait_for(Purpose.QUORUM_READ, [place])  # The caller decides about a backup's other doubts.
         try:
             if wanted.verifies and (shard := store.shard(wanted.shard_id)) is not None:
                 await asyncio.to_thread(shard.files.verify)
             digests = await asyncio.to_thread(_digests, store, place)
         except OSError as error:
             raise ShardUnavailable(f"shard {wanted.shard_id} cannot be read: {error.strerror}") from error
-        return encode(DigestsResponse(digests, bool(store.quarantine.gaps(wanted.shard_id))))
+        doubts = self._verdict.doubts(place)
+        return encode(DigestsResponse(digests, Doubt.CORRUPT in doubts, [*doubts]))
 
     # --- deletes
 
-    async def _deletes(self, owners: list[int], copied: int, shard_id: int) -> list[DeleteEntry]:
-        """Return the owners' records of what deletes and overwrites have removed from a shard."""
+    async def _with_deletes(self, opened: OpenedShard, owners: list[int], shard_id: int) -> OpenedShard:
+        """Add the owners' records of what deletes, overwrites and a lost disk have removed from a shard."""
         if self._node.metadata.state.feature_level < 4:
-            return []  # older nodes could not read the manifest
+            return opened  # older nodes could not read the manifest
+        copied = opened.owner
         answers = await asyncio.gather(
             *(self._deletes_at(one, DeletesRequest(shard_id, one != copied)) for one in owners)
         )
         known = {owner: one.discards for owner, one in zip(owners, answers, strict=True) if one.discards is not None}
         if copied not in known or 2 * len(known) < len(owners):
             known[copied] = [*known.get(copied, ()), entry_of(shard_id, UNKNOWN, is_copied=True)]
-        return combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
+        deletes = combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
+        doubts = opened.doubts or intolerable(Purpose.BACKUP, {Doubt.LOST for one in answers if one.is_lost})
+        return replace(opened, deletes=deletes, doubts=doubts, clean=opened.clean and not doubts)
 
     async def _deletes_at(self, owner: int, request: DeletesRequest) -> DeletesResponse:
         body = encode(request)
@@ -207,8 +218,10 @@ class BackupSource:
     async def serve_deletes(self, body: bytes) -> bytes:
         """Return the recorded deletes of a local replica, for ``POST /internal/backup/deletes``."""
         wanted = decode_request(body, DeletesRequest)
-        place = self._node.shards.get(wanted.shard_id) if wanted.is_spare else None
-        return encode(await asyncio.to_thread(_removals, self._storage.require(), wanted.shard_id, place))
+        place = self._node.shards.get(wanted.shard_id)
+        spare = place if wanted.is_spare else None
+        found = await asyncio.to_thread(_removals, self._storage.require(), wanted.shard_id, spare)
+        return encode(replace(found, is_lost=place is not None and Doubt.LOST in self._verdict.doubts(place)))
 
     # --- requests to the owners
 
@@ -225,9 +238,9 @@ class BackupSource:
     async def _open_at(self, owner: int, shard_id: int, *, clean: bool) -> OpenedShard:
         """Open one owner's replica of a shard for backup, and list its files. Raises Unavailable.
 
-        ``clean`` is copied to the result, and means that the replica has just been repaired from a majority of the
-        owners. The digests of the shard's points are computed before and after the files are listed. If both results
-        match, they describe the listed files.
+        ``clean`` means that the replica has just been repaired from a majority of the owners. The digests of the
+        shard's points are computed before and after the files are listed. If both results match, they describe the
+        listed files.
         """
         before = await self.digests_at(owner, shard_id)
         peer = self._peer(owner)
@@ -240,18 +253,20 @@ class BackupSource:
                 break
             await self.close_shard(owner, listing.token)
             before = after
+        doubts = intolerable(Purpose.BACKUP, after.doubts or [Doubt.CORRUPT] * after.has_gaps)
         return OpenedShard(
             owner,
             peer.uuid,
             listing.token,
-            clean,
+            clean and not doubts,
             [
                 ListedFile(file.measurement, file.name, file.size_bytes, file.rows, file.modified_ns)
                 for file in listing.files
             ],
             msgspec.Raw(listing.tombstones),
             after.digests if after.digests == before.digests else None,
-            has_gaps=after.has_gaps,
+            has_gaps=any(one != Doubt.LOST for one in doubts),
+            doubts=doubts,
         )
 
     def _in_order(self, place: ShardPlace, prefer: int) -> list[int]:

@@ -18,6 +18,7 @@ from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, copy_fing
 from dsdbd.coordinator.backup.snapshot import combine_deletes, recorded_deletes, replica_digests
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
+from dsdbd.replication.repair.doubts import Purpose
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.storage.shard.replica import Replica
 
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.replication.repair.verdict import Verdict
     from dsdbd.storage import Store
     from dsdbd.storage.blocks.tombstone import Tombstone
 
@@ -60,9 +62,10 @@ class SummariesResponse(msgspec.Struct, frozen=True, array_like=True):
 class UnchangedShards:
     """Compares the fingerprints of copied shards with their replicas. Use it on the event loop."""
 
-    def __init__(self, node: LocalNode, storage: LocalStore) -> None:
+    def __init__(self, node: LocalNode, storage: LocalStore, verdict: Verdict) -> None:
         self._node = node
         self._storage = storage
+        self._verdict = verdict
 
     async def among(self, fingerprints: Mapping[int, str]) -> dict[int, list[DeleteEntry]]:
         """Return the recorded deletes of each unchanged shard.
@@ -110,14 +113,14 @@ class UnchangedShards:
             return encode(SummariesResponse({}))
         places = map(node.shards.get, decode_request(body, SummariesRequest).shards)
         owned = [place for place in places if place is not None and own.id in place.shard.owners]
-        return encode(SummariesResponse(await asyncio.to_thread(_summaries, store, own.uuid, owned)))
+        return encode(SummariesResponse(await asyncio.to_thread(_summaries, store, self._verdict, own.uuid, owned)))
 
 
-def _summaries(store: Store, uuid: str, places: Sequence[ShardPlace]) -> dict[int, Summary]:
+def _summaries(store: Store, verdict: Verdict, uuid: str, places: Sequence[ShardPlace]) -> dict[int, Summary]:
     found = {}
     for place in places:
         with contextlib.suppress(OSError, DSDBError):
-            if (summary := _summary(store, uuid, place)) is not None and not store.quarantine.gaps(place.shard.id):
+            if (summary := _summary(store, uuid, place)) is not None and not verdict.obstacles(Purpose.BACKUP, place):
                 found[place.shard.id] = summary
     return found
 

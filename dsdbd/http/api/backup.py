@@ -46,8 +46,8 @@ class BackupRoutes:
     def __init__(self, services: Services, auth: RequestAuthorizer) -> None:
         self._node = services.node
         self._auth = auth
-        self._source = BackupSource(services.node, services.storage)
-        self._unchanged = UnchangedShards(services.node, services.storage)
+        self._source = BackupSource(services.node, services.storage, services.repair.verdict)
+        self._unchanged = UnchangedShards(services.node, services.storage, services.repair.verdict)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
         self._bodies = ByteBudget(limits.MAX_RESTORE_BYTES_HELD, "points that are being restored")
         self._bodies.fit_into(services.node.memory, Share.REQUESTS)

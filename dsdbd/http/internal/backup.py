@@ -19,8 +19,8 @@ class BackupHandlers:
     """Serves requests from the node that coordinates a backup or restore."""
 
     def __init__(self, services: Services) -> None:
-        self._source = BackupSource(services.node, services.storage)
-        self._unchanged = UnchangedShards(services.node, services.storage)
+        self._source = BackupSource(services.node, services.storage, services.repair.verdict)
+        self._unchanged = UnchangedShards(services.node, services.storage, services.repair.verdict)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
 
     async def digests(self, _: web.Request, body: bytes) -> web.StreamResponse:

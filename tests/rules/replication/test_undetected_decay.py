@@ -19,7 +19,11 @@ TIMES = [at**3 for at in range(3000)]
 
 def decay_unnoticed(node, shard):
     flush(node)
-    node.call(lambda services: BackupSource(services.node, services.storage).digests_at(services.node.data_id, shard))
+    node.call(
+        lambda services: BackupSource(services.node, services.storage, services.repair.verdict).digests_at(
+            services.node.data_id, shard
+        )
+    )
     decay(files(node)[0])
     close_files(node)
 

@@ -1,0 +1,86 @@
+"""A backup neither hides that a replica lacks points, nor replaces the backups that may have them."""
+
+import json
+import shutil
+
+import pytest
+
+from dsdbd.errors import CorruptData
+from dsdbd.replication.takeovers import PendingTakeover
+from tests.backup.stand_in_node import back_up
+from tests.helpers.databases import data_id
+from tests.inprocess.programs import run_cli
+from tests.rules.cluster.test_disks import fill, flag_of, started_without_disk
+from tests.rules.replication.replicas import Replicas
+
+LOSS = "of d has lost points with a disk"
+
+
+def backup(node, path, *flags):
+    """Return the warnings of a backup with ``-keep 1``, and whether each remaining backup is recorded as complete."""
+    lines = back_up(node.address, "-database", "d", "-keep", "1", *flags, path)
+    manifests = [json.loads(one.read_text()) for one in sorted(path.glob("meta.*"))]
+    warnings = "\n".join(line for line in lines if "warning" in line or "copied as is" in line)
+    return warnings, [all(shard["clean"] for shard in one["shards"]) for one in manifests]
+
+
+def test_backups_warn_and_are_all_kept_until_a_lost_disk_is_acknowledged(cluster, tmp_path):
+    node, path = cluster.add().start(), tmp_path / "backups"
+    node.rows("CREATE DATABASE d")
+    fill(node, 10)
+    assert backup(node, path) == ("", [True])
+    node.stop()
+    shutil.rmtree(node.root / "data")
+    flag = flag_of(started_without_disk(node))
+    node.stop()
+    node.arguments = [flag]
+    node.start()
+    fill(node, 1, begin=10)
+    for kept in ([True, False], [True, False, False]):  # The shard is unchanged at the second backup.
+        warning, complete = backup(node, path)
+        assert LOSS in warning and "earlier backups are kept" in warning and "majority" not in warning
+        assert complete == kept
+    assert run_cli("node", "-host", node.address, "acknowledge-loss", str(data_id(node))).returncode == 0
+    assert backup(node, path) == ("", [True])
+
+
+def test_a_copy_of_the_remaining_points_does_not_hide_the_loss(cluster, tmp_path):
+    replicas = Replicas(cluster, 2)
+    copy, original = replicas.owners
+    original.call(lambda services: services.storage.losses.add(incomplete=[replicas.shard]))
+    warning, complete = backup(copy, tmp_path / "backups")
+    assert LOSS in warning and complete == [False]
+
+
+def test_a_backup_waits_for_the_last_writes_of_a_previous_owner(cluster, tmp_path):
+    replicas = Replicas(cluster, 1)
+    node, shard = replicas.meta, replicas.shard
+    takeovers = node.call(lambda services: services.repair.verdict._takeovers)
+    node.call(lambda _: takeovers.by_shard.update({shard: PendingTakeover(None, 0, {})}))
+    running = cluster.background(backup, node, tmp_path / "backups")
+    cluster.advance(2)
+    assert not running.done()
+    replicas.plant([node], 5)
+    node.call(lambda _: takeovers.finish(shard))
+    assert running.result() == ("", [True])
+    (record,) = json.loads(max((tmp_path / "backups").glob("meta.*")).read_text())["shards"]
+    assert sum(file["rows"] for file in record["files"]) == 2
+
+
+def test_a_doubt_of_a_newer_release_is_not_tolerated(cluster, tmp_path):
+    replicas, path = Replicas(cluster, 2), tmp_path / "backups"
+
+    def newer_doubts(_place, measurements=None):
+        """Report a doubt that, like a corrupt file, does not keep a read from starting."""
+        return ["cosmic_rays"] if measurements is None else []
+
+    def doubt(owner):
+        owner.call(lambda services: setattr(services.repair.verdict, "doubts", newer_doubts))
+
+    doubt(replicas.owners[0])
+    assert backup(replicas.meta, path) == ("", [True]), "the other replica is used"
+    doubt(replicas.owners[1])
+    with pytest.raises(CorruptData, match=r"does not know \(cosmic_rays\)"):
+        backup(replicas.meta, path)
+    warning, complete = backup(replicas.meta, path, "-stale")
+    assert "cosmic_rays" in warning and complete == [True, False]
