@@ -47,7 +47,9 @@ async def read(services: Services, index: int) -> None:
 
 
 async def digests_for_a_backup(services: Services, index: int) -> None:
-    await BackupSource(services.node, services.storage).serve_digests(encode(DigestsRequest(7, index)))
+    await BackupSource(services.node, services.storage, services.repair.verdict).serve_digests(
+        encode(DigestsRequest(7, index))
+    )
 
 
 async def summaries(services: Services, index: int) -> None:
