@@ -154,7 +154,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     _register_callbacks(node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
-    versions = VersionClock(node, detector)
+    versions = VersionClock(node, detector.clocks)
     grace = TombstoneGrace(node, detector)
     handoff = HintedHandoff(node, detector)
     takeovers = PendingTakeovers(node)
@@ -278,7 +278,7 @@ async def serve(
             "activity": services.activity.run(),
             "detector": services.detector.run(),
             "events": services.event_journal.run(),
-            "resigning": resign_while_slow(node, services.detector),
+            "resigning": resign_while_slow(node, services.detector.slowness),
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
             "certificates": certificates.run(),
@@ -337,7 +337,7 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
         ProcessCount(services).run(),
         Saturation(services.node).run(),
         Scrub(services.node, services.storage).run(),
-        time_disk(services.node, lambda: services.storage.opened, services.detector),
+        time_disk(services.node, lambda: services.storage.opened, services.detector.slowness),
     ]
 
 

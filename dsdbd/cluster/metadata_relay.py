@@ -54,7 +54,7 @@ class MetadataRelay:
 
     @property
     def _is_bypassed(self) -> bool:
-        return self._detector.has_broken_link or self._detector.is_set_aside
+        return self._detector.has_broken_link or self._detector.slowness.is_set_aside
 
     @property
     def is_needed(self) -> bool:
@@ -70,7 +70,7 @@ class MetadataRelay:
             return ""  # As far as this node can tell, no other node is running.
         if any(await asyncio.gather(*map(self._fetch, sources))) or await self._reaches_leader():
             return ""
-        cause = "this node is slow" if self._detector.is_set_aside else "a network link of this node is broken"
+        cause = "this node is slow" if self._detector.slowness.is_set_aside else "a network link of this node is broken"
         return f"{cause}, and no other node has confirmed its list of shards"
 
     async def confirm(self, tolerated: int) -> int:

@@ -17,11 +17,11 @@ def clock_disagreement(detector: FailureDetector) -> str:
 
     The result is empty if a majority agrees or the cluster has only one host.
     """
-    agreed = detector.agreed_time()
+    agreed = detector.clocks.agreed_time()
     if agreed is None:
         return "too few nodes are reachable to verify the time, and a single clock may be wrong"
     if not agreed.is_certain:
-        problems = "; ".join(detector.clock_problems())
+        problems = "; ".join(detector.clocks.problems())
         return f"a majority of the nodes do not agree on the time: {problems}; synchronize the clocks"
     return ""
 

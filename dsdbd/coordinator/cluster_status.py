@@ -86,7 +86,7 @@ class ClusterStatus:
             encrypts=node.peers.security.is_wanted,
             voters=() if status is None else status.voters,
             balancing=self.balancing(),
-            slow=self._detector.slow_problems(),
+            slow=self._detector.slowness.problems(),
             lacks_disk=self._checks.lacks_disk,
         )
 
@@ -181,7 +181,7 @@ class ClusterStatus:
         _set_waiting(
             rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
         )
-        set_clocks(rows.values(), self._detector.clocks_ahead_s())
+        set_clocks(rows.values(), self._detector.clocks.clocks_ahead_s())
         problems += [*slow.values(), *_broken_links(unreached, rows.values())]
         return list(_unreachable_messages(rows.values())), problems, notes
 

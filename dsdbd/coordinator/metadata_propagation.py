@@ -73,7 +73,7 @@ class PropagatedShards:
             if not self._shards.issuperset(shards):
                 known = self._node.shards.all()
                 # A node that is set aside fetches the metadata before each read.
-                await propagate_metadata(self._node, self._detector, self._detector.aside)
+                await propagate_metadata(self._node, self._detector, self._detector.slowness.aside)
                 # The writes of other hosts will reach the other shards of these groups.
                 groups = {known[one].group.id: known[one].group for one in shards if one in known}
                 self._shards.update(shards, [shard.id for group in groups.values() for shard in group.shards])

@@ -80,7 +80,7 @@ class Backups:
 
     def _may_start(self) -> bool:
         state, last = self._node.metadata.state, self._node.metadata.state.backup
-        now_ns = self._detector.agreed_now_ns()
+        now_ns = self._detector.clocks.agreed_now_ns()
         has_shards = any(policy.shard_groups for one in state.databases.values() for policy in one.policies.values())
         if state.feature_level < 2 or now_ns is None or not has_shards:
             return False

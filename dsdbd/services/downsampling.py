@@ -68,7 +68,7 @@ class Downsampling(LeaderJob):
             group.create_task(reopen_backfilled_groups(self._services))
 
     async def _pause(self, pause_s: float) -> None:
-        if (now_ns := self._detector.agreed_now_ns()) is not None:
+        if (now_ns := self._detector.clocks.agreed_now_ns()) is not None:
             self._stable_clock.look(now_ns, elapsed_s())
         await asyncio.sleep(pause_s)
 
@@ -78,11 +78,11 @@ class Downsampling(LeaderJob):
         return is_abandoned or any(self._due()) or bool(self._premature())
 
     def _premature(self) -> list[tuple[Database, RetentionPolicy, ShardGroup]]:
-        now_ns = self._detector.agreed_now_ns()
+        now_ns = self._detector.clocks.agreed_now_ns()
         return [] if now_ns is None else list(premature_groups(self._node.metadata.state, now_ns + TOLERANCE_NS))
 
     def _due(self) -> Iterator[tuple[Database, RetentionPolicy, ShardGroup]]:
-        now_ns = self._detector.agreed_now_ns()
+        now_ns = self._detector.clocks.agreed_now_ns()
         if now_ns is None:
             return
         for database in self._node.metadata.state.databases.values():

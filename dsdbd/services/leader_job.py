@@ -93,7 +93,7 @@ class LeaderJob:
         If ``certain`` is true, a majority of the clocks must show this time. Otherwise the result may be behind the
         true time, but not ahead of it. Raises Unavailable.
         """
-        agreed = self._detector.agreed_time()
+        agreed = self._detector.clocks.agreed_time()
         if agreed is None or (certain and not agreed.is_certain):
             raise Unavailable(clock_disagreement(self._detector))
         return agreed.now_ns

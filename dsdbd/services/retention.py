@@ -44,7 +44,7 @@ class Retention(LeaderJob):
         until_s = elapsed_s() + pause_s
         while (left_s := until_s - elapsed_s()) > 0:
             await asyncio.sleep(min(left_s, _FULL_DISK_INTERVAL_S))
-            if (now_ns := self._detector.agreed_now_ns()) is None:
+            if (now_ns := self._detector.clocks.agreed_now_ns()) is None:
                 continue
             # Sample the clock here too, so that its stability is measured from startup instead of from the first run.
             self._stable_clock.look(now_ns, elapsed_s())

@@ -15,7 +15,8 @@ from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector, WatchedPeer
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.watched_peers import WatchedPeer
 
 PATH = "/internal/events"
 _LEAVING_S = 0.5
@@ -38,7 +39,7 @@ class EventsResponse(msgspec.Struct, frozen=True):
 
 def keeps_events(peer: WatchedPeer) -> bool:
     """Return True if a peer has reported that it runs version 0.4.0 or later."""
-    return peer.feature_level >= 10
+    return peer.report.feature_level >= 10
 
 
 class EventExchange:

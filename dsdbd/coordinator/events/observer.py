@@ -17,7 +17,8 @@ from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector, WatchedPeer
+    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.watched_peers import WatchedPeer
 
 _STARTUP_S = 30.0
 """How long a peer may take to respond for the first time. Nodes that start together are not an outage."""

@@ -55,7 +55,7 @@ class ReplicaHealth:
             is_clean=lambda owner: self._is_clean(owner, place),
             is_unavailable=lambda owner: self._is_unavailable(owner, place),
         )
-        if len(best) < 2 or max(times_s := list(map(self._detector.round_trip_s, best))) <= _SIMILAR_S:
+        if len(best) < 2 or max(times_s := list(map(self._detector.slowness.round_trip_s, best))) <= _SIMILAR_S:
             return best
         limit_s = _SIMILAR_FACTOR * min(times_s) + _SIMILAR_S
         return [owner for owner, time_s in zip(best, times_s, strict=True) if time_s <= limit_s]
@@ -104,7 +104,7 @@ class ReplicaHealth:
         """
         if owner == self._node.data_id:
             return 0
-        if self._detector.is_slow(owner) or self.hedging.was_late(owner):
+        if self._detector.slowness.is_slow(owner) or self.hedging.was_late(owner):
             return 5
         peer = lookups.data_node(self._node.metadata.state, owner)
         if peer is None or (peer.paused_until_ns and peer.paused_until_ns > self._node.clock.now_ns()):

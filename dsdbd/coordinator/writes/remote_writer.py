@@ -121,7 +121,7 @@ class RemoteWriter:
 
     def _is_paced(self, owner: int, queue: _OwnerQueue) -> bool:
         return queue.in_flight > 1 and (
-            self._detector.is_slow(owner) or self._detector.round_trip_s(owner) >= _SLOW_WAIT_S
+            self._detector.slowness.is_slow(owner) or self._detector.slowness.round_trip_s(owner) >= _SLOW_WAIT_S
         )
 
     def _is_backlogged(self, queue: _OwnerQueue) -> bool:

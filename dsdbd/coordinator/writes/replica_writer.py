@@ -170,7 +170,7 @@ class ReplicaWriter:
         write.is_retained = part.is_retained
         if waits_for_all_owners(consistency):
             write.waiting_for = write.sent_to - self._slow_owners.keys()
-        if self._detector.aside:
+        if self._detector.slowness.aside:
             self._skip_owners_set_aside(write)
         if shard.incoming:
             receivers = lookups.write_targets(shard)[owners:]
@@ -180,7 +180,7 @@ class ReplicaWriter:
 
     def _skip_owners_set_aside(self, write: ReplicatedBatch) -> None:
         """Stop waiting for the owners that are set aside, if the other owners can meet the consistency level."""
-        aside = write.sent_to & self._detector.aside
+        aside = write.sent_to & self._detector.slowness.aside
         healthy = [owner for owner in write.sent_to - aside if not self._detector.is_down(owner)]
         # Read repair relies on every majority having an owner that the write has waited for.
         if len(healthy) >= write.count.required and 2 * len(aside) <= len(write.sent_to) and self._handoff.is_open:
@@ -230,7 +230,11 @@ class ReplicaWriter:
         Without this, a coordinator with a slow network would declare all healthy owners to be behind.
         """
         peer = lookups.data_node(self._node.metadata.state, owner) if self._node.peers.delays_s else None
-        return 0.0 if peer is None or owner in self._detector.aside else self._node.peers.patience_s(peer.tcp_addr)
+        return (
+            0.0
+            if peer is None or owner in self._detector.slowness.aside
+            else self._node.peers.patience_s(peer.tcp_addr)
+        )
 
     def _count_first_results(
         self, owner: int, pairs: Sequence[tuple[ReplicatedBatch, ShardBatch]], results: Results
@@ -459,7 +463,7 @@ class ReplicaWriter:
                 )
                 self.stats.point_req_local += rows
             else:
-                can_wait = owner in self._detector.aside and all(owner in write.skipped for write, _ in pairs)
+                can_wait = owner in self._detector.slowness.aside and all(owner in write.skipped for write, _ in pairs)
                 self._remote.store(owner, [batch for _, batch in pairs], done, can_wait=can_wait)
                 self.stats.point_req_remote += rows
         except DSDBError as error:

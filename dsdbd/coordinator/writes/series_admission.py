@@ -32,6 +32,7 @@ from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints
 from dsdbd.coordinator.writes.known_series import KnownSeries, SeriesSet
 from dsdbd.coordinator.writes.offload import run_or_offload
+from dsdbd.coordinator.writes.series_epochs import SeriesEpochs
 from dsdbd.coordinator.writes.series_scopes import group_scope, scopes_of
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
 from dsdbd.decoding import decode_msgpack
@@ -168,7 +169,7 @@ class SeriesAdmission:
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
         self._node = node
         self._storage = storage
-        self._detector = detector
+        self._epochs = SeriesEpochs(node, detector)
         self._metadata_index = -1
         self._logged: dict[str, str] = {}
         self._schema = SchemaSize(node.memory.limit_bytes(Share.SERIES, _SCHEMA_FRACTION))
@@ -213,7 +214,7 @@ class SeriesAdmission:
 
         Shard groups must cover all points. Raises Overloaded if an owner is still releasing memory for new series.
         """
-        epochs, must_reload = self._detector.series_epochs(), self._must_reload(policy, points)
+        epochs, must_reload = self._epochs.current(), self._must_reload(policy, points)
         if self._node.data_id is not None and (self.is_restricting or must_reload):
             epochs[self._node.data_id] = self.epoch
         if not epochs or not points or database == self._node.config.monitor.store_database:
@@ -243,7 +244,7 @@ class SeriesAdmission:
 
     async def release(self, policy: RetentionPolicy, points: Sequence[Points]) -> None:
         """Return the room under the series limit that ``filter`` has reserved for points that will not be stored."""
-        owners = set(self._detector.series_epochs())
+        owners = set(self._epochs.current())
         if self._node.data_id is not None and self.is_restricting:
             owners.add(self._node.data_id)
         if not owners or not points:
@@ -328,7 +329,7 @@ class SeriesAdmission:
         node = self._node
         if owner == node.data_id:
             return await self._decide(request)
-        address = self._detector.series_check_address(owner)
+        address = self._epochs.check_address(owner)
         if address is None:
             return SeriesVerdict()
         timeout_s = node.config.cluster.shard_writer_timeout_s

@@ -58,9 +58,7 @@ class MembershipHandlers:
     def heartbeat(self, sender: str, flags: Container[str]) -> bytes:
         """Return the encoded heartbeat: this node's clock, and the state that peers need to route reads and writes."""
         services, node = self._services, self._node
-        services.detector.probe_received(sender, is_unanswered="unanswered" in flags)
-        if "aside" in flags:
-            services.detector.note_set_aside_by(sender)
+        services.detector.probe_received(sender, is_unanswered="unanswered" in flags, sets_aside="aside" in flags)
         prober_disk = services.marks.others.get(sender)
         reply = ProbeResponse(
             node.uuid,
@@ -91,11 +89,11 @@ class MembershipHandlers:
             lineage=lineage_of(node.metadata.state),
             links=services.detector.link_reports(sender, services.handoff.owed_nodes()),
             lag_s=round(node.loop_lag.recent_s(), 3),
-            sync=services.detector.sync,
-            sets_aside=services.detector.sets_aside(sender),
-            is_set_aside=services.detector.is_set_aside,
+            sync=services.detector.slowness.sync,
+            sets_aside=services.detector.slowness.sets_aside(sender),
+            is_set_aside=services.detector.slowness.is_set_aside,
             behind=services.repair.verdict.behind(),
-            testimony=services.detector.outages.outlived_by(sender),
+            testimony=services.detector.missed_writes.outages.outlived_by(sender),
             lost_data=services.marks.may_have_lost_data,
         )
         return encode(reply)

@@ -279,7 +279,7 @@ class HintedHandoff:
         async with asyncio.TaskGroup() as group:
             # An expired hint must not be delivered, because a tombstone that masks its points may already be purged.
             for _ in range(_TIME_CHECKS):
-                if self._detector.agreed_time() is not None:
+                if self._detector.clocks.agreed_time() is not None:
                     break
                 await asyncio.sleep(_TIME_CHECK_INTERVAL_S)
             await self._expire_if_clock_agrees()
@@ -477,7 +477,7 @@ class HintedHandoff:
 
     async def _expire_if_clock_agrees(self) -> None:
         """Discard expired hints, but only if the local clock, which timestamps the files, agrees with the cluster."""
-        agreed = self._detector.agreed_time()
+        agreed = self._detector.clocks.agreed_time()
         if agreed is not None and abs(agreed.now_ns - self._node.clock.host_ns()) <= TOLERANCE_NS:
             await self._expire()
 

@@ -132,7 +132,7 @@ class AntiEntropy:
         node.metadata.on_change(lambda _: self._changed.set())
         # The writes that a node accepted while it was unreachable are unknown until the replicas are compared.
         detector.on_up(self._on_node_up)
-        detector.on_missed_writes(self.suspect)
+        detector.missed_writes.on_undelivered.append(self.suspect)
 
     # --- state of the replicas
 
@@ -243,7 +243,7 @@ class AntiEntropy:
         self._note_changes(self._storage.opened)
         self.verdict.trust_last_replicas()
         if (behind := self.verdict.behind()) is not None:
-            self._detector.outages.note_complete(self._node.uuid, time.monotonic(), behind)
+            self._detector.missed_writes.outages.note_complete(self._node.uuid, time.monotonic(), behind)
         self._may_forget_tombstones = self._no_stale_replicas(own)
         self.counters["unequal"] = self._schedule.unequal_count()
         self.counters["unverified"] = len(self._schedule.unverified() or ())
@@ -372,7 +372,7 @@ class AntiEntropy:
             )
             return
         # A slow owner is expected to lag, and this replica may be the only one that can serve reads meanwhile.
-        if not self._detector.is_slow(node_id):
+        if not self._detector.slowness.is_slow(node_id):
             self._schedule.record_difference(pair)
         if self._schedule.leave_to_handoff(pair, queued_bytes, self._now_s()):
             return
@@ -432,9 +432,7 @@ class AntiEntropy:
 
     def _on_node_up(self, node_id: int) -> None:
         """Schedule a comparison with a node that is reachable again, because it may have additional writes."""
-        detector = self._detector
-        reports = detector.reports_missed_writes(node_id) and not detector.was_paused()
-        self.suspect(node=node_id, lightly=reports)
+        self.suspect(node=node_id, lightly=self._detector.missed_writes.are_known_to(node_id))
 
     def suspect(self, *, node: int | None = None, shards: Collection[int] | None = None, lightly: bool = False) -> None:
         """Schedule an immediate comparison of the replicas of ``shards`` with those on ``node``.

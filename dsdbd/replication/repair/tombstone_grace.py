@@ -56,5 +56,5 @@ class TombstoneGrace:
 
         The period is extended by the amount by which the host's clock is ahead of the cluster time.
         """
-        agreed_ns = self._detector.agreed_now_ns()
+        agreed_ns = self._detector.clocks.agreed_now_ns()
         return NEVER_NS if agreed_ns is None else self.grace_ns() + max(0, self._node.clock.host_ns() - agreed_ns)

@@ -53,6 +53,7 @@ class Verdict:
         self._node = node
         self._storage = storage
         self._detector = detector
+        self._missed = detector.missed_writes
         self._handoff = handoff
         self._takeovers = takeovers
         self._schedule = schedule
@@ -79,7 +80,7 @@ class Verdict:
         if self._takeovers.by_shard and (takeover := self._takeovers.by_shard.get(shard_id)):
             found.append(Doubt.STALLED_TAKEOVER if takeover.overdue else Doubt.TAKEOVER)
         is_shared = len(place.shard.owners) > 1
-        if self._detector.may_have_missed_writes():
+        if self._missed.are_possible():
             found.append(Doubt.MISSED_WRITES if is_shared else Doubt.PENDING_HINTS)
         if is_shared:
             if self._compares:
@@ -88,7 +89,7 @@ class Verdict:
                 is_noted = damages is None or damages == self._known_corruptions.get(shard_id)
                 if not (is_noted and self._schedule.is_clean(shard_id)):
                     found.append(Doubt.UNCOMPARED)
-            if self._detector.stranded and self._node.data_id in self._stale_majority(place):
+            if self._missed.stranded and self._node.data_id in self._stale_majority(place):
                 found.append(Doubt.STALE_MAJORITY)
             if self._crashes.may_miss_writes(shard_id):
                 found.append(Doubt.CRASHED_COORDINATOR)
@@ -148,7 +149,7 @@ class Verdict:
     def _stale_majority(self, place: ShardPlace) -> set[int]:
         """Return the owners that missed a stopped coordinator's writes, if they are a majority."""
         owners = place.shard.owners
-        groups = (group.intersection(owners) for group in self._detector.stranded)
+        groups = (group.intersection(owners) for group in self._missed.stranded)
         return {owner for group in groups if 2 * len(group) > len(owners) > 1 for owner in group}
 
     # --- whole nodes
@@ -157,12 +158,12 @@ class Verdict:
         """Return True if no local replica is known to be behind, as heartbeats report. The result may lag slightly."""
         if not self._compares:
             return True
-        return self._schedule.all_clean() and not (self._detector.may_have_missed_writes() or self._takeovers.overdue())
+        return self._schedule.all_clean() and not (self._missed.are_possible() or self._takeovers.overdue())
 
     def behind(self) -> frozenset[int] | None:
         """Return the shards whose local replicas may be missing writes, or None if any of them may."""
         shards = self._schedule.unclean()
-        if shards is None or len(shards) > _MAX_REPORTED_SHARDS or self._detector.may_have_missed_writes():
+        if shards is None or len(shards) > _MAX_REPORTED_SHARDS or self._missed.are_possible():
             return None
         return frozenset((*shards, *self._takeovers.by_shard))
 
@@ -173,11 +174,15 @@ class Verdict:
         """
         if owner == self._node.data_id:
             serves, is_settled = self._storage.opened is not None, self.is_settled()
+        elif (peer := self._detector.peer(owner)) is not None:
+            serves, is_settled = peer.report.serves and not peer.state.is_down, peer.report.settled
         else:
-            serves, is_settled = self._detector.reported(owner)
+            serves = is_settled = True
         # A heartbeat does not tell why a node is not settled.
         found = [] if serves and is_settled else [Doubt.UNCOMPARED if serves else Doubt.CLOSED]
-        if shard_id is not None and (owner in self._detector.aside or self._handoff.may_miss_points(owner, shard_id)):
+        if shard_id is not None and (
+            owner in self._detector.slowness.aside or self._handoff.may_miss_points(owner, shard_id)
+        ):
             found.append(Doubt.MISSED_WRITES)
         return not (found and intolerable(purpose, found))
 
@@ -214,11 +219,11 @@ class Verdict:
 
     def trust_last_replicas(self) -> None:
         """Mark the intact replicas whose other owners are all down as up to date, if they have missed nothing."""
-        if self._schedule.unclean() is None or not self._detector.has_current_testimonies():
+        if self._schedule.unclean() is None or not self._missed.has_current_testimonies():
             return
         self._confirmation_due_s = math.inf
         if down := self._detector.down():
-            confirmed = self._detector.outliving(self._schedule.waiting_only_for(down), down)
+            confirmed = self._missed.outliving(self._schedule.waiting_only_for(down), down)
             for shard_id in filter(self._is_intact, confirmed):
                 self._schedule.record_complete(shard_id)
 
@@ -237,9 +242,9 @@ class Verdict:
         shard, found = place.shard, self.doubts(place, ())
         if Doubt.CLOSED in found or not (Doubt.MISSED_WRITES in found or Doubt.UNCOMPARED in found):
             return False
-        if self._detector.awaits_first_response():  # A node can be ready before any peer has testified.
+        if self._missed.awaits_first_response():  # A node can be ready before any peer has testified.
             return True
-        return bool(self._detector.outliving([shard.id], shard.owners)) and self._is_intact(shard.id)
+        return bool(self._missed.outliving([shard.id], shard.owners)) and self._is_intact(shard.id)
 
     # --- corrupt files
 

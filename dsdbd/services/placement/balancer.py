@@ -121,7 +121,7 @@ class Balancer(LeaderJob):
         if state.feature_level < 7:
             return _UPGRADE
         full = full_nodes(node, detector)
-        if not full and (slow := lookups.data_node(state, min(detector.slow(), default=0))):
+        if not full and (slow := lookups.data_node(state, min(detector.slowness.slow(), default=0))):
             return f"{slow.tcp_addr} is slow"
         if any(not is_automatic and move.node_id not in full for move, is_automatic in pending_moves(state).items()):
             return "other shard transfers are in progress"

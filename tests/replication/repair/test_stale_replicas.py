@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from dsdbd.cluster.membership.detection.peer_state import UNKNOWN
 from dsdbd.meta.state import DataNode, IncomingCopy, Shard
@@ -64,8 +65,8 @@ def test_tombstones_are_kept_while_previous_owner_may_return(tmp_path: Path) -> 
         store = open_store(tmp_path)
         services = services_of(node, store)
         detector, repair = services.detector, services.repair
-        detector._follow_members()
-        other = detector._by_data_id[2]
+        detector.follow_members()
+        other = detector.peer(2)
         other.task.cancel()
 
         async def settled() -> int:
@@ -76,14 +77,14 @@ def test_tombstones_are_kept_while_previous_owner_may_return(tmp_path: Path) -> 
         try:
             put(store, 1, [("h", 1, {"f": 1.0})], KEY)
             assert await settled() == 0, "the other node has not said anything"
-            other.clear_index = 1
+            other.report = replace(other.report, clear_index=1)
             assert await settled() == MAX_VERSION
             node.metadata.state = state_of(Shard(7, (1,), (IncomingCopy(2),)), index=2, data_nodes=OTHERS)
-            other.clear_index = 2
+            other.report = replace(other.report, clear_index=2)
             assert await settled() == 0, "it takes a copy"
             node.metadata.state = state_of(Shard(7, (1,)), index=3, data_nodes=OTHERS)
             assert await settled() == 0, "what it said is older than the end of that"
-            other.clear_index = 3
+            other.report = replace(other.report, clear_index=3)
             assert await settled() == MAX_VERSION
             other.state.is_down = True
             assert await settled() == 0, "it does not answer"

@@ -53,11 +53,11 @@ def cause(doubt, services):
         case Doubt.TAKEOVER | Doubt.STALLED_TAKEOVER:
             verdict._takeovers.by_shard[7] = PendingTakeover(Shard(7, (2,)), 2, {}, overdue=doubt != Doubt.TAKEOVER)
         case Doubt.MISSED_WRITES | Doubt.PENDING_HINTS:
-            services.detector._misses_writes = True
+            services.detector.missed_writes.are_reported = True
         case Doubt.UNCOMPARED:
             services.repair.suspect(shards={7})
         case Doubt.STALE_MAJORITY:
-            services.detector.stranded = [{1, 2}]
+            services.detector.missed_writes.stranded = [{1, 2}]
         case Doubt.CRASHED_COORDINATOR:
             services.repair.crashed_coordinators._on_lost(2, 0)
         case Doubt.CORRUPT:

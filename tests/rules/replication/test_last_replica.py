@@ -162,7 +162,9 @@ def test_owner_that_dies_right_after_setting_the_other_aside_may_have_more(clust
     client = Client(cluster, last, 2)
     with slow_disk(cluster, last):
         client.write(dead)
-        wait_until(lambda: dead.call(lambda services: services.detector.aside), "the node is set aside", 20, 0.01)
+        wait_until(
+            lambda: dead.call(lambda services: services.detector.slowness.aside), "the node is set aside", 20, 0.01
+        )
         cluster.network.drop(dead, last, route="/internal/shards")
         client.write(dead)
         dead.kill()

@@ -74,7 +74,7 @@ class Client:
 
 
 def slow_ids(node):
-    return node.call(lambda services: services.detector.slow())
+    return node.call(lambda services: services.detector.slowness.slow())
 
 
 def data_id(node):

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.cluster.membership.detection.failure_detector import FailureDetector
+    from dsdbd.cluster.membership.detection.slow_peers import SlowPeers
     from dsdbd.storage import Store
 
 log = structlog.get_logger("detector")
@@ -33,22 +33,22 @@ _PROBE_FILE = ".sync-probe"
 _HAND_OVER_S = 5.0
 
 
-async def time_disk(node: LocalNode, opened_store: Callable[[], Store | None], detector: FailureDetector) -> None:
-    """Keep ``detector.sync`` up to date, until cancelled."""
+async def time_disk(node: LocalNode, opened_store: Callable[[], Store | None], slowness: SlowPeers) -> None:
+    """Keep ``slowness.sync`` up to date, until cancelled."""
     loop, path, window = asyncio.get_running_loop(), node.config.data.wal_dir / _PROBE_FILE, LatencyWindow()
     # In a shared pool, the wait for a thread would look like a slow disk.
     thread = ThreadPoolExecutor(1, thread_name_prefix="dsdb-sync-probe")
     try:
         while True:
             began_s, store = time.monotonic(), opened_store()
-            if store is not None and (store.take_longest_append_s() >= SLOW_SYNC_S or detector.knows_slow_sync()):
+            if store is not None and (store.take_longest_append_s() >= SLOW_SYNC_S or slowness.knows_slow_sync()):
                 pending = {loop.run_in_executor(thread, _sync_block, path)}
                 while pending:  # A sync that hangs counts before it has finished.
                     _, pending = await asyncio.wait(pending, timeout=WINDOW_S)
                     window.record(began_s, time.monotonic(), node.loop_lag.recent_s())
-                    detector.sync = window.latency
-            elif detector.sync is not None:
-                window, detector.sync = LatencyWindow(), None
+                    slowness.sync = window.latency
+            elif slowness.sync is not None:
+                window, slowness.sync = LatencyWindow(), None
             if time.monotonic() - began_s < PROBE_PERIOD_S:
                 await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
     finally:
@@ -67,13 +67,13 @@ def _sync_block(path: Path) -> None:
             path.unlink()
 
 
-async def resign_while_slow(node: LocalNode, detector: FailureDetector) -> None:
+async def resign_while_slow(node: LocalNode, slowness: SlowPeers) -> None:
     """Hand over the Raft leadership when most peers have set this node aside, until cancelled.
 
     New shards, new fields, hint delivery and some quorum reads all wait for the leader.
     """
     while True:
-        await detector.set_aside_by_most.wait()
+        await slowness.set_aside_by_most.wait()
         raft = node.metadata.raft
         # Two voters need each other for every commit, whichever of them leads.
         if raft is not None and node.metadata.leader() == node.addresses.tcp and len(raft.status().voters) > 2:

@@ -68,13 +68,11 @@ class PeerState(msgspec.Struct):
         """Return the initial state of a peer, which counts as up until it is found to be unreachable."""
         return cls(seen_s=now_s, since_s=now_s)
 
-    def record_response(self, now_s: float, clock_ahead_s: float | None = None) -> bool:
-        """Record a response and return True if the peer was down. ``clock_ahead_s`` is None if unknown."""
+    def record_response(self, now_s: float) -> bool:
+        """Record a response and return True if the peer was down."""
         self.seen_s = now_s
         self.refused = 0
         self.reason = ""
-        if clock_ahead_s is not None:
-            self.clock_ahead_s = clock_ahead_s
         was_down, self.is_down = self.is_down, False
         if was_down:
             self.since_s = now_s
