@@ -50,7 +50,7 @@ def run(tmp_path):
             health = services.reader.health
             node.peers.set_down(f"peer:{DOWN}", "no response")
             services.handoff.note_lost_hints(HINTED, [KEY])
-            services.detector.stranded = list(stranded)
+            services.detector.missed_writes.stranded = list(stranded)
             if "takeover" in facts:
                 health.verdict._takeovers.by_shard[7] = PendingTakeover(Shard(7, (2,)), 2, {})
             if "crash" in facts:

@@ -98,7 +98,7 @@ def test_status_groups_processes_and_counts_hosts(cluster):
         b.first.wait_down(node)
     # Three of five nodes are down, but two of three hosts remain.
     assert not b.first.call(lambda services: services.detector.is_cut_off())
-    assert b.first.call(lambda services: services.detector.agreed_time()).is_certain
+    assert b.first.call(lambda services: services.detector.clocks.agreed_time()).is_certain
     assert sum("is unreachable" in problem for problem in b.first.status()["problems"]) == 1
     assert count(b.first) == SERIES
 
@@ -109,7 +109,7 @@ def test_processes_do_not_outvote_other_clocks(cluster):
         node.clock_offset_s = 86400
     cluster.advance(5)
     for node in (a.processes[1], b.first):
-        assert abs(node.call(lambda services: services.detector.agreed_now_ns()) / 1e9 - time.time()) < 3600
+        assert abs(node.call(lambda services: services.detector.clocks.agreed_now_ns()) / 1e9 - time.time()) < 3600
 
 
 def test_hint_on_a_sibling_does_not_complete_a_quorum(cluster):
