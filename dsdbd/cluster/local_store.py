@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.disks.losses import Losses
 from dsdbd.cluster.health import FAIL, NOTICE, WARN, Check
 from dsdbd.errors import Unavailable
-from dsdbd.meta.refusals import named_shards
-from dsdbd.meta.state import lookups
 from dsdbd.storage.problems import Quarantined
 
 if TYPE_CHECKING:
@@ -74,7 +72,6 @@ class LocalStore:
         # Directories in the same situation share one message.
         if hints not in waiting:
             yield Check("handoff", WARN, hints)
-        yield from (Check("lost", WARN, message) for message in self._loss_warnings())
         log = [] if self.opened is None else self.opened.log_problems()
         for problem in dict.fromkeys([*marks.unwritable.values(), *log, *self._node.disks.warnings()]):
             yield Check("disk", WARN, problem)
@@ -82,21 +79,3 @@ class LocalStore:
             # Repair reports quarantined files, because it knows whether their rows are still missing.
             if problem not in log and not isinstance(problem, Quarantined):
                 yield Check("storage", WARN, str(problem))  # A subclass of str cannot be encoded.
-
-    def _loss_warnings(self) -> Iterator[str]:
-        """Yield a warning for each data loss that no administrator has acknowledged, except in deleted shards."""
-        if self._node.data_id is None:
-            return  # the administrator has removed the data role, and with it every replica of this node
-        losses = self.losses
-        clear = f"clear this warning with: dsdb node acknowledge-loss {self._node.data_id}"
-        live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
-        if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
-            yield (
-                f"points are lost: this node had the only replica of {named_shards(shards)}. "
-                f"Restore a backup if you have one, then {clear}"
-            )
-        for directory in losses.set_aside:
-            yield (
-                "shards that are not in the metadata were set aside, and their points are not served. Load them "
-                f"with 'sudo dsdb import {directory}', then {clear}"
-            )

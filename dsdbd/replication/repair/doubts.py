@@ -65,7 +65,7 @@ TOLERATED: dict[str, tuple[bool, ...]] = {
 # fmt: on
 
 _CATCHING_UP = "may be missing writes until hinted handoff and repair have finished"
-_TEXTS: dict[str, str] = {
+TEXTS: dict[str, str] = {
     Doubt.CLOSED: "is not available, because the node is down or its storage is not open",
     Doubt.TAKEOVER: "may be missing writes until it has caught up with the previous owners",
     Doubt.STALLED_TAKEOVER: "may be missing writes, because too few of the previous owners are reachable",
@@ -86,5 +86,5 @@ def intolerable(purpose: Purpose, doubts: Iterable[str]) -> list[str]:
 
 def describe(doubt: str, shard_id: int, owner: int | None) -> str:
     """Return the sentence that explains a doubt in an error or a warning."""
-    text = _TEXTS.get(doubt, f"may be incomplete for a reason that this release does not know ({doubt}); upgrade it")
+    text = TEXTS.get(doubt, f"may be incomplete for a reason that this release does not know ({doubt}); upgrade it")
     return f"the replica of shard {shard_id} on data node {owner} {text}"

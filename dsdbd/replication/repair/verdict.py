@@ -10,11 +10,12 @@ import math
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import ReplicaBehind, ShardUnavailable
-from dsdbd.meta.refusals import shard_list
-from dsdbd.replication.repair.doubts import Doubt, Purpose, describe, intolerable
+from dsdbd.meta.refusals import named_shards, shard_list
+from dsdbd.meta.state import lookups
+from dsdbd.replication.repair.doubts import TEXTS, Doubt, Purpose, describe, intolerable
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -62,6 +63,8 @@ class Verdict:
         self._compares = node.config.anti_entropy.enabled and node.config.data.enabled
         self._known_corruptions: dict[int, tuple[Shard, int]] = {}
         self._confirmation_due_s = math.inf
+        node.health.register_warnings("lost", self._loss_warnings)
+        node.health.register_warnings("moves", self._takeover_warnings)
 
     # --- local replicas
 
@@ -186,7 +189,29 @@ class Verdict:
             found.append(Doubt.MISSED_WRITES)
         return not (found and intolerable(purpose, found))
 
-    # --- messages
+    # --- health messages; ``gaps`` reports each corrupt file
+
+    def _loss_warnings(self) -> Iterator[str]:
+        """Yield a warning for each data loss that no administrator has acknowledged, except in deleted shards."""
+        if self._node.data_id is None:
+            return  # the administrator has removed the data role, and with it every replica of this node
+        losses = self._storage.losses
+        clear = f"clear this warning with: dsdb node acknowledge-loss {self._node.data_id}"
+        live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
+        if shards := sorted(place.shard.id for place in live if Doubt.LOST in self.doubts(place)):
+            yield (
+                f"points are lost: this node had the only replica of {named_shards(shards)}. "
+                f"Restore a backup if you have one, then {clear}"
+            )
+        for directory in losses.set_aside:
+            yield (
+                "shards that are not in the metadata were set aside, and their points are not served. Load them "
+                f"with 'sudo dsdb import {directory}', then {clear}"
+            )
+
+    def _takeover_warnings(self) -> Iterator[str]:
+        for shard_id in self._takeovers.overdue():
+            yield f"this node cannot serve shard {shard_id} yet: its replica {TEXTS[Doubt.STALLED_TAKEOVER]}"
 
     def problems(self) -> list[str]:
         """Return a message for ``dsdb status`` while replicas await comparison after startup or an outage.

@@ -83,7 +83,6 @@ class ShardReceiver:
         self._node = node
         self._storage = storage
         self._detector = detector
-        self._takeovers = takeovers
         self._clock = clock
         self._config = node.config.transfer
         self._backoff = Backoff(self._config.retry_interval_s, self._config.retry_max_interval_s)
@@ -116,15 +115,8 @@ class ShardReceiver:
         return sum(one.done_bytes for one in self._running.values())
 
     def problems(self) -> list[str]:
-        """Return /health warnings for stalled shard transfers and for new replicas that await a previous owner."""
-        waiting = [
-            (
-                f"this node cannot serve shard {shard_id} yet: too few of the shard's previous owners are reachable, "
-                "so recent writes may be missing"
-            )
-            for shard_id in self._takeovers.overdue()
-        ]
-        return waiting + [
+        """Return /health warnings for stalled shard transfers."""
+        return [
             f"shard {one.shard_id} of {one.database!r} cannot be copied to this node yet: {one.error}"
             for one in self._running.values()
             if one.error

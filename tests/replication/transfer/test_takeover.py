@@ -92,7 +92,7 @@ def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]], run: Any = 
         node = lone_node(tmp_path, state_of(TAKING, data_nodes=OTHERS))
         store = open_store(tmp_path)
         services = services_of(node, store)
-        pending = services.transfer._takeovers
+        pending = services.repair.verdict._takeovers
         pulls = Pulls(asyncio.Event(), index_of=lambda: node.metadata.state.index)
         working = services.transfer._takeover
         working._sync = cast("ShardSync", pulls)
@@ -240,10 +240,10 @@ def test_takeover_waits_for_possible_quorum_writes(tmp_path: Path, monkeypatch: 
         while not moment.pending.overdue():
             assert moment.pending.is_pending(7)
             await asyncio.sleep(0.01)
-        assert "this node cannot serve shard 7 yet" in moment.services.transfer.problems()[0]
+        assert "this node cannot serve shard 7 yet" in str(moment.services.node.health.failed())
         moment.pulls.hang = {2}
         await moment.ended()
-        assert not moment.services.transfer.problems()
+        assert "cannot serve" not in str(moment.services.node.health.failed())
         assert [owner for owner, *_ in moment.pulls.caught_up] == [2, 3, 4], "a needed pull is never restarted"
 
     during(tmp_path, act)
