@@ -154,7 +154,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     _register_callbacks(node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
-    versions = VersionClock(node, detector)
+    versions = VersionClock(node, detector.clocks)
     grace = TombstoneGrace(node, detector)
     handoff = HintedHandoff(node, detector)
     takeovers = PendingTakeovers(node)
@@ -162,7 +162,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     transfer = ShardReceiver(node, storage, versions, detector, repair.puller, takeovers)
     local_writer = LocalWriter(node, storage, repair)
     replicas = ReplicaWriter(node, versions, detector, handoff, local_writer)
-    reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, handoff, repair, takeovers), repair)
+    reader = SelectExecutor(node, storage, ReplicaHealth(node, storage, detector, repair.verdict), repair)
     field_types = FieldTypes(node, reader)
     partitions = PartitionAdvisor(node, reader.cluster)
     late = LatePoints(node, detector, reader.cluster)
@@ -219,7 +219,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
     node, storage, detector = services.node, services.storage, services.detector
     config = node.config
     jobs: list[LeaderJob] = [
-        ReplicationFactor(node, storage, detector, services.repair),
+        ReplicationFactor(node, detector, services.repair),
         Balancer(services),
         DroppedCleanup(node, storage, detector),
         Downsampling(services),
@@ -278,7 +278,7 @@ async def serve(
             "activity": services.activity.run(),
             "detector": services.detector.run(),
             "events": services.event_journal.run(),
-            "resigning": resign_while_slow(node, services.detector),
+            "resigning": resign_while_slow(node, services.detector.slowness),
             "disks": node.disks.watch(),
             "reloading": reloading.run(),
             "certificates": certificates.run(),
@@ -337,7 +337,7 @@ def _data_jobs(services: Services) -> list[Coroutine[None, None, None]]:
         ProcessCount(services).run(),
         Saturation(services.node).run(),
         Scrub(services.node, services.storage).run(),
-        time_disk(services.node, lambda: services.storage.opened, services.detector),
+        time_disk(services.node, lambda: services.storage.opened, services.detector.slowness),
     ]
 
 

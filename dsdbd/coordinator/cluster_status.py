@@ -76,7 +76,7 @@ class ClusterStatus:
             commit_index=0 if status is None else status.commit_index,
             term=0 if status is None else status.term,
             leader=node.metadata.leader(),
-            problems=(*problems, *self._repair.problems()),
+            problems=(*problems, *self._repair.verdict.problems()),
             notices=(*notices(node.config, node.metadata.state), *node.health.notices()),
             silent=tuple(sorted(self._detector.down_reasons())),
             kept_bytes=self._handoff.counters["bytes"],
@@ -86,7 +86,7 @@ class ClusterStatus:
             encrypts=node.peers.security.is_wanted,
             voters=() if status is None else status.voters,
             balancing=self.balancing(),
-            slow=self._detector.slow_problems(),
+            slow=self._detector.slowness.problems(),
             lacks_disk=self._checks.lacks_disk,
         )
 
@@ -181,7 +181,7 @@ class ClusterStatus:
         _set_waiting(
             rows.values(), [response.kept_for for response in responses if isinstance(response, StatusResponse)]
         )
-        set_clocks(rows.values(), self._detector.clocks_ahead_s())
+        set_clocks(rows.values(), self._detector.clocks.clocks_ahead_s())
         problems += [*slow.values(), *_broken_links(unreached, rows.values())]
         return list(_unreachable_messages(rows.values())), problems, notes
 
