@@ -9,6 +9,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage import ShardKey
 from dsdbd.storage.manifest.contents import FileParts, Manifest, shard_fingerprint
 from dsdbd.storage.manifest.description import describe_segment, describe_shared
@@ -18,7 +19,6 @@ from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE, read_manifest
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.shard.directory import SHARD_INFO_FILE, TOMBSTONES_FILE, ShardInfo
 from dsdbd.storage.shard.roster import Roster
-from dsdbd.storage.sized_cache import SizedCache
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

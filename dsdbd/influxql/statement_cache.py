@@ -11,7 +11,7 @@ An entry depends only on its key, so entries are never invalidated.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
@@ -25,7 +25,7 @@ from dsdbd.influxql.parser.lexer import Lexer
 from dsdbd.influxql.parser.regexes import check_regex
 from dsdbd.influxql.parser.statements import parse as parse_text
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_STATEMENT_CACHE_BYTES
-from dsdbd.model.memo import BoundedCache
+from dsdbd.model.sized_cache import SizedCache
 
 _Statements: TypeAlias = tuple[ast.Statement, ...]
 _Binder: TypeAlias = Callable[[Sequence[str]], Any]
@@ -58,7 +58,7 @@ _BYTES_PER_CHAR: Final = 60
 """An upper bound on the memory that a syntax tree uses per character of the query."""
 _ENTRY_BYTES: Final = 1_000
 
-_cache: Final[BoundedCache[Hashable, _Binder]] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
+_cache: Final = SizedCache(MAX_STATEMENT_CACHE_BYTES, min_entries=16)
 
 
 def parse(text: str, params: Mapping[str, object] | None = None) -> _Statements:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import threading
-from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 _Key = TypeVar("_Key", bound=Hashable)
@@ -75,33 +73,3 @@ class Memo(LimitedDict[_Key, _Value]):
         self._limit.add(_ENTRY_BYTES + self._size_of(key, value))
         self[key] = value
         return value
-
-
-class BoundedCache(Generic[_Key, _Value]):
-    """A thread-safe LRU cache that is bounded by the entry sizes that its callers supply."""
-
-    def __init__(self, max_bytes: int) -> None:
-        self.size_bytes = 0
-        self._max_bytes = max_bytes
-        self._lock = threading.Lock()
-        self._entries: OrderedDict[_Key, tuple[_Value, int]] = OrderedDict()
-
-    def get(self, key: _Key) -> _Value | None:
-        """Return the cached value for a key and mark it as recently used, or return None on a miss."""
-        with self._lock:
-            if (entry := self._entries.get(key)) is None:
-                return None
-            self._entries.move_to_end(key)
-            return entry[0]
-
-    def put(self, key: _Key, value: _Value, size_bytes: int) -> None:
-        """Add or replace an entry, unless it would occupy more than 1/16 of the cache."""
-        with self._lock:
-            if (previous := self._entries.pop(key, None)) is not None:
-                self.size_bytes -= previous[1]
-            if size_bytes * 16 > self._max_bytes:
-                return
-            self._entries[key] = value, size_bytes
-            self.size_bytes += size_bytes
-            while self.size_bytes > self._max_bytes:
-                self.size_bytes -= self._entries.popitem(last=False)[1][1]

@@ -12,12 +12,12 @@ import numpy as np
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.point_sets import series_keys
 from dsdbd.model.predicate import EVERY_SERIES
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.shard.shard import Shard
-from dsdbd.storage.sized_cache import SizedCache
 
 _RESERVATION_S = 60.0
 """How long a new series that was admitted but is not stored yet counts towards the series limit.

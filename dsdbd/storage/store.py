@@ -15,6 +15,7 @@ from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.model.columns import Batch, Bools, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import count_rows
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.background.compactor import Compactor, separate_before_shutdown
 from dsdbd.storage.background.flusher import SHUTDOWN_FLUSH_THREADS, FlushDeadline, Flusher
 from dsdbd.storage.background.manifests import ManifestUpdater
@@ -40,7 +41,6 @@ from dsdbd.storage.shard.host_links import repair_links
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.shard.shard import Shard
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.store_index import StoreIndex
 from dsdbd.storage.unreachable import UnreachableShards
 from dsdbd.storage.usage.store_usage import StoreUsage

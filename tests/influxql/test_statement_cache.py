@@ -61,7 +61,7 @@ def test_ten_thousand_shapes_evict_the_least_recently_used() -> None:
     for number in range(10_000):
         parse(f"SELECT a FROM repeated LIMIT {number}")
         assert parse(often) is first
-    assert 0.9 * MAX_STATEMENT_CACHE_BYTES < statement_cache._cache.size_bytes <= MAX_STATEMENT_CACHE_BYTES
+    assert 0.9 * MAX_STATEMENT_CACHE_BYTES < statement_cache._cache.size_bytes() <= MAX_STATEMENT_CACHE_BYTES
 
 
 def test_grafana_queries_share_their_select_list() -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import duckdb
 import pytest
 
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage import Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
@@ -14,7 +15,6 @@ from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.path_names import with_suffix
 from dsdbd.storage.quarantine import Quarantine
 from dsdbd.storage.shard.replica import Replica
-from dsdbd.storage.sized_cache import SizedCache
 from tests.storage.storage_model import MAX_NS, make_batch, make_shard
 
 NAMES = [

@@ -17,7 +17,7 @@ from dsdbd.cluster.rpc.outcomes import NoResult, read_result
 from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSelect
 from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.meta.state import lookups
-from dsdbd.model.memo import BoundedCache
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query.paging.pager import is_unpaged
 from dsdbd.system.memory.large_buffers import copied
 
@@ -51,12 +51,13 @@ class RecentSchemas:
     """A cache of the measurement schemas that recent queries received, used to plan queries speculatively."""
 
     def __init__(self) -> None:
-        self._cache: BoundedCache[tuple[str, ...], Mapping[str, MeasurementSchema]]
-        self._cache = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
+        self._cache = SizedCache(MAX_STATEMENT_CACHE_BYTES, min_entries=16)
 
     def get(self, request: ReadRequest) -> Mapping[str, MeasurementSchema] | None:
         """Return the cached schemas for the measurements in a schema request, or None."""
-        return self._cache.get((request.database, request.policy, *request.names))
+        key = request.database, request.policy, *request.names
+        found: Mapping[str, MeasurementSchema] | None = self._cache.get(key)
+        return found
 
     def put(self, request: ReadRequest, schemas: Mapping[str, MeasurementSchema]) -> None:
         """Cache the measurement schemas that were returned for a schema request."""

@@ -16,6 +16,7 @@ from dsdbd.limits import MAX_PROMQL_LISTED
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, NATIVE, VALUE, original_label, stored_name
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.inventory_search import InventorySearch
@@ -32,7 +33,6 @@ from dsdbd.query.show.series_in_time import series_in_time
 from dsdbd.query.summaries.stored_rows import scan_overlapping
 from dsdbd.storage import Inventory, InventoryRequest, StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
 
 _SERIES_AT_ONCE = 10_000

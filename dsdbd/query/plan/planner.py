@@ -16,10 +16,10 @@ from dsdbd.influxql.format.expressions import column_name, to_text
 from dsdbd.influxql.where import TimePart, TimeRange, split_by_time
 from dsdbd.limits import MAX_INTERNAL_BODY_BYTES, MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.field_type import EXACT_CASTS, FieldType
-from dsdbd.model.memo import BoundedCache
 from dsdbd.model.metric_storage import BOUND_TAG, HISTOGRAM, NATIVE, VALUE
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import has_long_pattern
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.functions import math_functions
 from dsdbd.query.functions.aggregates import SELECTORS
@@ -132,7 +132,7 @@ class _SelectList(NamedTuple):
     plan: SelectPlan
 
 
-_select_lists: BoundedCache[Hashable, _SelectList] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
+_select_lists = SizedCache(MAX_STATEMENT_CACHE_BYTES, min_entries=16)
 """A cache of planned select lists, so that similar SELECT statements are not planned repeatedly.
 
 The cache key includes the fields and tags, so a schema change simply leads to a new entry.

@@ -10,6 +10,7 @@ from dsdbd.model.metric_storage import BOUND_TAG, NATIVE
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import ScanRequest, SeriesSet
 from dsdbd.model.series import parse_key
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query.histograms.bucket_series import list_buckets
 from dsdbd.query.plan.conditions import references
 from dsdbd.query.plan.sources import select_measurements
@@ -17,7 +18,6 @@ from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.cardinality import is_estimate
 from dsdbd.storage import StoredReader
 from dsdbd.storage.nonblocking import check_may_wait
-from dsdbd.storage.sized_cache import SizedCache
 
 _KEY_BYTES = 100
 

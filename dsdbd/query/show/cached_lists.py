@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage import StoredReader, Token
-from dsdbd.storage.sized_cache import SizedCache
 
 _T = TypeVar("_T")
 _TOKEN_BYTES = 500

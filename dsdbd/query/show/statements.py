@@ -24,6 +24,7 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import BOUND_TAG, is_marker
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import MeasurementSummary
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
@@ -59,7 +60,6 @@ from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import small_array
 from dsdbd.storage import StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
-from dsdbd.storage.sized_cache import SizedCache
 
 Listing = NameListing | SeriesListing
 _MEASUREMENT_COST = 30

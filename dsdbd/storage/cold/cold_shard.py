@@ -16,6 +16,7 @@ from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.metric_storage import HISTOGRAM, NATIVE
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
@@ -35,7 +36,6 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import rows_token
-from dsdbd.storage.sized_cache import SizedCache
 
 _T = TypeVar("_T")
 _SELECTIONS_PER_CACHE = 8

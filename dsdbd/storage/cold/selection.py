@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.block import Runs
 from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
 from dsdbd.storage.blocks.tag_filter import keys_of, matching, take_series
@@ -25,7 +26,6 @@ from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import RunLookup
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
 
 _MAX_COPIED_ROWS = 2_048

@@ -11,6 +11,7 @@ import numpy as np
 from dsdbd.errors import CorruptData
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import MeasurementSummary
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
@@ -23,7 +24,6 @@ from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import ShardView, rows_token
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.system.memory import query_memory
 
 _MAX_VALUES, _SERIES_PER_READ = 8_192, 256

@@ -6,6 +6,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones
 from dsdbd.storage.index.series_index import SeriesIndex
@@ -15,7 +16,6 @@ from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import rows_token
-from dsdbd.storage.sized_cache import SizedCache
 
 _ENTRY_BYTES = 700
 """The approximate memory used by a snapshot, and by each of its parts."""

@@ -14,8 +14,8 @@ import numpy as np
 
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.encoding.batch_codec import decode_keys
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
-from dsdbd.storage.sized_cache import SizedCache
 
 _DIGEST_BYTES = 16
 

@@ -13,6 +13,7 @@ import pyarrow as pa
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.blocks.value_table import ValueTable, fields_of, series_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
@@ -26,7 +27,6 @@ from dsdbd.storage.nonblocking import WouldBlock, check_may_scan, check_may_wait
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
-from dsdbd.storage.sized_cache import SizedCache
 
 _RUNS_PER_STEP = 1 << 15
 _MEASUREMENT_BYTES, _SHARD_BYTES = 50, 1_500

@@ -10,11 +10,11 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Presence, SeriesTimes
-from dsdbd.storage.sized_cache import SizedCache
 
 StoredFields = frozenset[tuple[str, FieldType]]
 """The storage keys and types of a measurement's fields."""

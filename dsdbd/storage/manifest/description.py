@@ -13,11 +13,11 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.model.series import parse_key
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.manifest.contents import FileParts, Schema
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_format import ColumnNames, ColumnTable
 from dsdbd.storage.segment.shared_segment import SharedSegment
-from dsdbd.storage.sized_cache import SizedCache
 
 _KEYS_PER_STEP = 8_192
 _LAYOUT_BYTES_PER_FIELD = 200

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from dsdbd.errors import CorruptData
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.manifest.contents import FileParts, Manifest, Part, shard_fingerprint
 from dsdbd.storage.manifest.description import describe_segment, describe_shared
 from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile, Listing
@@ -22,7 +23,6 @@ from dsdbd.storage.manifest.manifest_file import (
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.problems import CORRUPT_DIR, may_exist
-from dsdbd.storage.sized_cache import SizedCache
 
 _NOTE_BYTES = 350
 """The memory used by an entry in the index of notes."""

@@ -12,12 +12,12 @@ from functools import cache
 import msgspec
 
 from dsdbd.model.scan import MeasurementSummary
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.inventory.cache import LiveInventories
 from dsdbd.storage.reading.value_cache import ValueCache
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.settings import StoreSettings
-from dsdbd.storage.sized_cache import SizedCache
 
 ENTRY_BYTES = 2_000
 """Python object overhead of a cache entry, excluding the values in its block."""

@@ -17,6 +17,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.limits import MIN_RAFT_FREE_BYTES
 from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstone_file, encode_tombstones
@@ -48,7 +49,6 @@ from dsdbd.storage.shard.change_feed import ChangeFeed
 from dsdbd.storage.shard.generations import FileRef
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.roster import Roster
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.unreachable import Unreachable, UnreachableShards, check_missing_shard, subdirectories
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
 from dsdbd.system.disk import durable_files

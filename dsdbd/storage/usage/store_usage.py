@@ -13,6 +13,7 @@ import numpy as np
 
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.tombstone import by_measurement
 from dsdbd.storage.inventory.note import Packed
 from dsdbd.storage.inventory.stored import is_worth_preparing
@@ -23,7 +24,6 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.shard.view import ShardView, rows_token
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
 from dsdbd.storage.usage.files import Interrupted, usage_of_files
 from dsdbd.storage.usage.loaded import LoadedUsage

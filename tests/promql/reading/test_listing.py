@@ -19,6 +19,7 @@ from dsdbd.model.metric_storage import NAME_LABEL, STALE, nonfinite_field, store
 from dsdbd.model.predicate import TagEquals, TagMatches
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.series import Series
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.promql.labels import Matcher
 from dsdbd.promql.reading.inventory_search import possible_measurements
 from dsdbd.promql.reading.listing import ListRequest, list_labels, merge_lists
@@ -32,7 +33,6 @@ from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
 from tests.storage.inventory.test_show import History, insert, key_of

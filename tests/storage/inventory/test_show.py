@@ -20,6 +20,7 @@ from dsdbd.model.predicate import TagEquals
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import Series
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store
@@ -32,7 +33,6 @@ from dsdbd.storage.reading import shard_set
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.settings import StoreSettings
-from dsdbd.storage.sized_cache import SizedCache
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
 from tests.storage.storage_model import make_batch, make_shard, open_store, scan, series_of

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.model.predicate import TagEquals
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.storage import Token
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.sized_cache import SizedCache
 from tests.storage.inventory.test_show import WIDTH, Caches, Cell, batch_of, insert, show
 from tests.storage.storage_model import make_shard
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage import Shard
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.shard.replica import Replica
-from dsdbd.storage.sized_cache import SizedCache
 from tests.storage.storage_model import MAX_NS, MIN_NS, make_batch, make_shard, scan
 
 LAYOUTS = pytest.mark.parametrize("names", ["m", "mn"], ids=["dedicated", "shared"])

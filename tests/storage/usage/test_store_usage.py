@@ -6,8 +6,8 @@ from contextlib import closing
 
 import pytest
 
+from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage import Shard
-from dsdbd.storage.sized_cache import SizedCache
 from dsdbd.storage.usage.store_usage import StoreUsage
 from tests.storage.storage_model import open_store, put
 

@@ -9,14 +9,17 @@ from typing import Any
 
 
 class SizedCache:
-    """A thread-safe cache whose callers state the size of each value. A value that exceeds the limit is not kept.
+    """A thread-safe cache whose callers state the size of each value.
+
+    A value is kept only if ``min_entries`` values of its size would fit.
 
     A value that can become outdated is stored with a token of its source, and is returned only for an equal token. The
     token must be read before the source, so that a concurrent change invalidates the value.
     """
 
-    def __init__(self, max_bytes: int = 32 << 20) -> None:
+    def __init__(self, max_bytes: int = 32 << 20, min_entries: int = 1) -> None:
         self.max_bytes = max_bytes
+        self._min_entries = min_entries
         self._lock = threading.Lock()
         self._entries: OrderedDict[Hashable, tuple[Any, int, object]] = OrderedDict()
         self._size_bytes = 0
@@ -34,7 +37,7 @@ class SizedCache:
         """Add or replace a value, evicting the least recently used values if necessary."""
         with self._lock:
             self._size_bytes -= self._entries.pop(key, (None, 0))[1]
-            if size_bytes <= self.max_bytes:
+            if size_bytes * self._min_entries <= self.max_bytes:
                 self._entries[key] = value, size_bytes, token
                 self._size_bytes += size_bytes
                 self._evict(self.max_bytes)
