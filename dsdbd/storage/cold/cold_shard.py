@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from operator import attrgetter
 from typing import TypeVar
 
 import numpy as np
@@ -23,7 +22,7 @@ from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wante
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.small_measurements import cached_small_measurements, small_measurements
 from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
-from dsdbd.storage.inventory.stored import inventory_of_file, stored_inventory
+from dsdbd.storage.inventory.stored import inventory_of_part, stored_inventory
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.manifest.contents import Part
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
@@ -48,7 +47,6 @@ _MANY_MEASUREMENTS = 16
 _MAX_DIRECT_SERIES = 1_000
 """The number of series up to which reading a few measurements is faster than reading an inventory."""
 _MAX_MEASUREMENTS_FROM_FILES = 4
-_IS_SHARED = attrgetter("is_shared")
 
 
 class ColdShard:
@@ -145,10 +143,11 @@ class ColdShard:
         # The tag values of a few large measurements must not wait for the whole shard's inventory to be built.
         if keys is not None and names is not None and len(names) <= _MAX_MEASUREMENTS_FROM_FILES:
             snapshots = list(map(self.snapshot, names))
-            files = [part.file for one in snapshots for part in one.parts]
-            if not any(one.unflushed or one.tombstones for one in snapshots) and not any(map(_IS_SHARED, files)):
+            parts = [part for one in snapshots for part in one.parts]
+            is_exact = not any(one.unflushed or one.tombstones for one in snapshots)
+            if is_exact and not any(part.file.is_shared for part in parts):
                 with contextlib.suppress(CorruptData, FileNotFoundError):  # The stored inventory handles these errors.
-                    yield from (inventory_of_file(self.shard.directory / file.path, keys) for file in files)
+                    yield from (inventory_of_part(self.shard.directory, part, keys) for part in parts)
                     return
         if (inventory := stored_inventory(self.shard, request.is_stopped)) is not None:
             yield inventory

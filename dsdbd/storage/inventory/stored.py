@@ -20,7 +20,7 @@ from dsdbd.storage.inventory.note import InventoryNote, NoteTags
 from dsdbd.storage.inventory.parts import FileReader
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.inventory.times import Deletes, RunBounds, SeriesTimes
-from dsdbd.storage.manifest.contents import Manifest
+from dsdbd.storage.manifest.contents import Manifest, Part
 from dsdbd.storage.manifest.listing import fingerprint_of
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.shard.shard import Shard
@@ -54,12 +54,13 @@ def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inv
     return None
 
 
-def inventory_of_file(path: Path, keys: Callable[[str], bool]) -> Inventory:
-    """Return the inventory of a dedicated segment, with only some tags and no fields. Raises CorruptData or OSError."""
-    table, series, _ = FileReader(keys=keys).read(path)
+def inventory_of_part(root: Path, part: Part, keys: Callable[[str], bool]) -> Inventory:
+    """Return the inventory of a shard's dedicated segment, with only some tags. Raises CorruptData or OSError."""
+    table, series, _ = FileReader(keys=keys).read(root / part.file.path)
     query_memory.reserve(_ROW_BYTES * len(table.series))
     measurements, times = np.zeros(len(table.series), np.int32), SeriesTimes(np.stack([table.first_ns, table.last_ns]))
-    return Inventory(tuple(series.names), (frozenset(),), np.empty(0, np.int64), measurements, series.tags, times)
+    fields = frozenset(part.schema.fields)
+    return Inventory(tuple(series.names), (fields,), np.empty(0, np.int64), measurements, series.tags, times)
 
 
 def prepare_inventory(shard: Shard, is_stopped: Callable[[], bool]) -> None:

@@ -28,7 +28,7 @@ class InventoryRequest(NamedTuple):
 
     Attributes:
         measurements: The measurements, or None for all.
-        tag_keys: If given, the caller needs neither the fields nor any tags that this function rejects.
+        tag_keys: If given, the caller lists only tag values, and needs no tag that this function rejects.
         prefers_index: Whether the caller is better served by ``series`` if the measurements are large and indexed.
     """
 

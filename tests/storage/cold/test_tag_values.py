@@ -5,13 +5,17 @@ from __future__ import annotations
 import random
 from contextlib import closing
 
+import numpy as np
 import pytest
 
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold import cold_shard
+from dsdbd.storage.cold.cold_shard import ColdShard
+from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from tests.promql.reading.test_listing import WIDTH_MS, cold_readers, plain_readers, samples, shown
+from tests.query.downsampling.signals import HOUR, SECOND, stored, summarized, table
 from tests.storage.inventory.test_show import key_of
 from tests.storage.storage_model import open_store
 
@@ -63,6 +67,17 @@ def test_tag_values_need_no_inventory(tmp_path, seed):
         write(store, rng, 2)
         store.delete_all([(key_of(1), [Tombstone("m", TagEquals("b", "1"), MIN_NS, MAX_NS, 2)])])
         check(store)
+
+
+def test_series_is_listed_if_a_later_summary_covers_the_time_range(tmp_path):
+    times = np.arange(0, HOUR, 10 * SECOND)
+    with closing(open_store(tmp_path, shared_values=0)) as store:
+        raw = stored(store, [table(times, {"v": np.random.default_rng(0).normal(size=len(times))})])
+        shard = store.shard(stored(store, summarized(raw)).spans[0].shard_id)
+        reader = ColdShard(shard, 0, HOUR, store.manifest_cache, SharedParts())
+        assert reader.summary("m").extents[0].min_ns > 20 * 60 * SECOND
+        found = shown([reader], "SHOW TAG VALUES WITH KEY = s WHERE time > 10m AND time < 20m")
+        assert found == [("m", None, [["s"], ["a"]])]
 
 
 def test_corrupt_file_is_quarantined(tmp_path):
