@@ -19,7 +19,7 @@ from dsdbd.model.patterns import Pattern
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.model.summary_fields import intervals_in
 from dsdbd.model.timestamps import MIN_TIME_NS
-from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
+from dsdbd.query.shard_reader import ShardReader
 
 _MAX_EXTENTS = 256
 _MAX_NAMES_WITHOUT_ARROW = 64
@@ -165,7 +165,7 @@ def shard_schema(
     wanted = None if wanted is None else list(wanted)
     schemas: dict[str, MeasurementSchema] = {}
     for reader in readers:
-        for name, found in summaries_of(reader, _names(reader, wanted)):
+        for name, found in reader.summaries(_names(reader, wanted)):
             if found.fields:
                 schema = MeasurementSchema(
                     found.fields, frozenset(found.tags), _point_extents(found), None, mixed_fields_of(found)
@@ -182,13 +182,6 @@ def _point_extents(found: MeasurementSummary) -> tuple[Extent, ...]:
         Extent(one.rows, max(one.min_ns - max(one.min_ns % length for length in intervals), MIN_TIME_NS), one.max_ns)
         for one in found.extents
     )
-
-
-def summaries_of(reader: ShardReader, names: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
-    """Return the name and the summary of each measurement, in the given order."""
-    if len(names) > 1 and isinstance(reader, MultiMeasurementReader):
-        return reader.summaries(names)
-    return [(name, reader.summary(name)) for name in names]
 
 
 def _names(reader: ShardReader, wanted: Sequence[str | Pattern] | None) -> Sequence[str]:

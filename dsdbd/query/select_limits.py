@@ -5,14 +5,14 @@ The rules and error messages match InfluxDB 1.6.7, except that InfluxDB only che
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import MeasurementSummary, ScanChunk, ScanRequest, SeriesSet
+from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.timestamps import MIN_TIME_NS
 from dsdbd.query.logical_plan import SelectPlan, predicate_from_wire
 from dsdbd.query.shard_reader import ShardReader
@@ -76,9 +76,17 @@ class CountingReader(msgspec.Struct, frozen=True):
         """Return a measurement's fields, tag keys and size estimates. An unknown measurement has no fields."""
         return self.reader.summary(measurement)
 
+    def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
+        """Return the name and the summary of each measurement, in the given order."""
+        return self.reader.summaries(measurements)
+
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""
         return self.reader.series(measurement, predicate)
+
+    def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, CountingReader]]:
+        """Leave all measurements to ``scan``."""
+        return [], dict.fromkeys(request.measurements, self)
 
     def between(self, min_ns: int, max_ns: int) -> CountingReader | None:
         """Return a reader for the shards that may have rows in an inclusive time range, or None if there are none."""

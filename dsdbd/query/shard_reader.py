@@ -7,7 +7,7 @@ that enforces ``max-select-point`` (``select_limits``), and subquery results (``
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
@@ -22,6 +22,9 @@ class ShardReader(Protocol):
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys and size estimates. An unknown measurement has no fields."""
 
+    def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
+        """Return the name and the summary of each measurement, in the given order."""
+
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""
 
@@ -31,16 +34,8 @@ class ShardReader(Protocol):
     def between(self, min_ns: int, max_ns: int) -> ShardReader | None:
         """Return a reader for the shards that may have rows in an inclusive time range, or None if there are none."""
 
-
-@runtime_checkable
-class MultiMeasurementReader(ShardReader, Protocol):
-    """A ``ShardReader`` that can efficiently read many small measurements in one call."""
-
-    def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
-        """Return a (name, summary) pair for each of the given measurements."""
-
     def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], Mapping[str, ShardReader]]:
-        """Scan the small measurements together and return their rows.
+        """Scan the small measurements together, if the reader can, and return their rows.
 
         Also return a reader for each measurement that has rows left to read.
         """

@@ -68,6 +68,12 @@ def column_of(values: list[Value | None], kind: FieldType) -> Column:
 class PlainReader:
     """The methods of a ``StoredReader`` that has no inventories, no time bounds and no histograms."""
 
+    def summaries(self, measurements):
+        return [(name, self.summary(name)) for name in measurements]
+
+    def scan_many(self, request):
+        return [], dict.fromkeys(request.measurements, self)
+
     def inventories(self, request):
         return None
 

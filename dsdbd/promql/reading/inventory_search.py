@@ -17,8 +17,6 @@ from dsdbd.promql.labels import BOUND_LABEL, Labels, Matcher
 from dsdbd.promql.reading.metric_names import candidate_measurements
 from dsdbd.promql.reading.metric_table import MetricGroup, metric_table
 from dsdbd.promql.reading.selection import Selection, inexact, tag_predicate
-from dsdbd.query.schema import summaries_of
-from dsdbd.query.shard_reader import ShardReader
 from dsdbd.storage import Inventory, InventoryRequest, StoredReader
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
@@ -47,7 +45,7 @@ class InventorySearch:
         is_self_contained: Whether the inventory determines the metrics of all measurements.
     """
 
-    def __init__(self, inventory: Inventory, reader: ShardReader, selection: Selection) -> None:
+    def __init__(self, inventory: Inventory, reader: StoredReader, selection: Selection) -> None:
         self._inventory, self._tags = inventory, inventory.tags
         check_may_scan(self._tags.count // 5 + _TAG_KEY_COST * len(self._tags.names()))
         has_name_tag = self._tags.with_key(NAME_LABEL)
@@ -58,7 +56,7 @@ class InventorySearch:
         if len(unsure):
             check_may_wait()
             names, fields = [inventory.names[at] for at in unsure.tolist()], list(inventory.fields)
-            for at, (_, summary) in zip(unsure.tolist(), summaries_of(reader, names), strict=True):
+            for at, (_, summary) in zip(unsure.tolist(), reader.summaries(names), strict=True):
                 fields[at] = frozenset(summary.fields.items())
             table = metric_table(inventory.names, tuple(fields), selection.exact_names())
         self.has_one_metric: Bools = table.has_one_metric

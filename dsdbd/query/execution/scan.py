@@ -26,7 +26,7 @@ from dsdbd.query.logical_plan import (
     TagLeaf,
     predicate_from_wire,
 )
-from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
+from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.tables.column_ops import can_cast, cast_column, dictionary_column
 from dsdbd.query.tables.groups import GroupSet, group_series, tag_values
 from dsdbd.query.tables.sorting import run_lengths
@@ -113,7 +113,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
     def read_combined(
         plan: SelectPlan,
         measurements: Sequence[MeasurementPlan],
-        reader: MultiMeasurementReader,
+        reader: ShardReader,
         lower: int,
         upper: int,
     ) -> tuple[list[ScannedRows], Mapping[str, ShardReader]]:

@@ -23,7 +23,7 @@ from dsdbd.query.execution.summary_scan import SummaryScan
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
 from dsdbd.query.schema import shard_schema
-from dsdbd.query.shard_reader import MultiMeasurementReader, ShardReader
+from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.summaries.influxql import is_copy
 from dsdbd.query.tables.groups import group_series
 
@@ -153,8 +153,6 @@ def _add_small(
     Return readers for the remaining measurements, or None if a combined scan is not possible. The overhead of scanning
     a measurement separately equals the cost of thousands of rows.
     """
-    if not isinstance(reader, MultiMeasurementReader):
-        return None
     first = measurements[0]
     if any(one.filter is not None or one.derived or one.predicate != first.predicate for one in measurements):
         return None

@@ -8,7 +8,7 @@ original row order.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -19,7 +19,15 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate, matches
-from dsdbd.model.scan import KeyColumn, MeasurementSummary, ScanChunk, ScanRequest, SeriesSet, TagColumn
+from dsdbd.model.scan import (
+    KeyColumn,
+    MeasurementSummary,
+    MultiScanRequest,
+    ScanChunk,
+    ScanRequest,
+    SeriesSet,
+    TagColumn,
+)
 from dsdbd.model.series import Series
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.model.timestamps import MIN_TIME_NS
@@ -162,6 +170,14 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         fields = dict.fromkeys(self.rows.dimensions, FieldType.STRING)
         fields |= {name: self.rows.data[place].type for name, place in self.names.items()}
         return MeasurementSummary(fields, frozenset(self.rows.dimensions), ())
+
+    def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
+        """Return the name and the summary of each measurement, in the given order."""
+        return [(name, self.summary(name)) for name in measurements]
+
+    def scan_many(self, request: MultiScanRequest) -> tuple[list[ScanChunk], dict[str, SubqueryShard]]:
+        """Leave all measurements to ``scan``."""
+        return [], dict.fromkeys(request.measurements, self)
 
     def between(self, min_ns: int, max_ns: int) -> SubqueryShard | None:
         """Return this shard unchanged, because the subquery has already applied the time range."""

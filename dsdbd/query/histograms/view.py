@@ -50,7 +50,7 @@ def with_histograms(
 
 
 class _View(msgspec.Struct, frozen=True):
-    """A ``MultiMeasurementReader``. The size estimates describe the stored rows."""
+    """A ``ShardReader``. The size estimates describe the stored rows."""
 
     reader: StoredReader
     histograms: set[str]

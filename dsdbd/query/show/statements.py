@@ -28,8 +28,6 @@ from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
-from dsdbd.query.schema import summaries_of
-from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.bucket_series import bucket_series, depends_on_bounds, native_measurements
 from dsdbd.query.show.cached_lists import reader_groups
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
@@ -137,7 +135,7 @@ class _Lister(NamedTuple):
         return listing, listing.size_bytes()
 
     def add_measurements(
-        self, listing: Listing, reader: ShardReader, names: Sequence[str], series_of: SeriesOf
+        self, listing: Listing, reader: StoredReader, names: Sequence[str], series_of: SeriesOf
     ) -> None:
         """Read measurements one by one. Those without points add nothing."""
         statement, condition = self[:2]
@@ -145,7 +143,7 @@ class _Lister(NamedTuple):
         lists_all_keys = isinstance(statement, _TAG_KEYS) and condition is None and self.times_ns is None
         summaries = {}
         if lists_all_keys or isinstance(statement, (*_FIELD_KEYS, show.ShowMeasurements)):
-            summaries = {name: one for name, one in summaries_of(reader, names) if one.fields}
+            summaries = {name: one for name, one in reader.summaries(names) if one.fields}
             names = [*summaries]
         for name in names:
             if self.cancelled():
