@@ -24,7 +24,8 @@ class Switches:
         self._package = package
         self.modules: dict[str, list[Mutant]] = defaultdict(list)
         for one in mutants:
-            self.modules[f"{package.name}.{one.path.removesuffix('.py').replace('/', '.')}"].append(one)
+            module = f"{package.name}/{one.path}".removesuffix(".py").removesuffix("/__init__")
+            self.modules[module.replace("/", ".")].append(one)
 
     def is_on(self, name: str) -> bool:
         self.reached.add(name)
