@@ -1,0 +1,85 @@
+"""When balancing starts, and what it reports on the way."""
+
+import time
+from itertools import groupby
+
+from dsdbd.coordinator.balancing import survey
+from dsdbd.meta.commands import SetZone
+from tests.live.daemons import wait_until
+from tests.rules.balancing.growing import SURVEY, Growing
+
+
+def progress(world):
+    return world.first.call(lambda services: services.status.balancing())
+
+
+def test_a_join_ends_the_current_group_and_then_moves_half_of_the_shards(cluster):
+    world = Growing(cluster, 1, "WITH REPLICATION 1")
+    world.write(0, hosts=2)
+    world.write(*(-week * 604_800 for week in range(1, 6)), hosts=2)
+    assert progress(world).state == "balanced"
+    world.join()
+    joined_s, seen = cluster.now_s, []
+    cluster.network.delay(None, None, 0.3, "/internal/files")
+    cluster.advance(8)
+    assert (progress(world).state, cluster.network.count(SURVEY)) == ("planning", 0)
+
+    wait_until(lambda: len(world.groups()) == 7, "the group ends", 5, 0.1)
+    assert 2 < world.groups()[-1].start_ns / 1e9 - time.time() <= 4
+    assert not any(shard.incoming for shard in world.shards())
+    wait_until(lambda: seen.append(progress(world)) or seen[-1].state == "balanced", "the shards have moved", 30, 0.2)
+    assert cluster.now_s < joined_s + 25
+    assert [state for state, _ in groupby(one.state for one in seen)] == ["planning", "moving", "planning", "balanced"]
+    moving = [one for one in seen if one.state == "moving"]
+    assert (moving[0].moves_done, {one.moves_total for one in moving}) == (0, {3})
+    assert moving[0].bytes_left > 0 and (seen[-2].moves_done, seen[-2].bytes_left) == (3, 0)
+    stats = world.first.query("SHOW STATS FOR 'balancing'")["results"][0]["series"][0]
+    counters = dict(zip(stats["columns"], stats["values"][0], strict=True))
+    assert (counters["groupsEnded"], counters["movesStarted"], counters["errors"]) == (1, 3, 0)
+    assert [world.first.log.count(f"balancing {event}") for event in ("planned", "finished")] == [1, 1]
+    assert world.replicas() == [4, 4]
+
+
+def test_continual_changes_postpone_balancing_by_at_most_twice_its_delay(cluster):
+    world = Growing(cluster, 2)
+    for step in range(4):
+        assert not cluster.network.count(SURVEY)
+        world.first.call(
+            lambda services, zone=str(step): services.node.metadata.propose(SetZone(services.node.uuid, zone))
+        )
+        cluster.advance(6)
+    assert cluster.network.count(SURVEY)
+
+
+def test_a_node_that_cannot_report_pauses_balancing_until_it_can(cluster):
+    world = Growing(cluster, 2)
+    with cluster.network.drop(None, world.nodes[1], SURVEY):
+        cluster.advance(23)
+        assert progress(world).state == "paused" and "cannot report its shards" in progress(world).message
+    assert world.first.log.count("balancing postponed") == 1
+    wait_until(lambda: progress(world).state == "balanced", "balancing continues", 12, 0.5)
+    assert "balancing finished" not in world.first.log, "nothing was moved"
+
+
+def test_a_failed_copy_is_reported_and_repeated_after_a_minute(cluster):
+    world = Growing(cluster, 1, "WITH REPLICATION 1")
+    world.write(600, hosts=8)
+    world.join()
+    with cluster.network.drop(None, None, "/internal/shards"):
+        wait_until(lambda: progress(world).state == "limited", "the attempt fails", 20, 0.5)
+    failed_s = cluster.now_s
+    assert "could not end early" in str(world.status()["notices"]) and not world.policy().pending_end
+    wait_until(lambda: len(world.groups()) == 2, "the group ends", 75, 2)
+    assert cluster.now_s > failed_s + 55
+    assert world.first.log.count("shard group not ended early") == 1
+    assert "could not end early" not in str(world.status()["notices"])
+    world.check_points()
+
+
+def test_nothing_is_planned_while_the_nodes_run_different_versions(cluster, monkeypatch):
+    world = Growing(cluster, 2)
+    with cluster.network.block(None, world.nodes[1], SURVEY) as fault:
+        wait_until(lambda: fault.hits, "the leader asks the nodes", 15, 0.5)
+        cluster.advance(0.1)
+        monkeypatch.setattr(survey, "VERSION", "99.0.0")  # The leader has already responded to itself.
+    wait_until(lambda: "finish the upgrade" in progress(world).message, "balancing pauses", 5, 0.1)
