@@ -25,6 +25,26 @@ KNOWN_BUGS = {
         "stood_s < min(CLOCK_SETTLE_S, self._interval_s / 2)",
         "False",
     ),
+    "zero-minimum-is-positive": (
+        "query/summaries/conditions.py _is_decided",
+        "np.greater(low, 0) | (high <= 0)",
+        "np.greater_equal(low, 0) | (high <= 0)",
+    ),
+    "later-rows-of-a-majority": (
+        "coordinator/balancing/later_rows.py copy_later_rows",
+        "services.repair.read_repair.repair_from_all(node.data_id, [place], min_ns=successor.start_ns)",
+        "services.repair.read_repair.repair_from_majority(node.data_id, [place], None, successor.start_ns, 2**63 - 1)",
+    ),
+    "most-owners-skipped": (
+        "coordinator/writes/replica_writer.py _skip_owners_set_aside",
+        "2 * len(aside) <= len(write.sent_to)",
+        "True",
+    ),
+    "automatic-events-shown": (
+        "sql/system_tables/events.py _is_visible",
+        "session.may_read(event.database)",
+        "not event.address or session.may_read(event.database)",
+    ),
 }
 """The module and function, the correct expression and the wrong expression of each bug."""
 

@@ -50,15 +50,16 @@ def span(node: Any) -> Span:
 
 def all_mutants() -> list[Mutant]:
     """List the mutants of all targets. Raises LookupError if a target no longer exists."""
-    found: list[Mutant] = []
+    found: dict[tuple[str, Span, str], Mutant] = {}
     for subject, entries in TARGETS.items():
         for pattern, *functions in map(str.split, entries):
             paths = sorted(PACKAGE.glob(pattern))
             if not paths:
                 raise LookupError(f"{pattern} does not exist; update tests/mutation/targets.py")
             for path in paths:
-                found += mutants_of(path.read_text(), str(path.relative_to(PACKAGE)), subject, functions)
-    return found
+                for one in mutants_of(path.read_text(), str(path.relative_to(PACKAGE)), subject, functions):
+                    found[one.path, one.span, one.new] = one
+    return list(found.values())
 
 
 def mutants_of(source: str, path: str, subject: str, names: Collection[str] = ()) -> Iterator[Mutant]:

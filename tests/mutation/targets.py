@@ -1,7 +1,7 @@
 """The code that ``make mutation`` changes, by the subject that it decides.
 
 An entry is a path or pattern below ``dsdbd/``. If most of a module has another subject, the path is followed by the
-names of the functions that belong here.
+names of the functions that belong here. A function that two entries cover belongs to the later one.
 """
 
 TARGETS = {
@@ -46,8 +46,6 @@ TARGETS = {
         "meta/state/lookups.py has_admin has_privilege",
         "pgsql/access.py",
         "pgsql/login.py",
-        "sql/system_tables/__init__.py table may_read",
-        "sql/system_tables/cluster.py _shards _may_see",
     ),
     "retention": (
         "services/retention.py",
@@ -76,7 +74,6 @@ TARGETS = {
     ),
     "copies": (
         "coordinator/backup/discard_entries.py",
-        "coordinator/balancing/later_rows.py",
         "coordinator/continuous/pruning.py",
         "coordinator/statements/copy_check.py",
         "coordinator/statements/mixed_fields.py",
@@ -101,5 +98,54 @@ TARGETS = {
         "services/downsampling.py",
         "meta/apply/downsampling.py start_downsampling finish_downsampling",
         "meta/state/downsampling.py attempts find_attempt closed_shards due_groups",
+    ),
+    "pruning": (
+        "coordinator/reads/pruning/*.py",
+        "meta/state/partitions.py",
+    ),
+    "manifests": (
+        "storage/manifest/*.py",
+        "storage/background/manifests.py",
+    ),
+    "balancing": (
+        "coordinator/balancing/*.py",
+        "coordinator/reads/ended_groups.py",
+        "meta/apply/group_ends.py",
+        "meta/placement/balancing.py",
+        "meta/state/group_ends.py",
+        "services/placement/balancer.py",
+    ),
+    "slow-owners": (
+        "cluster/membership/detection/*slow*.py",
+        "coordinator/reads/hedging.py",
+        "coordinator/writes/remote_writer.py store _is_paced _is_backlogged",
+        (
+            "coordinator/writes/replica_writer.py _skip_owners_set_aside _patience_s may_miss_writes "
+            "_stop_waiting_for_slow"
+        ),
+    ),
+    "relay": ("http/api/influxql/relay/*.py",),
+    "prepared-plans": (
+        "coordinator/reads/parsed_select.py",
+        "influxql/condition_shape.py",
+        "query/plan/prepared.py",
+    ),
+    "estimates": (
+        "query/summaries/checks.py",
+        "query/summaries/conditions.py",
+        "query/summaries/demands.py",
+        "query/summaries/field.py",
+        "query/summaries/influxql.py",
+        "query/summaries/points.py",
+        "query/summaries/stored_rows.py",
+        "query/summaries/values.py",
+    ),
+    "system-tables": (
+        "coordinator/usage/collection.py",
+        "sql/system_tables/__init__.py table may_read",
+        "sql/system_tables/cluster.py _shards _queries _may_see",
+        "sql/system_tables/events.py",
+        "sql/system_tables/query_stats.py _query_stats",
+        "sql/system_tables/storage.py _by_database",
     ),
 }
