@@ -108,7 +108,7 @@ def _changes(node: ast.AST) -> Iterator[tuple[Any, ast.AST]]:
             yield node, operand
         case ast.Constant(bool(value)):
             yield node, ast.Constant(not value)
-        case ast.Constant(int(value) | float(value)):
+        case ast.Constant(int(value) | float(value)) if value + 1 != value:
             yield node, ast.Constant(value + 1)
         case ast.Call(ast.Name(name)) if name in _SWAPS:
             yield node, _with(node, func=ast.Name(_SWAPS[name]))
