@@ -103,11 +103,20 @@ TARGETS = {
     ),
     "pruning": (
         "coordinator/reads/pruning/*.py",
+        "coordinator/reads/shard_choice.py",
         "meta/state/partitions.py",
     ),
     "manifests": (
         "storage/manifest/*.py",
         "storage/background/manifests.py",
+    ),
+    "lists": (
+        "query/show/cached_lists.py",
+        "storage/cold/cold_shard.py rows_token _is_within _inventories series_between",
+        "storage/inventory/measurement.py",
+        "storage/reading/shard_set.py rows_token series_token _is_within _token _series_token series_between",
+        "storage/shard/series_version.py",
+        "storage/shard/view.py",
     ),
     "balancing": (
         "coordinator/balancing/*.py",

@@ -82,8 +82,6 @@ class DeletesResponse(msgspec.Struct, frozen=True, array_like=True):
     deletes: list[DeleteEntry]
     discards: list[DeleteEntry] | None = None
     """The summaries of discarded values, or None before version 0.5.0."""
-    is_lost: bool = False
-    """Whether the replica has the doubt ``LOST``. The other replicas are then copies of what was left."""
 
 
 class BackupSource:
@@ -122,7 +120,7 @@ class BackupSource:
                         await self._complete(owner, shard_id)
                     opened = await self._open_at(owner, shard_id, clean=clean)
                     if not opened.has_gaps:
-                        return await self._with_deletes(opened, owners, shard_id)
+                        return replace(opened, deletes=await self._deletes(owners, owner, shard_id))
                     await self.close_shard(owner, opened.token)
                     corrupt.append(owner)
                 except Unavailable as error:
@@ -187,20 +185,17 @@ class BackupSource:
 
     # --- deletes
 
-    async def _with_deletes(self, opened: OpenedShard, owners: list[int], shard_id: int) -> OpenedShard:
-        """Add the owners' records of what deletes, overwrites and a lost disk have removed from a shard."""
+    async def _deletes(self, owners: list[int], copied: int, shard_id: int) -> list[DeleteEntry]:
+        """Return the owners' records of what deletes and overwrites have removed from a shard."""
         if self._node.metadata.state.feature_level < 4:
-            return opened  # older nodes could not read the manifest
-        copied = opened.owner
+            return []  # older nodes could not read the manifest
         answers = await asyncio.gather(
             *(self._deletes_at(one, DeletesRequest(shard_id, one != copied)) for one in owners)
         )
         known = {owner: one.discards for owner, one in zip(owners, answers, strict=True) if one.discards is not None}
         if copied not in known or 2 * len(known) < len(owners):
             known[copied] = [*known.get(copied, ()), entry_of(shard_id, UNKNOWN, is_copied=True)]
-        deletes = combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
-        doubts = opened.doubts or intolerable(Purpose.BACKUP, {Doubt.LOST for one in answers if one.is_lost})
-        return replace(opened, deletes=deletes, doubts=doubts, clean=opened.clean and not doubts)
+        return combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
 
     async def _deletes_at(self, owner: int, request: DeletesRequest) -> DeletesResponse:
         body = encode(request)
@@ -218,10 +213,8 @@ class BackupSource:
     async def serve_deletes(self, body: bytes) -> bytes:
         """Return the recorded deletes of a local replica, for ``POST /internal/backup/deletes``."""
         wanted = decode_request(body, DeletesRequest)
-        place = self._node.shards.get(wanted.shard_id)
-        spare = place if wanted.is_spare else None
-        found = await asyncio.to_thread(_removals, self._storage.require(), wanted.shard_id, spare)
-        return encode(replace(found, is_lost=place is not None and Doubt.LOST in self._verdict.doubts(place)))
+        place = self._node.shards.get(wanted.shard_id) if wanted.is_spare else None
+        return encode(await asyncio.to_thread(_removals, self._storage.require(), wanted.shard_id, place))
 
     # --- requests to the owners
 

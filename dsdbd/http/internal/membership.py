@@ -95,6 +95,7 @@ class MembershipHandlers:
             behind=services.repair.verdict.behind(),
             testimony=services.detector.missed_writes.outages.outlived_by(sender),
             lost_data=services.marks.may_have_lost_data,
+            lost_shards=frozenset(filter(node.shards.get, services.storage.losses.incomplete)),
         )
         return encode(reply)
 

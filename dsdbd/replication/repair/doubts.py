@@ -30,7 +30,7 @@ class Doubt(enum.StrEnum):
     CORRUPT = "corrupt"
     """Repair has not restored the rows of a corrupt or missing file."""
     LOST = "lost"
-    """The replica was the only one when its disk was lost, and no administrator has acknowledged the loss."""
+    """The shard's only replica was lost with its disk, possibly on another node, and nobody has acknowledged it."""
 
 
 class Purpose(enum.Enum):

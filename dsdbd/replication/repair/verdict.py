@@ -74,7 +74,7 @@ class Verdict:
         A corrupt file counts only if it may have held any of the ``measurements`` (None for all).
         """
         shard_id, store, found = place.shard.id, self._storage.opened, []
-        if shard_id in self._storage.losses.incomplete:
+        if shard_id in self._storage.losses.incomplete or shard_id in self._missed.lost_shards:
             found.append(Doubt.LOST)
         if store is None:
             found.append(Doubt.CLOSED)
@@ -198,7 +198,7 @@ class Verdict:
         losses = self._storage.losses
         clear = f"clear this warning with: dsdb node acknowledge-loss {self._node.data_id}"
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
-        if shards := sorted(place.shard.id for place in live if Doubt.LOST in self.doubts(place)):
+        if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
             yield (
                 f"points are lost: this node had the only replica of {named_shards(shards)}. "
                 f"Restore a backup if you have one, then {clear}"

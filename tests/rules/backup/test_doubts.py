@@ -6,10 +6,13 @@ import shutil
 import pytest
 
 from dsdbd.errors import CorruptData
+from dsdbd.meta.commands import BeginMoves, ShardMove
+from dsdbd.replication.repair.doubts import Doubt
 from dsdbd.replication.takeovers import PendingTakeover
 from tests.backup.stand_in_node import back_up
 from tests.helpers.databases import data_id
 from tests.inprocess.programs import run_cli
+from tests.live.daemons import wait_until
 from tests.rules.cluster.test_disks import fill, flag_of, started_without_disk
 from tests.rules.replication.replicas import Replicas
 
@@ -48,8 +51,31 @@ def test_a_copy_of_the_remaining_points_does_not_hide_the_loss(cluster, tmp_path
     replicas = Replicas(cluster, 2)
     copy, original = replicas.owners
     original.call(lambda services: services.storage.losses.add(incomplete=[replicas.shard]))
+    cluster.advance(1)
     warning, complete = backup(copy, tmp_path / "backups")
     assert LOSS in warning and complete == [False]
+
+
+def test_a_loss_follows_a_shard_that_moves_to_another_node(cluster, tmp_path):
+    replicas, path = Replicas(cluster, 1), tmp_path / "backups"
+    old, shard = replicas.meta, replicas.shard
+    new = cluster.add(join=[old.meta_address], settings={"meta": ["enabled = false"]}).start()
+    old.call(lambda services: services.storage.losses.add(incomplete=[shard]))
+    move = BeginMoves((ShardMove(shard, int(data_id(new)), int(data_id(old))),))
+    old.call(lambda services: services.node.metadata.propose(move))
+    wait_until(
+        lambda: old.call(lambda services: not services.storage.require().shard(shard)), "the move ends", 120, 0.5
+    )
+
+    def doubts():
+        return new.call(lambda services: services.repair.verdict.doubts(services.node.shards.get(shard)))
+
+    assert doubts() == [Doubt.LOST]
+    warning, complete = backup(new, path)
+    assert LOSS in warning and complete == [False]
+    assert "has lost points" in str(new.query("ALTER MEASUREMENT m RENAME TO n", db="d"))
+    assert run_cli("node", "-host", new.address, "acknowledge-loss", str(data_id(old))).returncode == 0
+    wait_until(lambda: not doubts(), "the other node learns of the acknowledgement")
 
 
 def test_a_backup_waits_for_the_last_writes_of_a_previous_owner(cluster, tmp_path):

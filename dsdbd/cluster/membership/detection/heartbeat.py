@@ -82,3 +82,5 @@ class ProbeResponse(msgspec.Struct, frozen=True):
     """The node's ``outages.Testimony`` about the probing node."""
     lost_data: bool = False
     """The responder's ``DiskMarks.may_have_lost_data``."""
+    lost_shards: frozenset[int] = frozenset()
+    """The shards that have lost points with the responder's disk, until an administrator acknowledges the loss."""

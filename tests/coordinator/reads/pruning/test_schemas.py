@@ -26,7 +26,7 @@ PLAIN, BY_HOST = ShardGroup(1, 0, 9, ()), ShardGroup(2, 9, 18, (), partition=Par
 
 def lookup(fields, names, condition="host = 'a'", patterns=()):
     request = ReadRequest("schema", "d", "p", [], names=names.split(), patterns=list(patterns))
-    return PrunedLookup(use_of_select(parse_one(f"SELECT {fields} FROM m WHERE {condition}")), request, POLICY, ())
+    return PrunedLookup(use_of_select(parse_one(f"SELECT {fields} FROM m WHERE {condition}")), request, POLICY)
 
 
 def schema(fields, tags="host", kind=FLOAT):
