@@ -2,6 +2,7 @@
 
 import math
 import random
+import time
 from dataclasses import replace
 
 import pytest
@@ -70,7 +71,9 @@ def test_an_entry_covers_only_its_steps_and_differences():
 
 
 @pytest.mark.parametrize("seed", range(len(THEMES)))
-def test_a_seed_determines_a_history_with_one_upgrade(seed):
+def test_a_seed_determines_a_history_with_one_upgrade(seed, monkeypatch):
+    now_s = time.time()
+    monkeypatch.setattr(time, "time", lambda: now_s)  # The DOWNSAMPLE clause depends on the time.
     first, second = ([str(step) for step in history_of(seed, "0.3.0")] for _ in range(2))
     assert first == second and sum(step.startswith("upgrade") for step in first) == 1
 
