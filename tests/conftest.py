@@ -16,11 +16,12 @@ import sys
 import time
 from pathlib import Path
 
+import pytest
 from hypothesis import settings
 
 from dsdbd.system.memory import usage
 
-pytest_plugins = [f"tests.runner.{name}" for name in ("seeds", "skips", "tiers", "workers")]
+pytest_plugins = [f"tests.runner.{name}" for name in ("budget", "seeds", "skips", "tiers", "workers")]
 
 # Tests start hundreds of daemons, and startup takes four times as long without cached bytecode.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -46,6 +47,12 @@ _time, _time_ns = time.time, time.time_ns
 if _behind_s:  # modules that import these names during collection see the correct time afterwards
     time.time = lambda: _time() - _behind_s
     time.time_ns = lambda: _time_ns() - _behind_s * 1_000_000_000
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Make the fast tier check the descriptor instead of waiting for the disk. ``tests/durability`` tests the syncs."""
+    if config.option.markexpr == "not slow":
+        os.fsync = os.fdatasync = os.fstat
 
 
 def pytest_collection_finish() -> None:

@@ -51,6 +51,49 @@ def test_every_test_runs_or_fails_in_exactly_one_tier(tmp_path: Path) -> None:
     assert re.findall(r"(fast|slow) module", fast + slow) == ["fast", "slow"]
 
 
+def test_the_cases_of_a_test_are_divided_between_the_tiers(tmp_path: Path) -> None:
+    module = """
+@pytest.mark.slow_except(size=[1, 2], kind=["x"])
+@pytest.mark.parametrize("size", [1, 2, 3])
+@pytest.mark.parametrize("kind", ["x", "y"])
+def test_a(size, kind): pass
+"""
+    write_suite(tmp_path, "tests.runner.tiers", test_cases=module)
+    fast, slow = (re.findall(r"PASSED \S+\[(.*)\]", run(tmp_path, "-m", tier)) for tier in ("not slow", "slow"))
+    assert (fast, slow) == (["x-1", "x-2"], ["x-3", "y-1", "y-2", "y-3"])
+    write_suite(tmp_path, "tests.runner.tiers", test_cases=module.replace("[1, 2],", "[1, 44],"))
+    assert "slow_except of test_a: size is never 44" in run(tmp_path, "-m", "not slow")
+
+
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_fast_tests_above_the_cpu_budget_are_listed(tmp_path: Path, workers: str) -> None:
+    """The tests repeat the plugin's own probe, so their scaled cost does not depend on the speed of the host."""
+    conftest = """
+from tests.runner import budget
+budget._PROBE_INTERVAL_S = 0
+budget.BUDGETS_S.update(dict.fromkeys(["test", "module", "tier"], 40 * budget._REFERENCE_PROBE_S))
+@pytest.fixture
+def work(): return lambda: [budget._probe_s() for _ in range(240)]
+"""
+    write_suite(
+        tmp_path,
+        "xdist.plugin",
+        "tests.runner.budget",
+        conftest=conftest,
+        test_busy="def test_a(work): work()\ndef test_b(): pass",
+        test_fixture="@pytest.fixture\ndef data(work): work()\ndef test_c(data): pass",
+        test_waiting="import time\ndef test_d(): time.sleep(1)",
+    )
+    output = run(tmp_path, "-m", "not slow", "-n", workers)
+    assert sorted(re.findall(r"exceeds the (\w+) budget of \S+ s *(.*)", output)) == [
+        ("module", "test_busy.py"),
+        ("module", "test_fixture.py"),
+        ("test", "test_busy.py::test_a"),
+        ("tier", ""),
+    ]
+    assert "= 4 passed in" in output
+
+
 def test_only_listed_skips_are_allowed_in_ci(tmp_path: Path) -> None:
     write_suite(
         tmp_path,

@@ -2,6 +2,9 @@
 
 The decision is based on the text of a module. At least one tier imports each module, and that tier checks that the
 other tier does not overlook any of its tests.
+
+``@pytest.mark.slow_except(name=[values], ...)`` divides a parametrized test between the tiers. A case is fast only if
+each named parameter has one of the listed values.
 """
 
 from __future__ import annotations
@@ -23,6 +26,24 @@ def _tiers(module: Path) -> set[str]:
     if _SLOW_MODULE.search(text):
         return {SLOW}
     return {FAST, SLOW} if "mark.slow" in text else {FAST}
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "slow_except(**values): the cases with other parameter values are slow")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    made = yield
+    if isinstance(made, list) and made and (mark := made[0].get_closest_marker("slow_except")):
+        for name, values in mark.kwargs.items():
+            known = [case.callspec.params[name] for case in made]
+            if unknown := [value for value in values if value not in known]:
+                pytest.fail(f"slow_except of {made[0].originalname}: {name} is never {unknown[0]!r}", pytrace=False)
+        for case in made:
+            if any(case.callspec.params[name] not in values for name, values in mark.kwargs.items()):
+                case.add_marker(pytest.mark.slow)
+    return made
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
