@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import gc
+import hmac
 import logging
 import random
 import sys
@@ -21,6 +22,7 @@ from aiohttp import web_app
 import dsdbd.node
 from dsdbd.http.server.request_metrics import REQUESTS, RequestMetrics
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
+from dsdbd.meta.raft.transport import handshake
 from dsdbd.model.memo import SERIES_MEMOS
 from dsdbd.system.log.logs import RECENT, set_up_logging
 from dsdbd.system.log.recent_log import RecentLog
@@ -51,6 +53,9 @@ class Simulation(daemons.Timekeeper):
         for edge in (threads, event_loop, sockets, sql_workers, system_calls):
             edge.install(patch)
         patch.setattr(daemons, "timekeeper", self)
+        # Stretching a password or a secret is slow on purpose. Its own tests and real daemons pay the full cost.
+        patch.setattr("dsdbd.coordinator.statements.passwords._N", 2)
+        patch.setattr(handshake, "derive_key", lambda secret, cluster: hmac.digest(secret, cluster.encode(), "sha256"))
         # Nodes change these, and the patches restore them.
         patch.setattr(SERIES_MEMOS, "max_bytes", SERIES_MEMOS.max_bytes)
         for singleton in (REQUESTS, RECENT):
