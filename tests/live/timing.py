@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import json
 import os
 import random
 import sys
@@ -16,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 STALLS_VARIABLE = "TEST_STALLS"
-_TIMEOUTS_VARIABLE = "TEST_DISABLED_TIMEOUTS"
+_CONSTANTS_VARIABLE = "TEST_CONSTANTS"
 EAGER_VARIABLE = "TEST_EAGER_SUMMARIES"
 EAGER_SUMMARIES = {
     "dsdbd.query.downsampling.stretches.MIN_POINTS": 2,
@@ -31,17 +32,22 @@ _MAX_STALL_S = 0.15
 _MAX_INTERVAL_S = 1.0
 
 
+def with_constants(values: dict[str, float]) -> dict[str, str]:
+    """Return environment variables that change these constants, given by their full names, in a daemon."""
+    return {_CONSTANTS_VARIABLE: json.dumps(values)}
+
+
 def without_timeouts(*constants: str) -> dict[str, str]:
     """Return environment variables that set these constants, given by their full names, to an hour in a daemon.
 
     An operation that wrongly waits for one of these timeouts then hangs, so a test does not have to measure it.
     """
-    return {_TIMEOUTS_VARIABLE: " ".join(constants)}
+    return with_constants(dict.fromkeys(constants, 3600.0))
 
 
 def apply() -> None:
     """Make the changes that the environment requests. Runs in the daemon, before it starts."""
-    constants = dict.fromkeys(os.environ.get(_TIMEOUTS_VARIABLE, "").split(), 3600.0)
+    constants = json.loads(os.environ.get(_CONSTANTS_VARIABLE, "{}"))
     for constant, value in (constants | (EAGER_SUMMARIES if os.environ.get(EAGER_VARIABLE) else {})).items():
         module, _, name = constant.rpartition(".")
         values = vars(importlib.import_module(module))

@@ -22,6 +22,7 @@ from tests.live.daemons import free_port, request, wait_until
 from tests.live.preloaded import DSDBD
 from tests.live.released import released_environ
 from tests.live.supervisor.services import PATIENT, ask, each_process, fill, is_running, wait_count
+from tests.live.timing import with_constants
 
 if TYPE_CHECKING:
     from tests.live.daemons import Cluster
@@ -49,7 +50,8 @@ def test_crashed_processes_restart_behind_an_open_port(cluster: Cluster) -> None
 
 
 def test_a_frozen_process_is_replaced_and_the_service_stops_cleanly(cluster: Cluster) -> None:
-    service = cluster.add(processes=2, settings=PATIENT).start()
+    environ = with_constants({"dsdbd.supervisor.service._CHECK_S": 1.5})
+    service = cluster.add(processes=2, settings=PATIENT, environ=environ).start()
     fill(service)
     pids = service.process_ids()
     os.kill(pids[2], signal.SIGSTOP)
