@@ -14,6 +14,8 @@ from tests.fault.checks.messages import MESSAGES
 from tests.fault.machine.sandbox import ROOT
 from tests.fault.nodes.cluster import COUNTERS
 
+pytestmark = pytest.mark.slow  # The tests parse all of the product's source.
+
 _LEAST_CHARACTERS = 10
 """A template with less literal text, such as ``{address}: {problem}``, would match any message."""
 _PREFIX = re.compile(r"(\w+: )?(10\.77\.0\.\d:8088: )?")
@@ -48,12 +50,10 @@ def _could_make(template: str, text: str) -> bool:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-@pytest.mark.slow
 def test_sample_messages_exist_in_product(message: str) -> None:
     assert is_of_the_product(message)
 
 
-@pytest.mark.slow
 def test_reworded_message_is_detected() -> None:
     assert not is_of_the_product("network: 10.77.0.3:8088: the link is too slow for packets")
 

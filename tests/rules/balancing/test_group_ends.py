@@ -73,7 +73,7 @@ def compare_databases(nodes, start_s):
             assert found.json[key] == expected.json[key] != [], params
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=10)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=10)))
 def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
     world, rng = Growing(cluster, 2, "WITH REPLICATION 2"), random.Random(seed)
     world.first.rows("CREATE DATABASE plain WITH REPLICATION 2 SHARDS 1")
@@ -91,7 +91,7 @@ def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
             if condition:
                 node.rows(f"DELETE FROM {name} WHERE {condition}", db=db)
 
-    for groups, joining in ((2, 1), (3, 2)):
+    for groups, joining in by_profile(quick=[(2, 1)], full=[(2, 1), (3, 2)]):
         for _ in range(10):
             change()
         world.join(joining)
@@ -185,7 +185,7 @@ def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
     world.check_points()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=3)))
 def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world, rng = grown(cluster), random.Random(seed)
     cluster.advance(8)

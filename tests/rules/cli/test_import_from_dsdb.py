@@ -81,6 +81,7 @@ def test_every_type_in_a_shard_group_is_copied(cluster, way):
     assert stored_values(target, "d") == VALUES
 
 
+@pytest.mark.slow_except(way=["directories"])
 @pytest.mark.parametrize("way", ["url", "directories", "directories without metadata"])
 def test_group_that_ended_early(cluster, way):
     world = Growing(cluster, 1, "WITH REPLICATION 1")
@@ -149,6 +150,7 @@ def test_unreachable_shard_fails_the_import(cluster):
     assert "shard" in copy("url", [first], cluster.add().start(), code=1)
 
 
+@pytest.mark.slow_except(damage=["corrupt", "shard"])
 @both_ways
 @pytest.mark.parametrize("damage", ["corrupt", "removed", "shard", "tombstones"])
 def test_damaged_shard_fails_the_import(cluster, way, damage):

@@ -282,6 +282,7 @@ def mount(node: Node, names: list[str]) -> None:
         (node.root / f"{name}-disk").rename(node.root / name)
 
 
+@pytest.mark.slow_except(ending=["kill"])
 @pytest.mark.parametrize("names", [["meta"], ["meta", "data"]], ids="+".join)
 @pytest.mark.parametrize("ending", ["stop", "kill", "mount"])
 def test_member_returns_after_a_start_without_its_metadata(

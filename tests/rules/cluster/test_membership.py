@@ -45,6 +45,7 @@ def numbers(daemon: Node) -> list[int]:
     return sorted(row[0] for rows in daemon.servers().values() for row in rows)
 
 
+@pytest.mark.slow
 def test_fourth_and_fifth_nodes_join_through_followers(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     followers = [daemon for daemon in cluster.daemons if not daemon.is_leader()]
@@ -288,6 +289,7 @@ def mixed(cluster: InProcessCluster) -> list[Node]:
     return [meta, hybrid, data]
 
 
+@pytest.mark.slow
 def test_nodes_with_one_role(cluster: InProcessCluster, mixed: list[Node]) -> None:
     meta, hybrid, data = mixed
     data.rows("CREATE DATABASE d WITH REPLICATION 2")

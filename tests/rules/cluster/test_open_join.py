@@ -104,6 +104,7 @@ def test_nodes_join_through_any_member(cluster: InProcessCluster) -> None:
     assert not any(secret_of(first).strip() in one.log for one in cluster.daemons)
 
 
+@pytest.mark.slow_except(has_run_alone=[True])
 @pytest.mark.parametrize("has_run_alone", [False, True])
 def test_nodes_with_the_same_join_list_form_one_cluster(cluster: InProcessCluster, has_run_alone: bool) -> None:
     nodes = [host(cluster) for _ in range(3)]

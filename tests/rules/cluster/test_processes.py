@@ -7,6 +7,7 @@ import pytest
 
 from dsdbd.errors import ProcessRetired, RemovedError
 from dsdbd.meta.state import lookups
+from tests.helpers.examples import by_profile
 from tests.inprocess.hosts import Host, start_hosts
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import free_port, wait_until
@@ -69,6 +70,7 @@ def node_command(node, *arguments):
     return done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clause", ["", "WITH REPLICATION 3"])
 def test_one_host_is_as_healthy_as_one_node(cluster, clause):
     (host,) = start_hosts(cluster, 4, settings={"cluster": ['zone = "a"']})
@@ -83,6 +85,7 @@ def test_one_host_is_as_healthy_as_one_node(cluster, clause):
         assert node.write(points(), db="d", consistency="all").status == 204
 
 
+@pytest.mark.slow
 def test_status_groups_processes_and_counts_hosts(cluster):
     a, b, c = start_hosts(cluster, 1, 1, 1)
     a.start(3)
@@ -154,6 +157,7 @@ def test_surplus_process_delivers_its_hints_first(cluster):
     assert count(a.first) == 2 * SERIES
 
 
+@pytest.mark.slow
 def test_raising_the_number_again_ends_the_drain(cluster):
     (host,) = start_hosts(cluster, 2)
     fill(host.first)
@@ -168,7 +172,8 @@ def test_raising_the_number_again_ends_the_drain(cluster):
     assert count(host.processes[1]) == SERIES
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_lowering_survives_crashes_under_writes(cluster, seed):
     rng = random.Random(seed)
     (host,) = start_hosts(cluster, 4)
@@ -185,6 +190,7 @@ def test_lowering_survives_crashes_under_writes(cluster, seed):
     assert count(host.processes[1]) == 11 * SERIES
 
 
+@pytest.mark.slow_except(operation=["remove"])
 @pytest.mark.parametrize("operation", ["remove", "replace", "force"])
 def test_removal_applies_to_the_whole_host(cluster, operation):
     a, b, c = start_hosts(cluster, 1, 2, 2)
@@ -203,6 +209,7 @@ def test_removal_applies_to_the_whole_host(cluster, operation):
     assert count(b.first) == SERIES
 
 
+@pytest.mark.slow
 def test_automatic_replication_follows_the_hosts(cluster):
     (a,) = start_hosts(cluster, 2)
     fill(a.first)
@@ -213,6 +220,7 @@ def test_automatic_replication_follows_the_hosts(cluster):
     assert count(b.first) == SERIES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counts", [(3,), (2, 1, 1)])
 def test_host_changes_its_address(cluster, counts):
     host, *_ = start_hosts(cluster, *counts)
@@ -243,6 +251,7 @@ def test_further_processes_wait_for_the_upgrade(cluster):
     assert count(second) == SERIES
 
 
+@pytest.mark.slow
 def test_host_with_lost_volume_is_replaced(cluster):
     a, _, c = start_hosts(cluster, 1, 1, 2, settings={"cluster": ["replace-lost-node = true"]})
     fill(a.first, "WITH REPLICATION 2")
@@ -269,6 +278,7 @@ def test_process_with_lost_directories_waits_until_it_is_dropped(cluster):
     assert host.ids == [2, 4]
 
 
+@pytest.mark.slow
 def test_summaries_and_dropped_data_survive_lowering(cluster):
     (host,) = start_hosts(cluster, 3)
     fill(host.first, "WITH REPLICATION 2")
@@ -297,6 +307,7 @@ def test_the_series_limit_applies_to_the_whole_host(cluster, is_current):
     assert count(host.first) == SERIES + 1
 
 
+@pytest.mark.slow
 def test_a_surplus_process_gets_time_to_start(cluster):
     (host,) = start_hosts(cluster, 2)
     fill(host.first)

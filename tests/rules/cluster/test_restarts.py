@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 
@@ -30,6 +32,7 @@ def check(daemons: list[Node], count: int = 20) -> None:
         assert "Traceback" not in daemon.log, daemon.log
 
 
+@pytest.mark.slow
 def test_restart_all_with_join_still_set(cluster: InProcessCluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
@@ -46,6 +49,7 @@ def test_restart_all_with_join_still_set(cluster: InProcessCluster) -> None:
     check(daemons)
 
 
+@pytest.mark.slow
 def test_restart_any_two_with_join_still_set(cluster: InProcessCluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])

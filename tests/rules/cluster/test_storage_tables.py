@@ -68,6 +68,7 @@ def random_lines(chance, start):
             yield from (f"{name}{tags} {fields} {start + tick}" for tick in range(5))
 
 
+@pytest.mark.slow_except(count=[1])
 @pytest.mark.parametrize(("seed", "count"), [(1, 1), (2, 3)])
 def test_counts_equal_those_of_queries(cluster, seed, count):
     nodes, chance, now = cluster.grow(count), random.Random(seed), int(time.time())

@@ -51,6 +51,7 @@ def wait_for_queries(node: Node, count: int) -> None:
     wait_until(lambda: node.call(lambda services: services.queries.stats()["queriesActive"]) == count, "queries wait")
 
 
+@pytest.mark.slow_except(is_remote=[False])
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster, is_remote: bool) -> None:
     owner = start(cluster)
@@ -67,6 +68,7 @@ def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster
     assert all(report.result() for report in reports)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encryption", ["never", "always"])
 def test_large_concurrent_responses_arrive_intact(cluster: InProcessCluster, encryption: str) -> None:
     owner = start(cluster, f'encryption = "{encryption}"')

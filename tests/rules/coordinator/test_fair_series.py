@@ -101,6 +101,7 @@ def test_a_database_within_its_share_retries_when_the_headroom_is_used(cluster: 
     assert node.write("cpu,host=first v=2 2", db="quiet").status == 204
 
 
+@pytest.mark.slow
 def test_a_full_replica_receives_the_points_that_it_missed(cluster: InProcessCluster) -> None:
     first, second, small = start(cluster, 3)
     memory_of(first).limit_bytes = memory_of(second).limit_bytes = 100 * LIMIT_BYTES

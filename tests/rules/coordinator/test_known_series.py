@@ -45,6 +45,7 @@ def owner_and_coordinator(cluster: InProcessCluster, limit: int = len(HOSTS)) ->
     return owner, coordinator
 
 
+@pytest.mark.slow_except(hosts=[range(30)])
 @pytest.mark.parametrize("hosts", [range(30), range(3000)])
 def test_each_coordinator_checks_a_series_once_per_shard_group(cluster: InProcessCluster, hosts: range) -> None:
     nodes = start(cluster, 10_000)
@@ -58,6 +59,7 @@ def test_each_coordinator_checks_a_series_once_per_shard_group(cluster: InProces
     assert 1 <= checks(nodes[0], lines(range(len(hosts) + 1))) <= 2, "only the new series' shard is checked"
 
 
+@pytest.mark.slow_except(deleter=[0])
 @pytest.mark.parametrize("statement", ["DROP SERIES FROM cpu", "DELETE WHERE time < 5s", "DROP MEASUREMENT cpu"])
 @pytest.mark.parametrize("deleter", [0, 1])
 def test_deleted_series_are_new_immediately(cluster: InProcessCluster, statement: str, deleter: int) -> None:

@@ -29,6 +29,7 @@ def block_requests(cluster, source, target):
     return cluster.network.block(source, target, route="/")
 
 
+@pytest.mark.slow_except(count=[3])
 @pytest.mark.parametrize(("count", "blocked"), [(2, 1), (3, 2), (5, 2)])
 def test_node_that_cannot_reach_a_quorum_of_running_owners_is_not_ready(cluster, count, blocked):
     nodes = start_cluster(cluster, min(3, count), count)
@@ -45,6 +46,7 @@ def test_node_that_cannot_reach_a_quorum_of_running_owners_is_not_ready(cluster,
     node.wait_ready()
 
 
+@pytest.mark.slow_except(replication=[2])
 @pytest.mark.parametrize("replication", [1, 2, 3])
 def test_peer_that_nobody_can_reach_leaves_the_others_ready(cluster, replication):
     *others, peer = start_cluster(cluster, replication)
@@ -53,12 +55,14 @@ def test_peer_that_nobody_can_reach_leaves_the_others_ready(cluster, replication
     assert fault.hits
 
 
+@pytest.mark.slow
 def test_one_broken_link_leaves_all_nodes_ready(cluster):
     nodes = start_cluster(cluster, 3)
     cluster.network.partition([nodes[1]], [nodes[2]])
     assert_stay_ready(cluster, nodes)
 
 
+@pytest.mark.slow_except(survivors=[1])
 @pytest.mark.parametrize("survivors", [1, 2])
 def test_dead_and_hung_owners_leave_the_others_ready(cluster, survivors):
     nodes = cluster.grow(survivors)
@@ -70,6 +74,7 @@ def test_dead_and_hung_owners_leave_the_others_ready(cluster, survivors):
         assert_stay_ready(cluster, nodes[:survivors])
 
 
+@pytest.mark.slow_except(loss=["data"])
 @pytest.mark.parametrize(("count", "loss"), [(3, "volume"), (4, "volume"), (3, "data")])
 def test_replacement_is_not_restored_until_all_replicas_exist(cluster, count, loss):
     *others, node = start_cluster(cluster, 3, count)
@@ -92,6 +97,7 @@ def test_replacement_is_not_restored_until_all_replicas_exist(cluster, count, lo
     assert {len(shard) for shard in owners(node)} == {3}
 
 
+@pytest.mark.slow
 def test_later_transfers_leave_replaced_and_additional_nodes_ready(cluster):
     first, second, replaced = start_cluster(cluster, 3)
     detach_volume(replaced)
@@ -106,6 +112,7 @@ def test_later_transfers_leave_replaced_and_additional_nodes_ready(cluster):
     assert first.get("/ready", restored="yes").status == 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, DATA_ONLY], ids=["voters", "one_voter"])
 def test_nodes_that_all_respond_too_late_are_not_all_unready(cluster, settings):
     """Nodes that are short of CPU still send requests, which must not look like a firewall to all of them."""

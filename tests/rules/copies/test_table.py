@@ -42,6 +42,8 @@ REASONS = {
     "summaries": "downsampled",
 }
 """What an error must mention in a state in which all shards are readable."""
+FAST_STATES = ("native_histograms", "type_change_at_an_early_end", "summaries", "disk_that_is_not_mounted")
+"""The rows that ``make test`` runs. Each row takes several seconds, so ``make test-system`` runs the others."""
 
 
 def verdicts():
@@ -97,7 +99,9 @@ def check_rows_of_table(cluster, target, directory, states, seed):
 
 
 @guarantee("never read as empty", "either copy every stored value")
-@pytest.mark.parametrize("state", STATES)
+@pytest.mark.parametrize(
+    "state", [one if one in FAST_STATES else pytest.param(one, marks=pytest.mark.slow) for one in STATES]
+)
 def test_state(cluster, target, tmp_path, state):
     check_rows_of_table(cluster, target, tmp_path, [state], seed=1)
 

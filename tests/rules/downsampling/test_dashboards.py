@@ -153,6 +153,7 @@ def test_unknown_result_is_an_error(node, text):
     assert "needs raw points" in result(node, text % RANGE)["error"]
 
 
+@pytest.mark.slow_except(dialect=["duckdb"])
 @with_each_dialect
 @pytest.mark.parametrize(
     "calls",

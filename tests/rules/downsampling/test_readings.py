@@ -10,6 +10,7 @@ import random
 import numpy as np
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START, is_close, promql, result, sql
@@ -95,7 +96,7 @@ def node(tmp_path_factory):
 def ranges():
     """Yield a host, its points, and a condition in InfluxQL and in SQL whose bounds divide summaries."""
     rng = random.Random(1)
-    for host in HOSTS * 2:
+    for host in HOSTS * by_profile(quick=1, full=2):
         low = rng.randrange(START, END - 4 * HOUR)
         high = low + rng.randrange(HOUR, 4 * HOUR)
         points = {at: one for at, one in POINTS[host].items() if low <= at < high}
@@ -121,6 +122,7 @@ def assert_real(found, names, points):
     assert [(at, name, value) for at, name, value in readings if points.get(at, {}).get(name) != value] == []
 
 
+@pytest.mark.slow_except(name=["a", "door", "code"])
 @with_each_format
 @pytest.mark.parametrize("name", ["a", "total", *STATES])
 def test_first_and_last_are_real_points(node, database, name):
@@ -147,6 +149,7 @@ def test_first_and_last_are_real_next_to_other_aggregates(node, database):
         assert real >= set(sql_rows(node, database, f"SELECT avg(a), first(a), last(a) FROM m WHERE {in_sql}")[0][1:])
 
 
+@pytest.mark.slow_except(others=["", "max(a), stddev(b), mean(total)"])
 @with_each_format
 @pytest.mark.parametrize("others", ["", "sum(a), count(mode)", "max(a), stddev(b), mean(total)", "integral(a)"])
 @pytest.mark.parametrize("length", ["2m", "100m"])
@@ -163,6 +166,7 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
             assert [row[:7] for row in rows(node, database, text % source)] == expected, source
 
 
+@pytest.mark.slow_except(others=["1", "max(a), stddev(a), count(*)"])
 @with_each_format
 @pytest.mark.parametrize(
     ("dialect", "others"), [("duckdb", "1"), ("postgresql", "sum(a)"), ("duckdb", "max(a), stddev(a), count(*)")]
@@ -180,7 +184,7 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
     ],
 )
 def test_first_and_last_in_sql_equal_those_in_influxql(node, database, dialect, others, source):
-    for (_, where, in_sql), minutes in zip(ranges(), (2, 2, 100, 100), strict=True):
+    for (_, where, in_sql), minutes in zip(ranges(), by_profile(quick=(2, 100), full=(2, 2, 100, 100)), strict=True):
         text = f"SELECT first(a), last(a), last(total) FROM m WHERE {where} GROUP BY time({minutes}m) fill(none)"
         expected = [row[1:] for row in rows(node, database, text)]
         bucket = f"date_bin(INTERVAL '{minutes} minutes', time, TIMESTAMPTZ '1970-01-01 00:00:00Z')"
@@ -229,6 +233,7 @@ def test_shown_reading_is_real_next_to_a_difference(node, database):
                     assert {row[0]: row[at] for row in found if row[at] is not None} == expected, (text, other)
 
 
+@pytest.mark.slow_except(dialect=["duckdb"])
 @with_each_format
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
 @pytest.mark.parametrize(
@@ -299,7 +304,7 @@ def test_first_and_last_are_real_in_other_dialects(node, database):
 @pytest.mark.parametrize("name", ["a", *STATES])
 def test_short_buckets_have_only_their_own_readings(node, database, name):
     functions = ["first", "last", *(["min", "max"] if name not in ("a", "mode") else [])]
-    for (points, where, in_sql), function in zip(ranges(), itertools.cycle(functions)):
+    for (points, where, in_sql), function in zip(itertools.cycle(ranges()), (functions * 2)[:4]):
         found = rows(node, database, f"SELECT {function}({name}) FROM m WHERE {where} GROUP BY time(2m) fill(none)")
         text = (
             f"SELECT epoch(time_bucket(INTERVAL 2 MINUTE, time)), {function}({name}) FROM m WHERE {in_sql} GROUP BY 1"

@@ -80,6 +80,7 @@ def expressions():
     yield "%s", "", 0
 
 
+@pytest.mark.slow_except(name=["counter"])
 @pytest.mark.parametrize("name", ["gauge", "counter"])
 def test_functions_that_promql_refuses_are_refused(nodes, name):
     refused = set()

@@ -50,6 +50,7 @@ def test_select_at_and_beyond_limits(node, statement, answer, repeated):
     assert one(node, statement) == answer, repeated
 
 
+@pytest.mark.slow
 def test_cluster_reports_limit_exceeded_by_later_page(cluster):
     weeks, rows = 8, SLICE_ROWS // 2
     nodes = cluster.grow(2, settings={"cluster": [f"max-select-point = {SLICE_ROWS}"]})

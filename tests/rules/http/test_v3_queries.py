@@ -247,6 +247,7 @@ def test_errors_instead_of_different_results(node, route, text, message):
     assert message in ask(node, route, text, format="csv").json["error"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("route", "text"),
     [

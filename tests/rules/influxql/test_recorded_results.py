@@ -38,6 +38,7 @@ def clients(request, tmp_path_factory):
         yield made
 
 
+@pytest.mark.slow_except(clients=[1])
 @pytest.mark.parametrize("table", [*TABLES, *SEQUENCES], ids=lambda path: path.stem)
 def test_results_match_influxdb(clients, table):
     # A cluster runs a third of the independent statements, because each one costs work on every node.

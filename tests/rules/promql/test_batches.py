@@ -47,7 +47,8 @@ def counter(count, name="x", **labels):
     return labels_of({"__name__": name, **labels}), [(at * 1000, at % 70) for at in range(1, count + 1)]
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_random_expressions(cluster, start, monkeypatch, seed):
     monkeypatch.setattr(examples, "MAX_EXAMPLES", (100, 3)[seed % 2])
     plain, batched = start(300)
@@ -69,8 +70,9 @@ def test_aggregations_across_batches(start):
     assert_same(apis, 'sum(count_over_time({n=~".+"}[1m]))', 1, status=422)
 
 
+@pytest.mark.slow_except(seed=[0], write=[write_native])
 @pytest.mark.parametrize("write", [write_native, write_exponential])
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))])
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_sparse_histograms_get_the_bounds_of_all_batches(cluster, start, write, seed):
     apis, choose = start(300), random.Random(seed)
     for pod in "abcd":
@@ -90,7 +92,8 @@ def test_sparse_histograms_get_the_bounds_of_all_batches(cluster, start, write, 
         assert_same(apis, query, 5)
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=3)))
 def test_native_histograms(cluster, start, seed):
     apis, choose = start(900), random.Random(seed)
     for pod in range(8):
@@ -134,6 +137,7 @@ def test_misleading_queries_also_fail_in_batches(cluster, start):
     assert_same(apis, "rate(sum(x)[2m:10s])", 100_000, status=422)
 
 
+@pytest.mark.slow
 def test_only_one_series_must_fit(start, monkeypatch):
     monkeypatch.setattr(examples, "MAX_EXAMPLES", 8)
     apis = start(600, max_samples=1500)

@@ -44,7 +44,8 @@ def test_script(node, path):
     assert failures(node, path) == []
 
 
-@pytest.mark.parametrize("variant", ["small slices", pytest.param("without extension", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("variant", ["small slices", "without extension"])
 def test_scripts_on_a_cluster(cluster, monkeypatch, variant):
     nodes = start_cluster(cluster, monkeypatch, variant)
     assert [one for node, path in zip(cycle(nodes), SCRIPTS) for one in failures(node, path)] == []

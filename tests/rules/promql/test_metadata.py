@@ -1,6 +1,7 @@
 """The types, help texts and units of metrics."""
 
 import pyarrow as pa
+import pytest
 
 from dsdbd.limits import MAX_DESCRIPTIONS_PER_METRIC, MAX_HELP_BYTES
 from dsdbd.meta.commands import RaiseFeatureLevel
@@ -107,6 +108,7 @@ def test_descriptions_are_dropped_with_their_data(cluster):
         assert helps(node) == left
 
 
+@pytest.mark.slow
 def test_writes_succeed_without_a_leader(cluster):
     first, second = cluster.grow(3)[:2]
     first.rows("CREATE DATABASE d WITH REPLICATION 3")

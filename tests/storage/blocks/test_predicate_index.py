@@ -15,6 +15,7 @@ from dsdbd.model.series import Series
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import NO_TOMBSTONES, Tombstone, add_tombstones, deleted_rows, deletion_masks
 from dsdbd.storage.index.series_index import SeriesIndex
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import open_store, put
 
 VALUES = ["", "a", "b", "ab", "A", "é", "a.b"]
@@ -29,7 +30,7 @@ def random_predicate(random: Random, depth: int = 2) -> TagPredicate:
     return kind(random.choice("xxyyz"), random.choice(texts), random.random() < 0.2)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(by_profile(quick=5, full=20)))
 def test_index_agrees_with_testing_each_tombstone(seed: int) -> None:
     random, index = Random(seed), SeriesIndex()
     series = [Series("m", tuple(tag for tag in (("x", x), ("y", y)) if tag[1])) for x in VALUES for y in VALUES]
@@ -69,7 +70,7 @@ def test_other_series_and_times_are_skipped(predicate: Callable[[int], TagPredic
     assert tombstones.predicates(5, 5) == [predicate(5)]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=10)))
 def test_summary_and_tombstones_follow_each_delete(tmp_path: Path, seed: int) -> None:
     random, added = Random(seed), []
     hosts = [f"h{n}" for n in range(random.choice([2, 20]))]

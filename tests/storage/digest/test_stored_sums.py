@@ -14,6 +14,7 @@ from dsdbd.storage import Replica, Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.row_filter import RowFilter
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import KEY, Row, make_batch, make_shard, open_store, put, put_samples
 
 END_NS = 100_000
@@ -24,7 +25,7 @@ def one_by_one(replica: Replica, rows: RowFilter) -> dict[str, int]:
     return {name: grid.total for one in NAMES for name, grid in replica.grids([one], rows).items()}
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=6)))
 def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)
     settings = {"portion_values": rng.choice([4, 1 << 20]), "shared_values": rng.choice([8, 30, 1000])}

@@ -69,7 +69,7 @@ def some_rows(chance: random.Random, shard_id: int) -> list[Row]:
     return [(chance.choice(["a", "b", "c", ""]), time_ns, chance.choice(cells)) for time_ns in times]
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=6)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=6)))
 def test_shard_set_matches_model(tmp_path: Path, seed: int) -> None:
     store = open_store(tmp_path, merge_files=3)
     chance, models = random.Random(seed), {name: Model() for name in NAMES}

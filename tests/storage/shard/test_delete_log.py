@@ -11,10 +11,11 @@ import pytest
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.shard.delete_log import inspect_delete
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import KEY, open_store, put
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_removals_cover_the_deleted_values(tmp_path, seed):
     rng, stored, written = random.Random(seed), {}, []
     with contextlib.closing(open_store(tmp_path)) as store:

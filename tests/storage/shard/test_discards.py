@@ -10,6 +10,7 @@ import pytest
 
 from dsdbd.storage import Replica
 from dsdbd.storage.shard.discards import DISCARDS_FILE, Discard, merged, stored_discards
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import open_store, put
 
 
@@ -18,7 +19,7 @@ def covers(records, version, by):
 
 
 @pytest.mark.parametrize("shared_values", [0, 12, 100_000])
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_each_value_is_stored_or_recorded(tmp_path, seed, shared_values):
     rng, written = random.Random(seed), {}
     for versions in (range(10, 300, 10), range(300, 600, 10)):

@@ -17,6 +17,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.quarantine import Quarantine
 from dsdbd.storage.shard.replica import Replica
+from tests.helpers.examples import by_profile
 from tests.storage.manifest import test_shard_manifest
 from tests.storage.shard.test_quarantine_caches import LAYOUTS, cold_times, restarted, sums, write
 from tests.storage.storage_model import MAX_NS, make_shard
@@ -144,7 +145,7 @@ def test_nothing_is_recorded_while_the_whole_disk_is_missing(tmp_path: Path) -> 
     assert cold_times(shard) == [1] and not shard.damages
 
 
-@pytest.mark.parametrize("seed", range(17))
+@pytest.mark.parametrize("seed", by_profile(quick=[0, 1, 2, 3, 4, 16], full=range(17)))
 def test_no_earlier_manifest_causes_a_false_alarm(tmp_path: Path, seed: int) -> None:
     chance, home, problems = random.Random(seed), tmp_path / "shard", list[str]()
     for step in range(1, 11):

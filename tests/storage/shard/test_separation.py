@@ -20,6 +20,7 @@ from dsdbd.storage import Shard
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle
 from dsdbd.storage.shard.directory import SEPARATION_DELAY_S
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import MAX_NS, MIN_NS, Model, Row, make_points, make_shard, scan, series_of
 
 
@@ -124,7 +125,7 @@ def test_a_corrupt_input_is_quarantined_and_the_others_are_separated(tmp_path: P
     assert len(metrics.problems) == 1 and metrics.rows_on_disk() == dict.fromkeys("abc", 32)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_flushes_and_deletes_during_a_separation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr("dsdbd.storage.segment.shared_segment.GROUP_ROWS", 32)
     metrics, chance = Metrics(tmp_path, portion_values=40).scrape("abcdx"), random.Random(seed)

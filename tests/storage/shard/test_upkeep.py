@@ -17,6 +17,7 @@ from dsdbd.storage import ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.compaction.merge import Throttle
 from dsdbd.storage.reading.series_counts import count_series
+from tests.helpers.examples import by_profile
 from tests.storage.storage_model import (
     KEY,
     MAX_NS,
@@ -79,7 +80,7 @@ def test_old_shards_are_compacted_and_purged_after_a_restart(tmp_path: Path, mon
         assert is_untouched(store, 3) and not store.problems()
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(by_profile(quick=4, full=12)))
 def test_deletes_in_unloaded_shards_match_the_model(tmp_path: Path, seed: int) -> None:
     random, model, store = Random(seed), Model(), open_store(tmp_path)
     try:

@@ -19,7 +19,9 @@ def without_repeats(text):
     ("header", "form", "moments", "flags"),
     [
         ("date,time", "%F,%R", every(20, hours=5), ()),
-        ("date,time,note", "%F,%R," + "x" * 1_000, every(6_000, minutes=5), ()),  # several blocks
+        pytest.param(  # several blocks
+            "date,time,note", "%F,%R," + "x" * 1_000, every(6_000, minutes=5), (), marks=pytest.mark.slow
+        ),
         ("a,b", "%F,%R", every(20, hours=5), ()),
         ("year,month", "%Y,%b", MONTHS[::-1], ()),
         ("year,quarter", "%Y,Q{q}", MONTHS[::3], ("-time", "year,quarter")),

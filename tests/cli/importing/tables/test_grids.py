@@ -86,6 +86,7 @@ def follow(path, *flags):
     return follow(path, *flags, *flag)
 
 
+@pytest.mark.slow_except(name=["months", "two rows", "clock rows"], suffix=["csv"])
 @pytest.mark.parametrize(("seed", "suffix"), [(1, "csv"), (2, "xlsx")])
 @pytest.mark.parametrize(
     "name",

@@ -17,6 +17,7 @@ from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.json import parsing
 from dsdb_cli.importing.tables.json.records import RecordFinder
 from tests.cli.importing.tables.reading import read
+from tests.helpers.examples import by_profile
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -68,7 +69,7 @@ def variants(records: list[dict[str, Any]], rng: random.Random) -> Iterator[str 
     yield json_lines([loose[:3], loose[3:]])
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=6)))
 def test_variants_give_the_points_of_the_csv_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     rng = random.Random(seed)
     records: list[dict[str, Any]] = [
@@ -124,6 +125,7 @@ def outcome(directory: Path, records: list[Any], *flags: str) -> set[tuple[str, 
         return None
 
 
+@pytest.mark.slow
 def test_parts_give_the_same_points_or_an_error(tmp_path: Path) -> None:
     compared = 0
     for seed in range(30):

@@ -305,6 +305,7 @@ COLUMNS = [
 """For each sort of column, a value for -units and the forms of its cells."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("unit", "forms"), COLUMNS)
 def test_parts_give_the_same_points_as_the_whole_file_or_an_error(tmp_path, unit, forms):
     generator, forms, completed = random.Random(forms), forms.split("|"), {True: 0, False: 0}
