@@ -18,6 +18,7 @@ NEED_DETECTION = ("side_by_side/", "times/epoch_units_by_magnitude/", "csv_layou
 """Tables whose parts differ in their time columns, time units or types, which one set of flags cannot express."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TABLES)
 def test_table_has_its_recorded_outcome(name, tmp_path):
     table = TABLES[name]

@@ -100,6 +100,7 @@ RATES = (
 )
 
 
+@pytest.mark.slow_except(interval=["1mo"], sign=[1])
 @pytest.mark.parametrize("rate", RATES)
 @pytest.mark.parametrize(("interval", "sign"), [("1mo", 1), ("1mo", -1), ("1y", 1)])
 def test_steady_meter_has_a_steady_rate(rate: str, interval: str, sign: int) -> None:

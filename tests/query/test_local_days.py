@@ -34,6 +34,7 @@ def half_hours(zone: str, day: date) -> list[list[int]]:
     return [list(own) for one, own in days if abs((one - day).days) <= 4]
 
 
+@pytest.mark.slow_except(zone=["America/Havana"])
 @each_change
 @pytest.mark.parametrize("order", ["ASC", "DESC"])
 def test_days_equal_fixed_buckets_on_a_uniform_axis(zone: str, day: date, order: str) -> None:

@@ -8,13 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inputs.prometheus import fuzz
 from tests.inputs.prometheus.requests import STALE_NAN, request_1, request_2, series
 
 compiled = pytest.importorskip("dsdbd.inputs.prometheus.compiled", reason="the extension is not compiled")
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_both_readers_agree(seed: int) -> None:
     fuzz.compare(seed, 300)
 

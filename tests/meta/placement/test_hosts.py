@@ -12,6 +12,7 @@ from dsdbd.meta.placement.balancing import DiskRoom, plan_balancing, uneven_grou
 from dsdbd.meta.state import hosts, lookups
 from dsdbd.meta.state.shard_group_times import DAY_NS
 from dsdbd.services.placement import replica_counts
+from tests.helpers.examples import by_profile
 from tests.meta.dialogue import Machine
 
 ROOMY, FILLING = DiskRoom(10**9, 10**9, 0), DiskRoom(0, 10**9, 0)
@@ -106,7 +107,7 @@ def random_plan(rng, cluster):
     return rng.choice(planners)()
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(by_profile(quick=6, full=20)))
 def test_no_history_gives_a_host_two_replicas(seed):
     rng = random.Random(seed)
     zones = rng.choice(["", "aabb", "abc"])

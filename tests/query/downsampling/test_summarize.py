@@ -19,6 +19,7 @@ from dsdbd.query.downsampling.verify import find_difference
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.points import estimate_points
 from dsdbd.query.tables.column_ops import decode_dictionary
+from tests.helpers.examples import by_profile
 from tests.query.downsampling import signals
 from tests.query.downsampling.signals import HOUR, SECOND, stored, summarized, table
 
@@ -93,6 +94,7 @@ def test_estimated_points_have_the_aggregates_of_each_interval(store, times, nam
     assert np.diff(climbing).clip(0).sum() == pytest.approx(np.diff(raw.ravel()).clip(0).sum())
 
 
+@pytest.mark.slow_except(name=["grid", "noise", "solar"])
 @pytest.mark.parametrize("name", VALUES)
 def test_short_buckets_keep_the_level_of_their_extremes(store, name):
     reader, errors = downsampled(store, EVEN, v=VALUES[name]), {}
@@ -176,7 +178,7 @@ def test_points_are_kept_if_a_summary_gains_nothing(store, times, values):
     assert (found.fields["v"].values == values).all()
 
 
-@pytest.mark.parametrize("seed", range(21))
+@pytest.mark.parametrize("seed", by_profile(quick=[0, 1, 2, 3, 5, 6, 8], full=range(21)))
 def test_files_do_not_grow(store, seed):
     rng, tables = np.random.default_rng(seed), []
     size, width = rng.choice([100, 1000, 10000, 30000]), rng.choice([1, 1, 3, 8])

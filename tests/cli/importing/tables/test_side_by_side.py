@@ -8,6 +8,7 @@ import pytest
 from tests.cli.importing.tables.reading import read, read_text
 from tests.cli.importing.tables.test_time_advice import error_of
 from tests.cli.importing.tables.test_workbooks import workbook
+from tests.helpers.examples import by_profile
 
 
 @pytest.fixture(params=["csv", "xlsx"])
@@ -35,7 +36,7 @@ def points(request, tmp_path):
         (("Date,Time", "Date,Time"), ",,,"),
     ],
 )
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_each_table_has_its_own_times(points, names, gap, seed):
     lengths, tables = random.Random(seed).sample([2, 9, 20], 3), []
     for number, name in enumerate(names):

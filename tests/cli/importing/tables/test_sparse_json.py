@@ -12,6 +12,7 @@ from dsdb_cli.importing import text_input
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.json import columns, parsing, record_set
 from tests.cli.importing.tables.reading import read
+from tests.helpers.examples import by_profile
 
 START_S = 1_768_435_200
 SHAPES = {
@@ -50,7 +51,7 @@ def outcome(path, *flags):
         return str(error)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", by_profile(quick=[0, 5], full=range(6)))
 def test_sparse_columns_give_the_result_of_dense_columns(tmp_path, monkeypatch, seed):
     records = rare_records(random.Random(seed), are_points=seed == 5)
     (path := tmp_path / "t.json").write_text(list(SHAPES.values())[seed % 3](records))
@@ -62,6 +63,7 @@ def test_sparse_columns_give_the_result_of_dense_columns(tmp_path, monkeypatch, 
     assert outcome(path, *flags) == sparse
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 def test_larger_blocks_give_the_same_points(tmp_path, monkeypatch, shape):
     (path := tmp_path / "t.json").write_text(SHAPES[shape](rare_records(random.Random(0), are_points=False)))
@@ -76,6 +78,7 @@ def test_larger_blocks_give_the_same_points(tmp_path, monkeypatch, shape):
     assert [sorted(re.split("[ ,]", one)) for one in found] == [sorted(re.split("[ ,]", one)) for one in lines]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 def test_the_allocations_for_further_records_do_not_depend_on_the_number_of_keys(tmp_path, shape):
     def allocated_bytes(count, keys):

@@ -12,6 +12,7 @@ from openpyxl.utils.datetime import CALENDAR_MAC_1904
 
 from dsdb_cli.importing.source import SourceError
 from tests.cli.importing.tables.reading import read
+from tests.helpers.examples import by_profile
 
 DAY, NEXT_DAY = date(2026, 3, 1), date(2026, 3, 2)
 TABLE = [["time", "level"], [DAY, 1.5], [NEXT_DAY, 2.5]]
@@ -46,7 +47,7 @@ def points(tmp_path):
     return points
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(by_profile(quick=4, full=12)))
 def test_variants_have_the_points_of_the_csv_file(load, points, seed):
     choose = random.Random(seed).choice
     header, start = ["time", "level", "pumps", "open", "state"], datetime.fromisoformat("2026-03-13 22:00")
@@ -168,6 +169,7 @@ def test_the_time_flag_applies_to_the_sheets_that_have_its_columns(load, points)
         load(book, "-time", "Sen")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("order", "spelling"), [("day-first", "%d/%m/%Y %H:%M"), ("month-first", "%m/%d/%Y %H:%M")])
 def test_swapped_dates_are_restored_even_if_the_text_starts_late(load, points, order, spelling):
     times = [datetime.fromisoformat("2026-03-11") + timedelta(minutes=n) for n in range(2900)]
