@@ -53,6 +53,7 @@ def test_days_equal_fixed_buckets_on_a_uniform_axis(zone: str, day: date, order:
         assert rows(local, points) == expected, local
 
 
+@pytest.mark.slow_except(zone=["America/Havana", "Atlantic/Azores"])
 @each_change
 def test_fill_adds_no_bucket_to_complete_data(zone: str, day: date) -> None:
     points = [("a", time, 1.0) for one in half_hours(zone, day) for time in one]

@@ -245,6 +245,7 @@ class History:
         assert always <= keys <= ever
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_reads_are_correct_while_series_are_released(tmp_path: Path, seed: int) -> None:
     store, history, is_done = open_store(tmp_path, merge_files=2, shared_values=30), History(), threading.Event()

@@ -71,6 +71,7 @@ def test_sample_has_the_requested_size_and_is_independent_of_shards(
     assert cells(run_query(statement, [[shard for node in shards(chosen) for shard in node]], now_ns))[()] == found
 
 
+@pytest.mark.slow
 def test_sample_is_uniform() -> None:
     rows = [Row("m", (("host", "abcde"[place % 5]),), place // 5, (("n", place),)) for place in range(20)]
     seen: Counter[object] = Counter()

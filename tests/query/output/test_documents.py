@@ -192,6 +192,7 @@ def test_json_document_without_statements() -> None:
     assert JsonDocument(epoch=None).close() == b"".join(encode_results_json([]))
 
 
+@pytest.mark.slow_except(timezone=[""])
 @pytest.mark.parametrize("timezone", ["", "Europe/Berlin"], ids=["compiled encoder", "NumPy encoder"])
 @pytest.mark.parametrize("kind", ["rows", "block", "interleaved"])
 def test_json_document_can_be_closed_after_any_chunk(kind, timezone):

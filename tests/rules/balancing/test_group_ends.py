@@ -256,6 +256,7 @@ def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(c
     world.check_points()
 
 
+@pytest.mark.slow
 def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluster, tmp_path):
     world = grown(cluster, 1, 2, 3, 60, DAY_S)
     at_ns = time.time_ns() + DAY_S * 10**9
@@ -277,6 +278,7 @@ def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluste
     assert world.first.rows(query, db="d") == world.first.rows(query, db="copy") != []
 
 
+@pytest.mark.slow
 def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_group(cluster, tmp_path, monkeypatch):
     world = grown(cluster, 600)
     wait_for_end(world)

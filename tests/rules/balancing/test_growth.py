@@ -176,6 +176,7 @@ def test_shrinking_lowers_only_automatic_replication_factors_after_a_confirmatio
     world.check_points()
 
 
+@pytest.mark.slow
 def test_a_continuous_query_counts_late_points_across_an_early_end(cluster):
     world = Growing(cluster, 2, "WITH REPLICATION 2")
     world.write(0)

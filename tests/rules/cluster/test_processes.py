@@ -141,6 +141,7 @@ def test_requests_fail_visibly_while_a_process_restarts(cluster, victim):
     assert count(client) == 2 * SERIES
 
 
+@pytest.mark.slow
 def test_surplus_process_delivers_its_hints_first(cluster):
     a, b, _ = start_hosts(cluster, 2, 1, 1)
     fill(a.first, "WITH REPLICATION 1")
@@ -190,7 +191,7 @@ def test_lowering_survives_crashes_under_writes(cluster, seed):
     assert count(host.processes[1]) == 11 * SERIES
 
 
-@pytest.mark.slow_except(operation=["remove"])
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["remove", "replace", "force"])
 def test_removal_applies_to_the_whole_host(cluster, operation):
     a, b, c = start_hosts(cluster, 1, 2, 2)

@@ -165,6 +165,7 @@ def test_copy_is_rejected_when_a_witness_returns(cluster, is_leader):
     assert "outdated copy" in rejection(copy)
 
 
+@pytest.mark.slow
 def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
     current, lagging, restored = cluster.grow(3)
 

@@ -137,6 +137,7 @@ def test_undrop_names_missing_values_and_keeps_them(node: Node, monkeypatch: pyt
     assert stored_values(node, "u") == VALUES
 
 
+@pytest.mark.slow_except(replicas=[1])
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_undrop_keeps_a_source_that_it_cannot_verify(cluster: InProcessCluster, replicas: int) -> None:
     nodes = cluster.grow(3)

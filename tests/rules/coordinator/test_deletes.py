@@ -68,6 +68,7 @@ def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: InProcess
         assert nodes[0].rows("SHOW SERIES", db=name) == [["cpu,host=h9"], ["mem,host=h0"]]
 
 
+@pytest.mark.slow
 def test_owner_applies_missed_delete_after_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings={"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']})
     create(nodes, "d", "REPLICATION 3")

@@ -74,7 +74,7 @@ def test_dead_and_hung_owners_leave_the_others_ready(cluster, survivors):
         assert_stay_ready(cluster, nodes[:survivors])
 
 
-@pytest.mark.slow_except(loss=["data"])
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "loss"), [(3, "volume"), (4, "volume"), (3, "data")])
 def test_replacement_is_not_restored_until_all_replicas_exist(cluster, count, loss):
     *others, node = start_cluster(cluster, 3, count)

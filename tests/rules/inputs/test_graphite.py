@@ -6,6 +6,8 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
@@ -39,6 +41,7 @@ def test_lines_split_across_packets(cluster: Cluster) -> None:
     wait_until(lambda: "received points refused" in daemon.log, "the bad line is logged")
 
 
+@pytest.mark.slow
 def test_long_lines_are_flushed_before_batch_size_or_timeout(cluster: Cluster) -> None:
     port = free_port()
     daemon = start(cluster, "graphite", port, **{"batch-timeout": '"1h"'})

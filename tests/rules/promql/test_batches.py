@@ -161,6 +161,7 @@ def test_range_query_reads_long_windows_once(cluster, start):
     assert 10 <= cluster.network.count("read", source=cluster.daemons[1]) <= 22
 
 
+@pytest.mark.slow
 def test_short_lived_series(start):
     apis, day_ms = start(1500, max_samples=3000, max_cells=3000), history.DAY * 1000
     apis[0].write(

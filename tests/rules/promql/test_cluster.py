@@ -1,5 +1,7 @@
 """A result is complete or an error while nodes fail, and when a read is split."""
 
+import pytest
+
 from dsdbd.coordinator.reads import promql_executor
 from tests.reference.promql.api import labels_of, parse_result
 from tests.reference.promql.servers import database_api
@@ -33,6 +35,7 @@ def test_node_failure(cluster):
             assert "shard" in api.post(route, partial="true", **params).json["warnings"][0]
 
 
+@pytest.mark.slow
 def test_restart_while_a_peer_is_down(cluster):
     """With two replicas, the restarted node cannot find out whether it has missed writes."""
     first, restarted, failing = cluster.grow(3)

@@ -35,6 +35,7 @@ def started(cluster, count=1):
     return nodes
 
 
+@pytest.mark.slow
 def test_every_node_has_the_descriptions_after_a_crash(cluster):
     nodes = started(cluster, 3)
     send(nodes[1], {"m": "Counts é."}, sample="")

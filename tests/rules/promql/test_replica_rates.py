@@ -43,6 +43,7 @@ def test_short_windows(node, api, window):
         assert_constant(api, query % window, expected)
 
 
+@pytest.mark.slow
 def test_native_histograms(node, api):
     write_pair(node, api, lambda count: Histogram(count, positive={1: count}))
     assert_constant(api, "histogram_count(rate(x[1m]))", 1)

@@ -162,6 +162,7 @@ def test_run_is_retried_until_shards_are_available(cluster: InProcessCluster) ->
     assert times == list(range(times[0], times[-1] + 1, 2 * SECOND_NS)), "an interval was skipped"
 
 
+@pytest.mark.slow
 def test_subscriptions_and_queries_run_once_per_cluster_and_fail_over(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=SETTINGS)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")

@@ -123,6 +123,7 @@ def test_measurements_of_cold_shards_are_counted(cluster: InProcessCluster) -> N
     wait_until(lambda: node.metric("dsdb_database_measurements", database="d") == 3, "the drop counts", pause_s=0.2)
 
 
+@pytest.mark.slow
 def test_sums_over_shards_stay_exact_when_older_shards_share_a_row(cluster: InProcessCluster) -> None:
     node = cluster.add(monitored=True, settings=EVERY_SECOND).start()
     node.query("CREATE DATABASE d WITH SHARD DURATION 1d")

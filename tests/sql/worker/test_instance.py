@@ -8,6 +8,7 @@ from dsdbd.sql.worker.functions import Functions
 from dsdbd.sql.worker.instance import Instance
 
 
+@pytest.mark.slow
 def test_statement_fails_when_its_temporary_space_is_full(tmp_path):
     directory = tmp_path / "temp"
     instance = Instance(InstanceLimits(32 << 20, 1, 16 << 20), str(directory), "duckdb", Functions())

@@ -65,6 +65,7 @@ def stores(tmp_path: Path) -> Iterator[tuple[Store, Store]]:
     second.close()
 
 
+@pytest.mark.slow
 def test_concurrent_writes_do_not_leave_stale_cached_digests(stores: tuple[Store, Store]) -> None:
     """Compute digests during writes, flushes, compactions and deletes, then check that the final digest is correct."""
     store, other = stores

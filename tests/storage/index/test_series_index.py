@@ -232,6 +232,7 @@ def test_ids_and_order_are_stable_with_unique_tag_keys() -> None:
     assert sum(len(some.present(key).codes) for key in some.tags) == 25
 
 
+@pytest.mark.slow
 def test_readers_need_no_lock_while_series_are_added() -> None:
     index = SeriesIndex()
     done = threading.Event()

@@ -48,6 +48,7 @@ def test_a_deep_folder_is_refused(tmp_path):
         read(tmp_path)
 
 
+@pytest.mark.slow
 def test_each_archive_can_reach_the_limit(tmp_path):
     folders = "d/" * MAX_FOLDER_DEPTH
     (tmp_path / folders).mkdir(parents=True)

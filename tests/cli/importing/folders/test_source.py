@@ -228,6 +228,7 @@ def test_other_files_do_not_stop_the_import_of_a_parquet_folder(tmp_path, name, 
     assert "a.parquet has no" in error_of(path, *flags)
 
 
+@pytest.mark.slow
 def test_a_killed_import_leaves_no_temporary_files(tmp_path):
     path = packed(folder(tmp_path, {"a.json": '[{"time": "2026-01-01", "v": 1}]'}))
     (scratch := tmp_path / "scratch").mkdir()
