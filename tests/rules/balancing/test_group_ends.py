@@ -205,7 +205,8 @@ def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world.check_points()
 
 
-def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster):
+def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster, monkeypatch):
+    monkeypatch.setattr("dsdbd.services.dropped_cleanup._INTERVAL_S", 5.0)
     world = grown(cluster, DAY_S, voters=3)
     wait_for_successor(world)
     assert "copying any future points" in world.status()["balancing"]["message"]
