@@ -52,7 +52,7 @@ if _behind_s:  # modules that import these names during collection see the corre
 def pytest_configure(config: pytest.Config) -> None:
     """Make the fast tier check the descriptor instead of waiting for the disk. ``tests/durability`` tests the syncs."""
     if config.option.markexpr == "not slow":
-        os.fsync = os.fdatasync = os.fstat
+        os.fsync = os.fdatasync = lambda file: os.fstat(file if isinstance(file, int) else file.fileno())
 
 
 def pytest_collection_finish() -> None:
