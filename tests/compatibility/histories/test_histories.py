@@ -70,8 +70,7 @@ def test_an_entry_covers_only_its_steps_and_differences():
 
 
 @pytest.mark.parametrize("seed", range(len(THEMES)))
-def test_a_seed_determines_a_history_with_one_upgrade(seed, monkeypatch):
-    monkeypatch.setattr("time.time", lambda: 1_800_000_000.0)  # A downsampling rule counts back from now.
+def test_a_seed_determines_a_history_with_one_upgrade(seed):
     first, second = ([str(step) for step in history_of(seed, "0.3.0")] for _ in range(2))
     assert first == second and sum(step.startswith("upgrade") for step in first) == 1
 
