@@ -73,7 +73,7 @@ def compare_databases(nodes, start_s):
             assert found.json[key] == expected.json[key] != [], params
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=10)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=10)))
 def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
     world, rng = Growing(cluster, 2, "WITH REPLICATION 2"), random.Random(seed)
     world.first.rows("CREATE DATABASE plain WITH REPLICATION 2 SHARDS 1")
@@ -91,7 +91,7 @@ def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
             if condition:
                 node.rows(f"DELETE FROM {name} WHERE {condition}", db=db)
 
-    for groups, joining in ((2, 1), (3, 2)):
+    for groups, joining in by_profile(quick=[(2, 1)], full=[(2, 1), (3, 2)]):
         for _ in range(10):
             change()
         world.join(joining)
@@ -185,7 +185,7 @@ def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
     world.check_points()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=3)))
 def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world, rng = grown(cluster), random.Random(seed)
     cluster.advance(8)
@@ -205,7 +205,8 @@ def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world.check_points()
 
 
-def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster):
+def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster, monkeypatch):
+    monkeypatch.setattr("dsdbd.services.dropped_cleanup._INTERVAL_S", 5.0)
     world = grown(cluster, DAY_S, voters=3)
     wait_for_successor(world)
     assert "copying any future points" in world.status()["balancing"]["message"]
@@ -256,6 +257,7 @@ def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(c
     world.check_points()
 
 
+@pytest.mark.slow
 def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluster, tmp_path):
     world = grown(cluster, 1, 2, 3, 60, DAY_S)
     at_ns = time.time_ns() + DAY_S * 10**9
@@ -277,6 +279,7 @@ def test_groups_that_meet_inside_an_interval_are_downsampled_and_restored(cluste
     assert world.first.rows(query, db="d") == world.first.rows(query, db="copy") != []
 
 
+@pytest.mark.slow
 def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_group(cluster, tmp_path, monkeypatch):
     world = grown(cluster, 600)
     wait_for_end(world)

@@ -35,6 +35,7 @@ def assert_constant(api, query, expected, start_s=600):
         )
 
 
+@pytest.mark.slow_except(window=["30s"])
 @pytest.mark.parametrize("window", ["30s", "1m", "75s", "5m"])
 def test_short_windows(node, api, window):
     write_pair(node, api, float, le="1")
@@ -42,6 +43,7 @@ def test_short_windows(node, api, window):
         assert_constant(api, query % window, expected)
 
 
+@pytest.mark.slow
 def test_native_histograms(node, api):
     write_pair(node, api, lambda count: Histogram(count, positive={1: count}))
     assert_constant(api, "histogram_count(rate(x[1m]))", 1)
