@@ -78,7 +78,7 @@ def replica_warnings(parts: Sequence[ShardPart]) -> Iterator[str]:
         yield (
             f"warning: the backup may lack points of {place}, because {named_shards(sorted(ids))} had a corrupt file, "
             "a lost disk or no reachable majority of owners when it was taken; another backup may have those points "
-            "(see -list)"
+            "(see -list and -number)"
         )
 
 
