@@ -25,8 +25,6 @@ A corrupt file does not prevent startup: it is quarantined in an adjacent ``corr
 
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.reading.reader import InventoryRequest, StoredReader, Token
-from dsdbd.storage.reading.shard_set import ShardSet
-from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
@@ -43,8 +41,6 @@ __all__ = [
     "Shard",
     "ShardKey",
     "ShardReaders",
-    "ShardSet",
-    "ShardSpan",
     "Store",
     "StoreSettings",
     "StoredReader",

@@ -9,7 +9,9 @@ import pytest
 
 from dsdbd.model.columns import Batch
 from dsdbd.model.line_protocol.parser import parse_lines
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan, Store
+from dsdbd.storage import ShardKey, Store
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from tests.query.influx_reference import line_of
 from tests.query.query_engine import MemoryShard, Row, json_answer
 from tests.query.sample_data import ROWS, S, random_rows

@@ -18,8 +18,10 @@ from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest
 from dsdbd.model.series import Series, parse_key
-from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
+from dsdbd.storage import Shard, ShardKey, Store, StoreSettings
 from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.shard.directory import ShardResources
 

@@ -15,9 +15,11 @@ import pytest
 
 from dsdbd.errors import Overloaded, ShardUnavailable
 from dsdbd.model.predicate import EVERY_SERIES, TagEquals, TagMatches
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan, Store
+from dsdbd.storage import ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.index_release import active_shards
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from tests.helpers.examples import by_profile
 from tests.storage.storage_model import (
     KEY,

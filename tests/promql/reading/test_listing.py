@@ -27,11 +27,13 @@ from dsdbd.promql.reading.scan import SampleScan
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
-from dsdbd.storage import Shard, ShardSet, ShardSpan, Store
+from dsdbd.storage import Shard, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from tests.helpers.examples import by_profile
 from tests.query.query_engine import parse_one
@@ -228,6 +230,7 @@ class ColdHistory(MetricHistory):
         self.check_samples(cold[:1])
 
 
+@pytest.mark.slow_except(seed=[3])
 @pytest.mark.parametrize("history", [MetricHistory, ColdHistory])
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
 def test_lists_equal_those_from_scans(tmp_path: Path, seed: int, history: type[MetricHistory]) -> None:

@@ -7,7 +7,9 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.query.downsampling.summarize import Summarizer
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan
+from dsdbd.storage import ShardKey
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 
 SECOND = 10**9
 HOUR = 3600 * SECOND

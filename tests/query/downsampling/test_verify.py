@@ -8,7 +8,9 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.line_protocol.parser import parse_bodies
 from dsdbd.query.downsampling.summarize import Summarizer
 from dsdbd.query.downsampling.verify import find_difference
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan
+from dsdbd.storage import ShardKey
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from tests.storage.storage_model import open_store
 
 INTERVAL = 10**9

@@ -8,7 +8,8 @@ import pytest
 
 from dsdbd.query import TooManyRows, decode_partial, encode_partial, run_aggregates
 from dsdbd.query.logical_plan import CallPlan, MeasurementPlan, Ref, SelectPlan, SourcePlan
-from dsdbd.storage import ShardSet, ShardSpan
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from tests.storage.storage_model import open_store, put
 
 PLACE = ("db", "autogen")

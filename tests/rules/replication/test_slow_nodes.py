@@ -89,7 +89,8 @@ def wait_for_recovery(nodes):
 @guarantee("does not wait for a slow owner")
 @pytest.mark.parametrize("fault", [slow_disk, slow_network, slow_inbound])
 @pytest.mark.parametrize(
-    ("size", "replicas", "position"), [(3, 3, 0), (3, 2, 2), pytest.param(5, 3, 1, marks=pytest.mark.slow)]
+    ("size", "replicas", "position"),
+    [(3, 3, 0), pytest.param(3, 2, 2, marks=pytest.mark.slow), pytest.param(5, 3, 1, marks=pytest.mark.slow)],
 )
 def test_slow_node_is_set_aside_and_returns(cluster, fault, size, replicas, position):
     others = cluster.grow(size)

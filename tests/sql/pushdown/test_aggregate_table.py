@@ -15,7 +15,8 @@ from dsdbd.sql.pushdown.aggregate_table import AggregateTable, view_columns
 from dsdbd.sql.statements.statement import edited, read_statement
 from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import columns_of
-from dsdbd.storage import ShardSet, ShardSpan
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from tests.sql.pushdown.trees import parsed
 from tests.storage.storage_model import open_store, put
 

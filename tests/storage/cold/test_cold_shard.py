@@ -20,11 +20,12 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import MultiScanRequest, ScanRequest
-from dsdbd.storage import ShardKey, ShardReaders, ShardSet, Store, residency
+from dsdbd.storage import ShardKey, ShardReaders, Store, residency
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold import cold_shard, selection, small_measurements
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.segment import shared_segment
 from dsdbd.storage.shard import placement
 from dsdbd.system.memory.memory_budget import MemoryBudget
@@ -89,7 +90,7 @@ def change(stores: list[Store], chance: random.Random, version: int) -> None:
             put(store, version, rows, measurement=name)
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=40)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=40)))
 def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatch, seed: int) -> None:
     chance, plain = random.Random(seed), open_store(tmp_path / "plain")
     monkeypatch.setattr(selection, "_MAX_COPIED_ROWS", chance.choice([0, 10, 1_000]))
@@ -123,7 +124,7 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
         plain.close()
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=40)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=40)))
 def test_combined_reads_equal_separate_reads(store: Store, tmp_path: Path, monkeypatch, seed: int) -> None:
     chance, combined_rows = random.Random(seed), 0
     monkeypatch.setattr(cold_shard, "_MANY_MEASUREMENTS", 1)

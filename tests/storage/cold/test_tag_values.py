@@ -14,6 +14,7 @@ from dsdbd.storage.cold import cold_shard
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from tests.helpers.examples import by_profile
 from tests.promql.reading.test_listing import WIDTH_MS, cold_readers, plain_readers, samples, shown
 from tests.query.downsampling.signals import HOUR, SECOND, stored, summarized, table
 from tests.storage.inventory.test_show import key_of
@@ -55,7 +56,7 @@ def check(store):
     assert found[STATEMENTS[0]]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=6)))
 def test_tag_values_need_no_inventory(tmp_path, seed):
     rng = random.Random(seed)
     with closing(open_store(tmp_path, shared_values=0)) as store:
@@ -67,6 +68,18 @@ def test_tag_values_need_no_inventory(tmp_path, seed):
         write(store, rng, 2)
         store.delete_all([(key_of(1), [Tombstone("m", TagEquals("b", "1"), MIN_NS, MAX_NS, 2)])])
         check(store)
+
+
+def test_measurements_in_both_kinds_of_segments(tmp_path):
+    with closing(open_store(tmp_path, shared_values=50)) as store:
+        rows = [("m", {"a": str(number % 3)}, "value", WIDTH_MS + number) for number in range(99)]
+        rows += [(name, {"a": name}, "value", WIDTH_MS) for name in "no"]
+        store.submit(key_of(1), samples(1, rows)).result(20)
+        store.flush()
+        store.shards()[0].merge(full=True)
+        assert {file.is_shared for file in store.shards()[0].manifest.current().files} == {True, False}
+        for text in ("SHOW TAG VALUES FROM m, n WITH KEY = a", "SHOW SERIES FROM m"):
+            assert shown(cold_readers(store), text) == shown(plain_readers(store), text) != []
 
 
 def test_series_is_listed_if_a_later_summary_covers_the_time_range(tmp_path):

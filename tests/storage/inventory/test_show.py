@@ -23,7 +23,7 @@ from dsdbd.model.series import Series
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
-from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store
+from dsdbd.storage import Shard, ShardKey, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold import cold_shard
 from dsdbd.storage.cold.cold_shard import ColdShard
@@ -31,6 +31,8 @@ from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.reading import shard_set
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.settings import StoreSettings
 from tests.helpers.examples import by_profile
@@ -233,6 +235,7 @@ class History:
             assert all(show(text, shards, caches) == expected for caches in self.caches), text
 
 
+@pytest.mark.slow_except(seed=[3])
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
 def test_results_equal_the_model(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 4 > 1:

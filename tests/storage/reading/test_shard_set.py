@@ -14,9 +14,11 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagEquals
 from dsdbd.model.scan import Edge, MultiScanRequest
-from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
+from dsdbd.storage import Shard, ShardKey, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.shard.directory import ShardResources
 from tests.helpers.examples import by_profile

@@ -85,7 +85,7 @@ def test_late_write_outside_the_range_of_a_cached_list(tmp_path):
     node, where = Node(tmp_path, is_cold=True), f"WHERE time < {WIDTH + 50}"
     node.write("a")
     node.shard.flush()
-    assert node.tokens(0, WIDTH + 50)[0] is not None
+    assert None not in node.tokens(WIDTH + 10, WIDTH + 10)
     assert node.hosts(where) == "a"
     node.write("b", time_ns=WIDTH + 60)
     assert (node.hosts(), node.hosts(where)) == ("ab", "a")

@@ -9,11 +9,12 @@ import pytest
 
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanRequest
-from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
+from dsdbd.storage import Shard, ShardKey, Store, StoreSettings
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.reading.joined_values import VALUE_BYTES
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
-from dsdbd.storage.reading.value_cache import JoinedShards, ValueCache
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan, ValueCache
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.shard.directory import ShardResources
 from tests.storage.storage_model import eventually, open_store, put

@@ -12,9 +12,11 @@ from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.predicate import EVERY_SERIES, AnyOf, TagEquals, matches
 from dsdbd.model.samples import Samples
 from dsdbd.model.scan import Edge
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan
+from dsdbd.storage import ShardKey
 from dsdbd.storage.measurement import head
 from dsdbd.storage.reading import shard_scan
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.segment import columns
 from dsdbd.storage.shard import shared_flush
 from tests.helpers.examples import by_profile
