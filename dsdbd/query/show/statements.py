@@ -123,7 +123,8 @@ class _Lister(NamedTuple):
         is_filtered = condition is not None or times_ns is not None
         if isinstance(listing, NameListing) and isinstance(statement, _MEASUREMENTS) and not is_filtered:
             check_may_wait()
-            listing.add_names(select_measurements(sources, set[str]().union(*(one.measurements() for one in readers))))
+            stored = set(chain.from_iterable(one.measurements() for one in readers))
+            listing.add_names(select_measurements(sources, stored))
             return listing, listing.size_bytes()
         inventories = InventoryReader(sources, _question(statement, condition, self.accepts), times_ns, self.cancelled)
         for reader in readers:
