@@ -8,6 +8,8 @@ from __future__ import annotations
 import ast
 import re
 
+from tests.tidy.syntax import nodes
+
 TEXT_EDGES = (
     "dsdbd/cluster/rpc/outcomes.py",  # older peers
     "dsdb_cli/server/causes.py",  # the InfluxDB API
@@ -68,10 +70,10 @@ def _is_untyped(operands: list[ast.expr]) -> bool:
 
 def untyped_outcomes(tree: ast.AST) -> list[str]:
     found = []
-    for node in ast.walk(tree):
+    for node in nodes(tree, ast.Compare, ast.Call):
         if isinstance(node, ast.Compare):
             operands = [node.left, *node.comparators]
-        elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in _SEARCHES:
+        elif isinstance(node.func, ast.Attribute) and node.func.attr in _SEARCHES:
             operands = [node.func.value, *node.args]
         else:
             continue

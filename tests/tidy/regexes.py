@@ -14,6 +14,8 @@ import ast
 import re
 from collections.abc import Iterator
 
+POSSESSIVE_HINT = re.compile(r"[*+?}'\"]\+")
+"""Occurs in the text of every module that has a possessive quantifier."""
 _PART = re.compile(
     r"""(?P<possessive>(?:[*+?]|\{\{?\d*,\d*\}\}?|\{\{?\d+\}\}?(?!\+\+))\+)
     |(?P<placeholder>\{\w*\}|%s|%\(\w+\)s)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import functools
 import re
 import shutil
 import subprocess
@@ -11,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.tidy.outcomes import TEXT_EDGES, untyped_outcomes
-from tests.tidy.regexes import possessive_groups
+from tests.tidy.regexes import POSSESSIVE_HINT, possessive_groups
+from tests.tidy.syntax import nodes
 
 PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "dsdb_tools/**/*.py", "client/**/*.py")
 MAX_FUNCTION_LINES = 60
@@ -75,8 +75,9 @@ DANGEROUS_MODULES = {"pickle", "cPickle", "marshal", "shelve", "dill"}
 DANGEROUS_CALLS = {"eval", "exec"}
 NAMED_TUPLE_ATTRIBUTES = {"_asdict", "_fields", "_make", "_replace"}
 
-# The brackets keep this file from matching its own pattern.
-UNFINISHED_WORK = re.compile(r"\b([T]ODO|[F]IXME|[X]XX)\b")
+# Lowercase keeps this file from matching its own pattern.
+_NOTES = [word.upper() for word in ("todo", "fixme", "xxx")]
+UNFINISHED_WORK = re.compile(rf"\b({'|'.join(_NOTES)})\b")
 
 
 def tracked_files(root: Path) -> list[Path]:
@@ -91,25 +92,17 @@ def tracked_files(root: Path) -> list[Path]:
     return [path for path in paths if path.is_file()]
 
 
-@functools.lru_cache(maxsize=1)
-def _nodes(tree: ast.AST) -> list[ast.AST]:
-    """Return all nodes of a module. Walking the tree costs more than the rules, so they share one walk."""
-    return list(ast.walk(tree))
-
-
-def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in _nodes(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
+def functions(tree: ast.AST) -> list[ast.FunctionDef | ast.AsyncFunctionDef]:
+    return nodes(tree, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 def imported_modules(tree: ast.AST) -> set[str]:
     """Return the top-level names of all absolute imports, including imports inside functions."""
     names: set[str] = set()
-    for node in _nodes(tree):
+    for node in nodes(tree, ast.Import, ast.ImportFrom):
         if isinstance(node, ast.Import):
             names.update(alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
+        elif node.level == 0 and node.module:
             names.add(node.module)
     return {name.partition(".")[0] for name in names}
 
@@ -122,8 +115,8 @@ def long_functions(tree: ast.AST) -> list[str]:
 def dangers(tree: ast.AST) -> list[str]:
     calls = [
         f"{node.func.id}() in line {node.lineno}"
-        for node in _nodes(tree)
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in DANGEROUS_CALLS
+        for node in nodes(tree, ast.Call)
+        if isinstance(node.func, ast.Name) and node.func.id in DANGEROUS_CALLS
     ]
     return calls + sorted(imported_modules(tree) & DANGEROUS_MODULES)
 
@@ -131,8 +124,8 @@ def dangers(tree: ast.AST) -> list[str]:
 def unguarded_decoders(tree: ast.AST) -> list[str]:
     """Return the msgspec calls that create a typed decoder, which only dsdbd/decoding.py may do."""
     found = []
-    for node in _nodes(tree):
-        if not isinstance(node, ast.Call) or getattr(node.func, "attr", "") not in ("Decoder", "decode", "convert"):
+    for node in nodes(tree, ast.Call):
+        if getattr(node.func, "attr", "") not in ("Decoder", "decode", "convert"):
             continue
         called = ast.unparse(node.func)
         typed = any(keyword.arg == "type" for keyword in node.keywords) or bool(node.args)
@@ -150,7 +143,7 @@ def aiohttp_internals(tree: ast.AST) -> list[str]:
     """
     if "aiohttp" not in imported_modules(tree):
         return []
-    private = [node for node in _nodes(tree) if isinstance(node, ast.Attribute) and re.match(r"_[^_]", node.attr)]
+    private = [node for node in nodes(tree, ast.Attribute) if re.match(r"_[^_]", node.attr)]
     own = {node.attr for node in private if isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"}
     own |= {node.name for node in functions(tree)} | NAMED_TUPLE_ATTRIBUTES
     return [f"{node.attr} in line {node.lineno}" for node in private if node.attr not in own]
@@ -184,8 +177,10 @@ def violations(root: Path) -> Iterator[str]:
     product, pure, tests = matching(*PRODUCT_MODULES), matching(*PURE_MODULES), matching("tests/**/test_*.py")
     decoder_users = matching("dsdbd/**/*.py") - {root / "dsdbd/decoding.py"}
     modules = product | matching("tests/**/*.py", "benchmarks/**/*.py", "packaging/**/*.py", "*.py")
+    sources = {path: path.read_text(encoding="utf-8") for path in modules}
+    patterns = {path for path in modules if POSSESSIVE_HINT.search(sources[path])}
     rules = [
-        (modules - matching("tests/tidy/test_*.py"), possessive_groups, "possessive group must be atomic, (?>...)"),
+        (patterns - matching("tests/tidy/test_*.py"), possessive_groups, "possessive group must be atomic, (?>...)"),
         (product, long_functions, f"function is longer than {MAX_FUNCTION_LINES} lines"),
         (product - matching(*TEXT_EDGES), untyped_outcomes, "outcome must have a type or a code"),
         (product, dangers, "unpickling or evaluation"),
@@ -193,8 +188,8 @@ def violations(root: Path) -> Iterator[str]:
         (decoder_users, unguarded_decoders, "typed decoder outside dsdbd/decoding.py"),
         (pure, impure_imports, "pure module imports an I/O module"),
     ]
-    for path in sorted(modules):
-        tree, name = ast.parse(path.read_text(encoding="utf-8")), path.relative_to(root)
+    for path in sorted(product | tests | patterns):
+        tree, name = ast.parse(sources[path]), path.relative_to(root)
         for paths, check, problem in rules:
             if path in paths:
                 yield from (f"{name}: {problem}: {found}" for found in check(tree))
@@ -202,9 +197,11 @@ def violations(root: Path) -> Iterator[str]:
             yield f"{name}: test module has no assertion"
     for path in tracked_files(root):
         try:
-            lines = path.read_text(encoding="utf-8").splitlines()
+            text = path.read_text(encoding="utf-8")
         except UnicodeDecodeError:
             continue  # a binary file
-        for number, line in enumerate(lines, 1):
+        if not any(word in text for word in _NOTES):
+            continue
+        for number, line in enumerate(text.splitlines(), 1):
             if UNFINISHED_WORK.search(line):
                 yield f"{path.relative_to(root)}:{number}: note of unfinished work: {line.strip()[:100]}"
