@@ -225,6 +225,10 @@ class Unavailable(DSDBError):
     retry_after_s: ClassVar[int] = 1
 
 
+class NothingChanged(Unavailable):
+    """A statement with several steps was refused before the first step that changes data."""
+
+
 class NoLeader(Unavailable):
     """The meta nodes have no leader, so metadata cannot change."""
 

@@ -110,6 +110,7 @@ from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
 from dsdbd.system.tls.renewal import Certificates
+from dsdbd.cluster.disks.lost import record_forced_removals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping
@@ -277,6 +278,7 @@ async def serve(
             "loop-lag": node.loop_lag.watch(),
             "activity": services.activity.run(),
             "detector": services.detector.run(),
+            "losses": record_forced_removals(node, services.storage.losses, services.detector.is_down),
             "events": services.event_journal.run(),
             "resigning": resign_while_slow(node, services.detector.slowness),
             "disks": node.disks.watch(),

@@ -20,6 +20,7 @@ from dsdbd.errors import CorruptData, NotFound
 from dsdbd.text.bucket_address import is_bucket
 from dsdbd.text.counts import quantity
 from dsdbd.text.import_command import import_command
+from dsdbd.meta.refusals import named_shards
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -185,12 +186,14 @@ def summary(manifest: Manifest) -> str:
     """Return a one-line summary of a backup: when it was taken, which data it covers, and its size."""
     files = [file for shard in manifest.shards for file in shard.files]
     left_out = sum(1 for file in files if not file.path)
+    incomplete = sorted(shard.id for shard in manifest.shards if not shard.clean)
     return (
         f"{_time_text(manifest.taken_ns)}  {scope_text(manifest.scope)}: {quantity(len(manifest.shards), 'shard')}, "
         f"{quantity(len(files), 'file')}, {quantity(sum(file.rows for file in files), 'row')}, "
         f"{sum(file.size_bytes for file in files)} bytes"
         + (f"; {quantity(left_out, 'file')} skipped by -since" if left_out else "")
         + ("; metadata may be stale" if manifest.stale else "")
+        + (f"; may lack points of {named_shards(incomplete)}" if incomplete else "")
     )
 
 

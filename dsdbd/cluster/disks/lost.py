@@ -20,6 +20,8 @@ from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.cluster.disks.losses import Losses
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.meta.state.lookups import ShardPlace
@@ -62,6 +64,32 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
     except MetaRejected as error:
         # The shard or its other owners were dropped concurrently; the next metadata read will show it.
         log.info("replica not dropped", shard=shard_id, reason=error.message)
+
+
+async def record_forced_removals(node: LocalNode, losses: Losses, is_down: Callable[[int], bool]) -> None:
+    """Record the shards whose last replica is dropped with ``DROP DATA SERVER … FORCE``, until cancelled.
+
+    A shard's new owner records the loss, or the leader if that owner is down.
+    """
+    changed, state = asyncio.Event(), node.metadata.state
+    node.metadata.on_change(lambda _: changed.set())
+    while await changed.wait():
+        changed.clear()
+        before, state = state, node.metadata.state
+        # A restart applies earlier removals again, whose losses may have been acknowledged.
+        gone = {one.id for one in state.tombstones if one.removed_at_ns > node.started_ns}
+        gone &= {one.id for one in before.data_nodes}
+        if not gone or node.data_id is None:
+            continue
+        is_leader = node.metadata.leader() == node.addresses.tcp
+        orphans = {one.shard.id for one in lookups.all_shards(before) if gone.issuperset(one.shard.owners)}
+        shards = (one.shard for one in lookups.all_shards(state) if one.shard.id in orphans)
+        lost = [one.id for one in shards if node.data_id in one.owners or (is_leader and all(map(is_down, one.owners)))]
+        while not losses.incomplete.issuperset(lost):
+            try:
+                await asyncio.to_thread(losses.add, incomplete=lost)
+            except OSError:  # The disk check reports the cause.
+                await asyncio.sleep(_RETRY_DELAY_S)
 
 
 def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:

@@ -18,7 +18,7 @@ from dsdbd.coordinator.schema_changes.fence import WriteFence
 from dsdbd.coordinator.schema_changes.rewriter import Rewriter
 from dsdbd.coordinator.schema_changes.stored_rows import StoredRows
 from dsdbd.coordinator.schema_changes.write_times import WriteTimes
-from dsdbd.errors import DSDBError, MetaRejected, OutcomeUnknown, RequestError, Unavailable
+from dsdbd.errors import DSDBError, MetaRejected, NothingChanged, OutcomeUnknown, RequestError, Unavailable
 from dsdbd.influxql import ast, parse, to_text
 from dsdbd.meta.commands import RecordSchemaChange
 from dsdbd.meta.state import SchemaChange, lookups
@@ -120,7 +120,7 @@ class SchemaChanges:
             with contextlib.suppress(DSDBError):  # ``run`` retries
                 await propose(RecordSchemaChange(database, change, None))
             if isinstance(error, Unavailable):
-                raise Unavailable(f"nothing was changed: {error.message}; retry the statement later") from error
+                raise NothingChanged(f"nothing was changed: {error.message}") from error
             raise
         await propose(RecordSchemaChange(database, change, committed))
         return committed, groups

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import DSDBError, NoLeader
+from dsdbd.errors import DSDBError, NoLeader, NothingChanged
 from dsdbd.http.server.responses import USER_NAME
 from dsdbd.query import QueryCancelled
 
@@ -46,7 +46,7 @@ async def recorded_order(
     try:
         yield
     except BaseException as error:
-        is_rejected = isinstance(error, DSDBError) and (error.http_status < 500 or isinstance(error, NoLeader))
+        is_rejected = isinstance(error, NoLeader | NothingChanged) or (isinstance(error, DSDBError) and error.http_status < 500)
         if not is_rejected or isinstance(error, QueryCancelled):
             record("Failed, but may have taken effect")
         raise

@@ -200,7 +200,7 @@ class Verdict:
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
         if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
             yield (
-                f"points are lost: this node had the only replica of {named_shards(shards)}. "
+                f"points are lost: this node or a dropped node had the only replica of {named_shards(shards)}. "
                 f"Restore a backup if you have one, then {clear}"
             )
         for directory in losses.set_aside:

@@ -15,6 +15,10 @@ from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
 from tests.rules.cluster.test_disks import fill, flag_of, started_without_disk
 from tests.rules.replication.replicas import Replicas
+from tests.rules.cluster.test_events import held
+from dsdbd.meta.commands import DropDataNode
+from dsdb_tools.backup.verify import summary
+from dsdbd.coordinator.backup.manifest import decode_manifest
 
 LOSS = "of d has lost points with a disk"
 
@@ -47,6 +51,58 @@ def test_backups_warn_and_are_all_kept_until_a_lost_disk_is_acknowledged(cluster
     assert backup(node, path) == ("", [True])
 
 
+@pytest.mark.parametrize("is_heir_down", [False, True])
+def test_dropping_the_last_replica_is_a_loss(cluster, tmp_path, is_heir_down):
+    first, path = cluster.add().start(), tmp_path / "backups"
+    others = [
+        cluster.add(join=[first.meta_address], settings={"meta": ["enabled = false"]}).start()
+        for _ in range(1 + is_heir_down)
+    ]
+    first.rows("CREATE DATABASE d WITH REPLICATION 1")
+    assert first.write("\n".join(f"m,host=h{n} v=1 0" for n in range(30)), db="d").status == 204
+    assert backup(first, path) == ("", [True])
+    gone, heir = int(data_id(others[0])), int(data_id(others[-1] if is_heir_down else first))
+    places = first.call(lambda services: services.node.shards.all())
+    (shard,) = (number for number, place in places.items() if place.shard.owners == (gone,))
+    for one in others:
+        one.kill()
+    wait_until(lambda: len(first.call(lambda services: services.detector.down())) == len(others), "the nodes are down")
+    first.call(lambda services: services.node.metadata.propose(DropDataNode(gone, True, orphan_owners={shard: heir})))
+    for one in others[1:]:
+        one.start()
+    cluster.advance(1)
+    warning, complete = backup(first, path)
+    assert LOSS in warning and complete == [True, False]
+    good, bad = (summary(decode_manifest(one.read_bytes())) for one in sorted(path.glob("meta.*")))
+    assert "may lack" not in good and bad.endswith(f"; may lack points of shard {shard}")
+    assert run_cli("node", "-host", first.address, "acknowledge-loss", str(data_id(first))).returncode == 0
+    first.kill()
+    first.start()
+    cluster.advance(1)
+    assert backup(first, path) == ("", [True])
+
+
+def test_losing_both_replicas_is_a_loss_on_both_nodes(cluster, tmp_path):
+    replicas, path = Replicas(cluster, 2), tmp_path / "backups"
+    assert backup(replicas.meta, path) == ("", [True])
+    for node in replicas.owners:
+        node.stop()
+        shutil.rmtree(node.root / "data")
+    for node in replicas.owners:
+        node.arguments = [flag_of(started_without_disk(node))]
+        node.stop()
+        node.start()
+
+    def owners():
+        return replicas.meta.call(lambda services: services.node.shards.get(replicas.shard).shard.owners)
+
+    wait_until(lambda: len(owners()) == 2, "the shard has two replicas again", 120, 0.5)
+    assert replicas.meta.write("m v=2 1", db="d", consistency="all").status == 204
+    for node in replicas.owners:
+        assert LOSS in backup(node, tmp_path / data_id(node))[0]
+    assert backup(replicas.meta, path)[1] == [True, False]
+
+
 def test_a_copy_of_the_remaining_points_does_not_hide_the_loss(cluster, tmp_path):
     replicas = Replicas(cluster, 2)
     copy, original = replicas.owners
@@ -73,7 +129,8 @@ def test_a_loss_follows_a_shard_that_moves_to_another_node(cluster, tmp_path):
     assert doubts() == [Doubt.LOST]
     warning, complete = backup(new, path)
     assert LOSS in warning and complete == [False]
-    assert "has lost points" in str(new.query("ALTER MEASUREMENT m RENAME TO n", db="d"))
+    refusal = str(new.query("ALTER MEASUREMENT m RENAME TO n", db="d"))
+    assert "has lost points" in refusal and "retry" not in refusal and not held(new, "alter_measurement")
     assert run_cli("node", "-host", new.address, "acknowledge-loss", str(data_id(old))).returncode == 0
     wait_until(lambda: not doubts(), "the other node learns of the acknowledgement")
 
