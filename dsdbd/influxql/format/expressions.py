@@ -65,12 +65,7 @@ def _decimal(value: float) -> str:
 
 
 @to_text.register
-def _(node: ast.IntegerLiteral) -> str:
-    return str(node.value)
-
-
-@to_text.register
-def _(node: ast.UnsignedLiteral) -> str:
+def _(node: ast.IntegerLiteral | ast.UnsignedLiteral) -> str:
     return str(node.value)
 
 
@@ -176,16 +171,17 @@ def _(node: ast.SortField) -> str:
 
 @to_text.register
 def _(node: ast.Select) -> str:
+    counts = {"LIMIT": node.limit, "OFFSET": node.offset, "SLIMIT": node.slimit, "SOFFSET": node.soffset}
     return (
-        "SELECT "
+        "SELECT "  # noqa: S608 - every part is quoted
         + ", ".join(map(to_text, node.fields))
         + ("" if node.target is None else f" INTO {to_text(node.target)}")
-        + sources_clause(node.sources)
-        + where_clause(node.condition)
-        + group_by_clause(node.dimensions)
+        + (f" FROM {', '.join(map(to_text, node.sources))}" if node.sources else "")
+        + ("" if node.condition is None else f" WHERE {to_text(node.condition)}")
+        + (f" GROUP BY {', '.join(map(to_text, node.dimensions))}" if node.dimensions else "")
         + _fill_clause(node)
-        + order_by_clause(node.sort)
-        + limit_clauses(node.limit, node.offset, node.slimit, node.soffset)
+        + (f" ORDER BY {', '.join(map(to_text, node.sort))}" if node.sort else "")
+        + "".join(f" {word} {count}" for word, count in counts.items() if count)
         + ("" if node.timezone is None else f" TZ({quote_string(node.timezone)})")
     )
 
@@ -199,32 +195,6 @@ def _fill_clause(node: ast.Select) -> str:
     assert value is not None
     is_integer = isinstance(value, int) or value.is_integer()
     return f" fill({int(value) if is_integer and abs(value) < 2**63 else _decimal(float(value))})"
-
-
-def sources_clause(sources: tuple[ast.Source, ...]) -> str:
-    """Return the FROM clause with a leading space, or an empty string if there are no sources."""
-    return f" FROM {', '.join(map(to_text, sources))}" if sources else ""
-
-
-def where_clause(condition: ast.Expr | None) -> str:
-    """Return the WHERE clause with a leading space, or an empty string if there is no condition."""
-    return "" if condition is None else f" WHERE {to_text(condition)}"
-
-
-def group_by_clause(dimensions: tuple[ast.Expr, ...]) -> str:
-    """Return the GROUP BY clause with a leading space, or an empty string if there are no dimensions."""
-    return f" GROUP BY {', '.join(map(to_text, dimensions))}" if dimensions else ""
-
-
-def order_by_clause(sort: tuple[ast.SortField, ...]) -> str:
-    """Return the ORDER BY clause with a leading space, or an empty string if there are no sort keys."""
-    return f" ORDER BY {', '.join(map(to_text, sort))}" if sort else ""
-
-
-def limit_clauses(limit: int = 0, offset: int = 0, slimit: int = 0, soffset: int = 0) -> str:
-    """Return the LIMIT, OFFSET, SLIMIT and SOFFSET clauses, omitting any whose value is 0."""
-    counts = {"LIMIT": limit, "OFFSET": offset, "SLIMIT": slimit, "SOFFSET": soffset}
-    return "".join(f" {word} {count}" for word, count in counts.items() if count)
 
 
 # --- columns
