@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
-from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.coordinator.continuous.definition import QueryKey, definitions
 from dsdbd.coordinator.continuous.lateness import LatenessDetector, LatePoints, horizon_start
 from dsdbd.coordinator.continuous.missed_windows import MissedWindows, save_starts
@@ -160,6 +160,13 @@ class LateWrites:
                     lowered[query] = first_ns
             if lowered:
                 self._save(self._saved_bounds | lowered)
+
+    async def serve(self, body: bytes) -> bytes:
+        """Respond to the leader's ``ReportsRequest``."""
+        request = decode_request(body, ReportsRequest)
+        if request.publishes_missed:
+            await self.missed.publish()
+        return encode(await asyncio.to_thread(self.reports, request))
 
     def reports(self, request: ReportsRequest) -> list[Report]:
         """Discard the acknowledged reports, and return at most one report for each query."""

@@ -32,15 +32,14 @@ async def respond_when_done(request: web.Request, making: Coroutine[object, obje
     The coroutine runs to completion even if the peer disconnects. An error that occurs within ``KEEPALIVE_S`` is
     raised; a later error is sent at the end of the response body.
     """
-    work = detached(making)
-    await asyncio.wait({work}, timeout=KEEPALIVE_S)
-    if work.done():
-        return web.Response(body=work.result())
-    return await keep_alive(request, work)
+    return await keep_alive(request, detached(making))
 
 
 async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.StreamResponse:
     """Send keep-alive bytes to the requesting node until ``work`` completes, then send its result or error."""
+    await asyncio.wait({work}, timeout=KEEPALIVE_S)
+    if work.done():
+        return web.Response(body=work.result())
     response = web.StreamResponse()
     response.content_type = KEPT_ALIVE
     await start_stream(request, response)

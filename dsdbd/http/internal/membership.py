@@ -141,10 +141,6 @@ class MembershipHandlers:
         """Tell a node without the secret where to request it, or why it cannot. The request is unsigned."""
         return web.Response(body=encode(self._open_join.offer()), content_type=JSON)
 
-    async def take_secret(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Execute one step of a cluster secret rotation."""
-        return web.Response(body=await self._services.keyring.receive(body))
-
     async def peers(self, _: web.Request) -> web.StreamResponse:
         """Serve ``GET /peers``, which lists the addresses of the meta nodes."""
         return json_response([meta.tcp_addr for meta in self._node.metadata.state.meta_nodes])

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
 from aiohttp import web
 
-from dsdbd.cluster.rpc.message_codec import decode_request, encode
-from dsdbd.coordinator.balancing.survey import serve_survey
-from dsdbd.coordinator.downsampling.owner import serve_step
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.statements.show_queries import local_queries
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, ShardBatch
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import DSDBError, OutcomeUnknown, RequestError
-from dsdbd.http.internal.keepalive import KEEPALIVE_S, keep_alive, respond_when_done
+from dsdbd.http.internal.keepalive import detached, keep_alive, respond_when_done
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.responses import error_body
@@ -36,13 +32,11 @@ class PointHandlers:
     """Serves write, delete and read requests from coordinators on other nodes."""
 
     def __init__(self, services: Services) -> None:
-        self._services = services
         self._node = services.node
         self._writer = services.writer
         self._deleter = services.deleter
         self._reader = services.reader
         self._queries = services.queries
-        self._query_stats = services.query_stats
         self._versions = services.versions
 
     def begin_write(self, shard_id: int, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
@@ -89,14 +83,6 @@ class PointHandlers:
 
         return await respond_when_done(request, delete())
 
-    async def survey(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Report the local disk and shards for automatic balancing."""
-        return await respond_when_done(request, serve_survey(self._services, body))
-
-    async def downsample(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Run a step of downsampling on a local shard."""
-        return await respond_when_done(request, serve_step(self._services, body))
-
     async def serve_read(self, body: bytes, *, when_behind: WhenBehind, origin: str) -> bytes:
         """Read shards. Cancelling the call also stops its worker thread."""
         cancelled = Cancellation()
@@ -112,34 +98,17 @@ class PointHandlers:
         with cancel_when_gone(request, cancelled):
             parameters = request.rel_url.raw_query_string
             when_behind = next(one for one in WhenBehind if one in parameters)
-            work = asyncio.create_task(self._reader.cluster.serve(body, cancelled, when_behind, parameters))
-            # Mark the exception as retrieved, because nothing awaits the task if the coordinator has disconnected.
-            work.add_done_callback(lambda task: task.cancelled() or task.exception())
+            work = detached(self._reader.cluster.serve(body, cancelled, when_behind, parameters))
             try:
-                await asyncio.wait({work}, timeout=KEEPALIVE_S)
-                if work.done():
-                    return web.Response(body=work.result())
                 return await keep_alive(request, work)
             finally:
                 work.cancel()
-
-    async def check_series(self, _request: web.Request, body: bytes) -> web.StreamResponse:
-        """Report which of the series in a write already exist on this node, and which this node rejects."""
-        return web.Response(body=await self._writer.admission.serve(body))
-
-    async def read_small(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Return an empty response, which makes version 0.1.0 nodes fall back to ``/internal/read``."""
-        return web.Response()
 
     async def queries(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Return the queries that are running on this node."""
         return web.Response(
             body=local_queries(self._node, self._queries, checks_databases="databases" in request.query)
         )
-
-    async def query_stats(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Return this node's totals by statement shape."""
-        return web.Response(body=encode(self._query_stats.report(decode_request(body, str))))
 
     async def kill_query(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Kill a query that is running on this node."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from aiohttp import web
@@ -14,30 +16,35 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.applicant import OFFER_PATH
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.secrets import invitations, keyring
+from dsdbd.coordinator.backup.restore import Restore
+from dsdbd.coordinator.backup.snapshot import BackupSource
 from dsdbd.coordinator.backup.unchanged import PATH as BACKUP_SUMMARIES_PATH
+from dsdbd.coordinator.backup.unchanged import UnchangedShards
 from dsdbd.coordinator.balancing.survey import PATH as SURVEY_PATH
+from dsdbd.coordinator.balancing.survey import serve_survey
 from dsdbd.coordinator.continuous import late_writes
+from dsdbd.coordinator.downsampling.owner import serve_step
 from dsdbd.coordinator.downsampling.requests import PATH as DOWNSAMPLE_PATH
 from dsdbd.coordinator.events.exchange import PATH as EVENTS_PATH
+from dsdbd.coordinator.events.exchange import EventsRequest
 from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.schema_changes.fence import FENCE_PATH
-from dsdbd.coordinator.usage.reports import PATH as USAGE_PATH
+from dsdbd.coordinator.statements.show_repairs import local_repairs
+from dsdbd.coordinator.usage import reports
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
-from dsdbd.errors import ForeignCluster, NodeRemoved, WrongNode
-from dsdbd.http.internal.backup import BackupHandlers
-from dsdbd.http.internal.events import serve_events
-from dsdbd.http.internal.fence import serve_fence
-from dsdbd.http.internal.late_writes import serve_reports
+from dsdbd.errors import ForeignCluster, NodeRemoved, Unavailable, WrongNode
+from dsdbd.http.internal.keepalive import detached, respond_when_done
 from dsdbd.http.internal.losses import LossHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
 from dsdbd.http.internal.metadata import MetadataHandlers
 from dsdbd.http.internal.node_connection import NodeConnections, NodeRoute
 from dsdbd.http.internal.points import PointHandlers
-from dsdbd.http.internal.repair import RepairHandlers
 from dsdbd.http.internal.transfer import TransferHandlers
-from dsdbd.http.internal.usage import serve_usage
+from dsdbd.http.server.responses import json_response
+from dsdbd.http.server.streaming import stream_body
 from dsdbd.query_tracking import query_stats
 from dsdbd.replication.repair.messages import (
     ABSENCE_PATH,
@@ -51,11 +58,13 @@ from dsdbd.replication.repair.messages import (
 from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, ABSORB_PATH
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.node_signature import NodeSignatures
+    from dsdbd.replication.repair.service import AntiEntropy
 
+    Endpoint = Callable[[web.Request], Awaitable[web.StreamResponse]]
     Handler = Callable[[web.Request, bytes], Awaitable[web.StreamResponse]]
     """A handler that is called after the request's body has been read and its sender verified as a cluster node."""
 
@@ -70,6 +79,7 @@ class NodeApi:
     """The endpoints that a node exposes to the other nodes of the cluster."""
 
     def __init__(self, services: Services, signatures: NodeSignatures) -> None:
+        self._services = services
         self._node = services.node
         self._detector = services.detector
         self._signatures = signatures
@@ -77,18 +87,12 @@ class NodeApi:
         self._metadata = MetadataHandlers(services.node)
         self._points = PointHandlers(services)
         self._transfer = TransferHandlers(services)
-        self._repair = RepairHandlers(services)
-        self._backup = BackupHandlers(services)
-        self._late_writes = functools.partial(serve_reports, services.late_writes)
-        self._events = functools.partial(serve_events, services.event_exchange)
-        self._usage = functools.partial(serve_usage, services)
         self._losses = LossHandlers(services)
-        self._fence = functools.partial(serve_fence, services.schema_changes.fence)
 
     def node_routes(self) -> list[web.RouteDef]:
         """Return the routes of the node-to-node address. They include joining, so a new node can use either port."""
         signed, membership, metadata, points = self._signed, self._membership, self._metadata, self._points
-        transfer, repair, backup = self._transfer, self._repair, self._backup
+        transfer = self._transfer
         return [
             web.get("/cluster/hello", signed(membership.hello, any_cluster=True)),
             web.get("/cluster/state", signed(membership.state)),
@@ -100,46 +104,89 @@ class NodeApi:
             web.post("/leave", signed(membership.leave)),
             web.post(invitations.PATH, membership.redeem),
             web.get(OFFER_PATH, membership.offer),
-            web.post(keyring.PATH, signed(membership.take_secret)),
-            web.post(siblings.PATH, signed(self._answer_sibling)),
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
-            web.post(EVENTS_PATH, signed(self._events)),
-            web.post(FENCE_PATH, signed(self._fence)),
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),
             web.post(BATCHES_PATH, signed(self._write_batches)),
             web.post("/internal/delete", signed(points.delete)),
-            web.post(SURVEY_PATH, signed(points.survey)),
-            web.post(DOWNSAMPLE_PATH, signed(points.downsample)),
             web.post("/internal/read", signed(points.read)),
-            web.post("/internal/read/small", signed(points.read_small)),
-            web.post(series_admission.PATH, signed(points.check_series)),
             web.get("/internal/queries", signed(points.queries)),
-            web.post(query_stats.PATH, signed(points.query_stats)),
             web.post("/internal/queries/{qid:[0-9]+}/kill", signed(points.kill_query)),
-            web.post(late_writes.PATH, signed(self._late_writes)),
             web.post("/internal/files", signed(transfer.list_files)),
             web.get(_FILES + "/{index:[0-9]{1,9}}", signed(transfer.read_file), allow_head=False),
             web.delete(_FILES, signed(transfer.close_files)),
             web.post("/internal/sizes", signed(transfer.sizes)),
-            web.post(USAGE_PATH, signed(self._usage)),
-            web.post(ABSORB_PATH, signed(transfer.absorb)),
-            web.post(ABSORB_OLDER_PATH, signed(transfer.absorb_older)),
             web.get("/internal/transfers", signed(transfer.progress)),
             web.post("/internal/acknowledge-loss", signed(self._losses.acknowledge)),
             web.post("/internal/set-aside", signed(self._losses.set_aside)),
-            web.post(SUMMARIES_PATH, signed(repair.summaries)),
-            web.post(ABSENCE_PATH, signed(repair.absence)),
-            web.post(DIGESTS_PATH, signed(repair.digests)),
-            web.post(EXPORT_PATH, signed(repair.export)),
-            web.post(COMPLETE_PATH, signed(repair.complete)),
-            web.post(RECENT_WRITES_PATH, signed(repair.recent_writes)),
-            web.get(PROGRESS_PATH, signed(repair.progress)),
-            web.post("/internal/backup/digests", signed(backup.digests)),
-            web.post("/internal/backup/deletes", signed(backup.deletes)),
-            web.post(BACKUP_SUMMARIES_PATH, signed(backup.summaries)),
-            web.post("/internal/backup/compare/{shard_id:[0-9]{1,18}}", signed(backup.compare)),
+            web.post(EXPORT_PATH, signed(self._export)),
+            *self._message_routes(),
         ]
+
+    def _message_routes(self) -> list[web.RouteDef]:
+        """Return the routes that only pass a request's body to a service, and respond with its result."""
+        services, node, quick, slow, repair = self._services, self._node, self._quick, self._slow, self._repair
+        source = BackupSource(node, services.storage, services.repair.verdict)
+        unchanged = UnchangedShards(node, services.storage, services.repair.verdict)
+        restore = Restore(node, services.storage, services.writer, source)
+
+        async def compare(request: web.Request, body: bytes) -> web.StreamResponse:
+            return json_response(await restore.serve_compare(int(request.match_info["shard_id"]), body))
+
+        return [
+            web.post(keyring.PATH, quick(services.keyring.receive)),
+            web.post(siblings.PATH, quick(node.siblings.receive)),
+            web.post(EVENTS_PATH, quick(_decoding(EventsRequest, services.event_exchange.respond))),
+            web.post(FENCE_PATH, slow(services.schema_changes.fence.serve)),
+            web.post(SURVEY_PATH, slow(functools.partial(serve_survey, services))),
+            web.post(DOWNSAMPLE_PATH, slow(functools.partial(serve_step, services))),
+            # An empty response makes version 0.1.0 nodes fall back to /internal/read.
+            web.post("/internal/read/small", quick(lambda _: b"")),
+            web.post(series_admission.PATH, quick(services.writer.admission.serve)),
+            web.post(query_stats.PATH, quick(_decoding(str, services.query_stats.report))),
+            web.post(late_writes.PATH, quick(services.late_writes.serve)),
+            web.post(reports.PATH, slow(self._usage)),
+            web.post(ABSORB_PATH, quick(self._transfer.final_sync.receive)),
+            web.post(ABSORB_OLDER_PATH, quick(self._transfer.older_sync.receive)),
+            web.post(SUMMARIES_PATH, slow(lambda body: repair().digest_server.summaries(body))),
+            web.post(ABSENCE_PATH, slow(lambda body: repair().digest_server.absence(body))),
+            web.post(DIGESTS_PATH, slow(lambda body: repair().digest_server.digests(body))),
+            web.post(COMPLETE_PATH, slow(lambda body: repair().read_repair.answer(body))),
+            web.post(RECENT_WRITES_PATH, quick(lambda body: repair().crashed_coordinators.serve_recent_writes(body))),
+            web.get(PROGRESS_PATH, quick(lambda _: local_repairs(services.repair, services.transfer))),
+            web.post("/internal/backup/digests", quick(source.serve_digests)),
+            web.post("/internal/backup/deletes", quick(source.serve_deletes)),
+            web.post(BACKUP_SUMMARIES_PATH, quick(unchanged.serve_summaries)),
+            web.post("/internal/backup/compare/{shard_id:[0-9]{1,18}}", self._signed(compare)),
+        ]
+
+    def _quick(self, serve: Callable[[bytes], Awaitable[bytes] | bytes]) -> Endpoint:
+        """Return a signed endpoint that responds with the result of ``serve`` for the request's body."""
+
+        async def handle(_: web.Request, body: bytes) -> web.StreamResponse:
+            result = serve(body)
+            return web.Response(body=result if isinstance(result, bytes) else await result)
+
+        return self._signed(handle)
+
+    def _slow(self, serve: Callable[[bytes], Coroutine[object, object, bytes]]) -> Endpoint:
+        """Return a similar endpoint that sends keep-alive bytes, and finishes its work even if the peer disconnects."""
+        return self._signed(lambda request, body: respond_when_done(request, serve(body)))
+
+    def _repair(self) -> AntiEntropy:
+        if not self._node.config.data.enabled:
+            raise Unavailable("this node is not a data node and does not store points")
+        return self._services.repair
+
+    async def _export(self, request: web.Request, body: bytes) -> web.StreamResponse:
+        """Stream the rows that another owner requests to repair its replica of a shard, after comparing digests."""
+        async with contextlib.aclosing(self._repair().digest_server.export(body)) as frames:
+            return await stream_body(request, web.StreamResponse(), frames)
+
+    async def _usage(self, body: bytes) -> bytes:
+        """Return this node's part of ``system.storage``, ``system.tags`` or ``system.disks``."""
+        report = functools.partial(reports.local_report, self._node, self._services.storage)
+        return await self._services.reader.work(_decoding(reports.Request, report), body)
 
     def meta_routes(self) -> list[web.RouteDef]:
         """Return the routes of the meta HTTP address: the node-to-node routes plus the unsigned status pages."""
@@ -180,16 +227,14 @@ class NodeApi:
         """
         return web.Response(body=await self._points.begin_batches(request.query)(body))
 
-    async def _answer_sibling(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        return web.Response(body=await self._node.siblings.receive(body))
-
     def _start_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return functools.partial(self._points.serve_read, when_behind=WhenBehind(path[1] or ""), origin=path[2] or "")
 
     def _start_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
-        return self._repair.serve_complete
+        # The repair continues even if the call is cancelled.
+        return lambda body: asyncio.shield(detached(self._repair().read_repair.answer(body)))
 
     def _start_probe(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
@@ -209,9 +254,7 @@ class NodeApi:
 
         return await self._signed(answer)(request)
 
-    def _signed(
-        self, handler: Handler, *, any_cluster: bool = False
-    ) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
+    def _signed(self, handler: Handler, *, any_cluster: bool = False) -> Endpoint:
         """Wrap ``handler`` with signature, cluster and sender checks. ``any_cluster`` also admits non-members."""
 
         async def checked(request: web.Request) -> web.StreamResponse:
@@ -265,3 +308,7 @@ class NodeApi:
 def _write_parameters(query: str) -> Mapping[str, str]:
     """Parse the query string of a write, which changes only with the metadata."""
     return dict(parse_qsl(query))
+
+
+def _decoding(kind: type[Any], respond: Callable[[Any], object]) -> Callable[[bytes], bytes]:
+    return lambda body: encode(respond(decode_request(body, kind)))

@@ -37,8 +37,8 @@ class TransferHandlers:
         self._files = FileServer(node, services.storage, versions)
         rate = RateLimiter(node.config.anti_entropy.max_throughput_bytes)
         sync = ShardSync(node, versions, services.repair.puller.at_rate(rate))
-        self._final_sync = FinalSync(node, services.storage, sync)
-        self._older_sync = FinalSync(node, services.storage, sync, partial(trusted_since, node, services.storage))
+        self.final_sync = FinalSync(node, services.storage, sync)
+        self.older_sync = FinalSync(node, services.storage, sync, partial(trusted_since, node, services.storage))
 
     async def list_files(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """List a shard's files for a transfer, and take a lease that keeps the files until they have been copied."""
@@ -74,14 +74,6 @@ class TransferHandlers:
             raise ShardUnavailable(f"cannot read the shard sizes: {error.strerror}") from error
         rate = self._config.transfer.max_throughput_bytes
         return web.Response(body=encode(SizesResponse(sizes, rate, self._handoff.counters["bytes"])))
-
-    async def absorb(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Store the writes that a shard's previous owner received after its files were copied."""
-        return web.Response(body=await self._final_sync.receive(body))
-
-    async def absorb_older(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Store the rows from an outdated replica, except those that may have been deleted in the meantime."""
-        return web.Response(body=await self._older_sync.receive(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
         """Return the progress of the shard transfers to this node."""
