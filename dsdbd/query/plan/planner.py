@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from functools import reduce
+from operator import attrgetter
 from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
@@ -70,6 +71,9 @@ OWN_TYPE = "own"
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
 """The estimated memory use of a plan or syntax tree per byte of its MessagePack encoding."""
+_CLAUSES = attrgetter(
+    *(name for name in ast.Select.__struct_fields__ if name not in ("target", "sources", "condition"))
+)
 _NO_SCHEMA = MeasurementSchema({}, frozenset())
 _ARITHMETIC = ("sum", "mean", "median", "stddev", "spread", "min", "max", "percentile", "integral")
 """The functions that have no value for a tag."""
@@ -120,11 +124,9 @@ def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
 class _SelectList(NamedTuple):
     """The cacheable part of a plan, which depends on neither the WHERE clause nor the measurement names.
 
-    ``select`` keeps alive the objects whose ``id()`` is part of the cache key. ``with_offset`` is the simplified
-    ``time()`` dimension if it has an offset, which can depend on the current time.
+    ``with_offset`` is the simplified ``time()`` dimension if it has an offset, which can depend on the current time.
     """
 
-    select: ast.Select
     with_offset: tuple[ast.Expr, ...]
     dimensions: list[str]
     fields: tuple[ast.Field, ...]
@@ -139,20 +141,19 @@ The cache key includes the fields and tags, so a schema change simply leads to a
 """
 
 
-def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable | None:
-    """Return the key under which a planned select list is cached, or None if a field or tag has several types.
+def clauses_key(select: ast.Select) -> Hashable:
+    """Return a key that is equal for statements that differ only in their INTO, FROM and WHERE clauses."""
+    # The encoding distinguishes numbers that are equal in Python, such as 1 and 1.0, or 0.0 and -0.0.
+    return (clauses := _CLAUSES(select)), msgspec.msgpack.encode(clauses)
 
-    Statements that the parser recognizes as having the same shape share their select list and GROUP BY objects, so
-    those are compared by identity.
-    """
+
+def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable | None:
+    """Return the key under which a planned select list is cached, or None if a field or tag has several types."""
     if schema.mixed_fields or not schema.tags.isdisjoint(schema.fields):
         return None
     if select.target is not None and NATIVE in schema.fields:
         return None  # The columns of a copy depend on its condition.
-    clauses = select.fill, repr(select.fill_value), select.sort, select.timezone, select.target is None
-    limits = select.limit, select.offset, select.slimit, select.soffset
-    columns = tuple(schema.fields), tuple(map(id, schema.fields.values())), schema.tags
-    return id(select.fields), id(select.dimensions), clauses, limits, columns
+    return clauses_key(select), select.target is None, tuple(schema.fields.items()), schema.tags
 
 
 def _copies_points(select: ast.Select, fields: Sequence[ast.Field]) -> bool:
@@ -217,7 +218,7 @@ class Planner:
         cached = None if key is None else _select_lists.get(key)
         if cached is not None:
             check_condition(select.condition)
-            _, with_offset, self.dimensions, self.fields, self._listed_fields, plan = cached
+            with_offset, self.dimensions, self.fields, self._listed_fields, plan = cached
             if with_offset:
                 plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns).offset_ns)
             self._refs, self._calls = plan.refs, plan.calls
@@ -229,9 +230,9 @@ class Planner:
         plan = self.build(simple, grouping=grouping)
         # Do not cache sample(), because its seed is the current time.
         if key is not None and all(call.function != "sample" for call in plan.calls):
-            bare, bare_plan = replace(select, sources=(), condition=None), replace(plan, sources=[], parts=[])
+            bare_plan = replace(plan, sources=[], parts=[])
             offsets = tuple(one for one in simple.dimensions if type(one) is ast.Call and len(one.args) > 1)
-            cached = _SelectList(bare, offsets, self.dimensions, self.fields, self._listed_fields, bare_plan)
+            cached = _SelectList(offsets, self.dimensions, self.fields, self._listed_fields, bare_plan)
             _select_lists.put(key, cached, _BYTES_PER_ENCODED_BYTE * len(msgspec.msgpack.encode((key, cached))))
         return plan
 

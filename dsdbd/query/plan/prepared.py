@@ -1,11 +1,12 @@
 """Analyzes and plans a SELECT once per statement shape and schema, for dashboards that repeat it with new values.
 
-Statements of one shape share their select list and GROUP BY objects (``statement_cache``). They differ in the
-measurement name, the time range and the constants of the condition, which are bound to the shape's plan.
+Statements of one shape differ only in the measurement name, the time range and the constants of the condition, which
+are bound to the shape's plan.
 """
 
 from __future__ import annotations
 
+import re
 from operator import attrgetter
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
@@ -20,7 +21,7 @@ from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_to_wire
 from dsdbd.query.plan.conditions import split_row_condition
-from dsdbd.query.plan.planner import check_bucket_limit, time_bounds
+from dsdbd.query.plan.planner import check_bucket_limit, clauses_key, time_bounds
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -28,7 +29,9 @@ if TYPE_CHECKING:
     from dsdbd.influxql.where import TimeRange
     from dsdbd.query.schema import MeasurementSchema
 
-_CLAUSES = attrgetter("fill._value_", "sort", "timezone", "limit", "offset", "slimit", "soffset")
+_CONSTANT = re.compile(rb'(?:value|value_ns|pattern)":(?:"[^"]*"|[^}]*)')
+"""A literal in the JSON form of a condition. A wrong match is harmless, because ``bind`` verifies the shape."""
+_MAX_OUTLINE_BYTES = 8192
 _COLUMNS = attrgetter("fields", "tags", "mixed_fields")
 _BYTES_PER_ENCODED_BYTE = 20
 LIMIT = MemoLimit(MAX_STATEMENT_CACHE_BYTES)
@@ -56,7 +59,7 @@ class PreparedSelect:
     """A statement shape, with its plan for the most recent schema. ``condition`` is None if it cannot be bound."""
 
     def __init__(self, select: ast.Select) -> None:
-        self._select = select  # This keeps the IDs in the cache key from being reused.
+        self._select = select
         self._planned: PlanTemplate | None = None
         self._plan_bytes = 0
         self.condition: ConditionShape | None
@@ -91,7 +94,7 @@ class PreparedSelect:
 
 def prepare(select: ast.Select, is_short: Callable[[ast.Select], bool]) -> PreparedSelect | None:
     """Return the shape of a SELECT that reads one measurement and has no INTO clause, or None if it is too long."""
-    key = id(select.fields), id(select.dimensions), _CLAUSES(select), repr(select.fill_value)
+    key = clauses_key(select), _CONSTANT.sub(b"", msgspec.json.encode(select.condition)[:_MAX_OUTLINE_BYTES])
     if (prepared := _prepared.get(key)) is None and is_short(select):
         _prepared.put(key, prepared := PreparedSelect(select), _size_bytes(select))
     return prepared

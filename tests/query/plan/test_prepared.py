@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from dsdbd.influxql.parser.statements import parse as parse_text
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.summary_fields import state_field
 from dsdbd.query import MeasurementSchema, plan_by_types
@@ -67,6 +68,15 @@ def test_statements_share_a_shape_only_if_all_their_clauses_are_equal():
     assert shape is prepare(replace(select, sources=()), bool) is not None
     for change in ({"limit": 1}, {"soffset": 1}, {"timezone": "UTC"}, {"fill_value": 1.0}, {"fill_value": 2}):
         assert prepare(replace(select, **change), bool) is not shape
+
+
+def test_a_shape_depends_on_the_values_of_its_select_list_and_on_the_form_of_its_condition():
+    def shape(factor, condition):
+        return prepare(parse_text(f"SELECT v * {factor} FROM m WHERE {condition}")[0], bool)
+
+    assert shape(0, "a = 'x' AND time > now() - 1h") is shape(0, "a = 'y}' AND time > now() - 2d")
+    factors, conditions = ("0", "0.0", "-0.0", "0s", "false"), ("a = 'x'", "b = 'x'", "a != 'x'", "a = b")
+    assert len({shape(factor, condition) for factor in factors for condition in conditions}) == 20
 
 
 def test_a_shape_is_charged_once_for_its_largest_plan():
