@@ -8,6 +8,7 @@ normalized form.
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterator
 from typing import TypeAlias
 
 import msgspec
@@ -577,3 +578,26 @@ class KillQuery(Statement, frozen=True):
 
     query_id: int
     host: str | None = None
+
+
+# --- traversal
+
+
+def children(node: object) -> tuple[object, ...]:
+    """Return the attributes of a node, or the items of a tuple."""
+    if isinstance(node, msgspec.Struct):
+        return msgspec.structs.astuple(node)
+    return node if isinstance(node, tuple) else ()
+
+
+def walk(root: object) -> Iterator[object]:
+    """Yield every node of a syntax tree from left to right, each before its children."""
+    stack = [root]
+    while stack:
+        yield (node := stack.pop())
+        stack += reversed(children(node))
+
+
+def called_functions(root: object) -> set[str]:
+    """Return the names of all functions that a syntax tree calls."""
+    return {node.name for node in walk(root) if isinstance(node, Call)}

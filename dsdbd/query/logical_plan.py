@@ -6,7 +6,7 @@ at the end, with a default.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, Literal, TypeAlias
 
@@ -74,6 +74,35 @@ _COMPARISON_TYPES = (str, str, str, bool)
 _NO_LEAD_BUCKETS = frozenset({"cumulative_sum", "holt_winters", "holt_winters_with_fit"})
 
 Expr: TypeAlias = Lit | Pattern | Slot | FieldLeaf | TagLeaf | Op | MathCall
+
+
+def nodes_in(expr: Expr) -> Iterator[Expr]:
+    """Yield an expression and all its parts, from left to right."""
+    yield expr
+    for operand in (expr.lhs, expr.rhs) if isinstance(expr, Op) else expr.args if isinstance(expr, MathCall) else ():
+        yield from nodes_in(operand)
+
+
+def slots_in(expr: Expr) -> list[Slot]:
+    """Return the calls and references that a result column uses."""
+    return [one for one in nodes_in(expr) if isinstance(one, Slot)]
+
+
+def fields_in(expr: Expr) -> frozenset[str]:
+    """Return the fields that a row filter reads."""
+    return frozenset(one.name for one in nodes_in(expr) if isinstance(one, FieldLeaf))
+
+
+def map_slots(expr: Expr, convert: Callable[[Slot], Slot]) -> Expr:
+    """Return an expression in which each slot is converted."""
+    match expr:
+        case Slot():
+            return convert(expr)
+        case Op(operator, lhs, rhs):
+            return Op(operator, map_slots(lhs, convert), map_slots(rhs, convert))
+        case MathCall(function, arguments):
+            return MathCall(function, [map_slots(one, convert) for one in arguments])
+    return expr
 
 
 _TYPES_OF_REFS = {kind.value: kind for kind in FieldType} | {"unknown": FieldType.FLOAT, "tag": FieldType.STRING}

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
-from msgspec.structs import astuple, replace
+from msgspec.structs import replace
 
 from dsdbd.coordinator.continuous.schedule import Schedule, parse_query, schedule_of
 from dsdbd.errors import RequestError, Unavailable
@@ -155,10 +155,10 @@ def _analyze(text: str) -> Definition | None:
     select = simplify_select(statement.source)
     if schedule is None or select.target is None:
         return None
-    nodes = list(walk(select))
+    nodes = list(ast.walk(select))
     selects = [node for node in nodes if isinstance(node, ast.Select)]
     has_wildcard = any(
-        isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in walk(one.fields)
+        isinstance(node, ast.Wildcard | ast.RegexLiteral) for one in selects for node in ast.walk(one.fields)
     )
     names = frozenset(node.name for node in nodes if isinstance(node, ast.VarRef | ast.Distinct))
     lead = _lead_windows(select, schedule.interval_ns)
@@ -173,7 +173,7 @@ def _analyze(text: str) -> Definition | None:
         earlier_windows=lead,
         overwritten_windows=sum(_overhang(one, schedule) for one in selects),
         is_batchable=_is_batchable(select),
-        keeps_point_times=bool(_calls(select.fields) & MULTI_POINT_SELECTORS),
+        keeps_point_times=bool(ast.called_functions(select.fields) & MULTI_POINT_SELECTORS),
         problem=_problem(select, lead),
     )
 
@@ -182,14 +182,16 @@ def _is_batchable(select: ast.Select) -> bool:
     """Return True if each result row is a function of the stored points of its own window."""
     return (
         all(isinstance(source, ast.Measurement) for source in select.sources)
-        and _calls(select.fields) <= _SINGLE_WINDOW_CALLS
+        and ast.called_functions(select.fields) <= _SINGLE_WINDOW_CALLS
         and select.fill in (ast.FillKind.NULL, ast.FillKind.NONE)
         and not (select.limit or select.offset or select.slimit or select.soffset)
     )
 
 
 def _problem(select: ast.Select, lead_windows: int) -> str:
-    calls = _calls(replace(select, condition=None))  # Each run replaces the time conditions of the outermost statement.
+    calls = ast.called_functions(
+        replace(select, condition=None)
+    )  # Each run replaces the time conditions of the outermost statement.
     if calls & {"now", "today"}:
         return "it uses now() or today() in a subquery or in GROUP BY time"
     if calls & FORECASTS:
@@ -197,25 +199,6 @@ def _problem(select: ast.Select, lead_windows: int) -> str:
     if lead_windows and not select.ascending:
         return "its transformations read later windows with ORDER BY time DESC"
     return ""
-
-
-def _calls(root: object) -> set[str]:
-    return {node.name for node in walk(root) if isinstance(node, ast.Call)}
-
-
-def _children(node: object) -> Sequence[object]:
-    if isinstance(node, msgspec.Struct):
-        return astuple(node)
-    return node if isinstance(node, tuple) else ()
-
-
-def walk(root: object) -> Iterator[object]:
-    """Yield every node of a syntax tree."""
-    stack = [root]
-    while stack:
-        node = stack.pop()
-        yield node
-        stack += _children(node)
 
 
 def _lead_windows(select: ast.Select, window_ns: int, inherited_ns: int = 0) -> int:
@@ -248,7 +231,7 @@ def _overhang(select: ast.Select, schedule: Schedule) -> int:
 
 def _lead_buckets(node: object) -> int:
     own = lead_of(plan_transform(node)) if isinstance(node, ast.Call) and node.name in TRANSFORMS else 0
-    return max(own, 0) + max(map(_lead_buckets, _children(node)), default=0)
+    return max(own, 0) + max(map(_lead_buckets, ast.children(node)), default=0)
 
 
 def _feeds(writer: Definition, reader: Definition) -> bool:

@@ -16,10 +16,11 @@ from dsdbd.meta.error_wording import for_display
 from dsdbd.meta.refusals import policy_named_by_alias
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
-from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.statements.context import StatementContext
 
@@ -76,40 +77,31 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
 
 async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
     """Return the metadata command for a statement, or None if no change is needed."""
+    _check_support(statement, context.node.metadata.state.feature_level)
     match statement:
         case ast.CreateDatabase():
             return _create_database(statement, context)
         case ast.AlterDatabase():
-            return commands.UpdateDatabase(statement.name, _database_options(statement.options, context))
+            return commands.UpdateDatabase(statement.name, statement.options)
         case ast.DropDatabase() | ast.DropRetentionPolicy() | ast.DropShard() | ast.DropDropped():
             return _drop(statement, context.node)
-        case ast.CreateRetentionPolicy():
-            return commands.CreateRetentionPolicy(
+        case ast.CreateRetentionPolicy() | ast.AlterRetentionPolicy():
+            is_new, clause = isinstance(statement, ast.CreateRetentionPolicy), statement.downsample
+            kind: Callable[..., commands.Command]
+            kind = commands.CreateRetentionPolicy if is_new else commands.UpdateRetentionPolicy
+            return kind(
                 statement.database,
                 statement.name,
                 statement.duration_ns,
                 statement.replication,
-                statement.shard_duration_ns or 0,
+                (statement.shard_duration_ns or 0) if is_new else statement.shard_duration_ns,
                 statement.default,
-                _level(statement.consistency, context),
-                _downsample(statement.downsample, context),
-                _read_level(statement.read_consistency, context),
-                *_layout(statement, context),
-                _exempt(statement.downsample, context),
-            )
-        case ast.AlterRetentionPolicy():
-            return commands.UpdateRetentionPolicy(
-                statement.database,
-                statement.name,
-                statement.duration_ns,
-                statement.replication,
-                statement.shard_duration_ns,
-                statement.default,
-                _level(statement.consistency, context),
-                _downsample(statement.downsample, context),
-                _read_level(statement.read_consistency, context),
-                *_layout(statement, context),
-                _exempt(statement.downsample, context),
+                statement.consistency,
+                None if clause is None else (clause.interval_ns, clause.after_ns),
+                statement.read_consistency,
+                statement.partition_by,
+                statement.shard_count,
+                None if clause is None else clause.exempt,
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
@@ -151,86 +143,42 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
             options.duration_ns,
             options.replication,
             options.shard_duration_ns,
-            _level(options.consistency, context),
-            _read_level(options.read_consistency, context),
-            *_layout(options, context),
+            options.consistency,
+            options.read_consistency,
+            options.partition_by,
+            options.shard_count,
         )
     return commands.CreateDatabase(
         statement.name,
         spec,
         meta.retention_autocreate,
         meta.retention_autocreate_max_replicas,
-        _database_options(statement.options, context),
+        statement.options,
     )
 
 
-def _database_options(options: DatabaseOptions, context: StatementContext) -> DatabaseOptions:
-    """Return the options of a database. Raises RequestError if any node may ignore them."""
-    if options and context.node.metadata.state.feature_level < 10:
-        raise RequestError(
-            "REPLICA LABEL and OTLP TRANSLATION require every node in the cluster to run DSDB 0.4.0 or later; upgrade "
-            "the remaining nodes, then repeat the statement"
-        )
-    return options
-
-
-def _level(consistency: str | None, context: StatementContext) -> str | None:
-    """Validate and return the CONSISTENCY option of a retention policy.
-
-    Raises RequestError if it is set and any node may be running version 0.1.0, which ignores it.
-    """
-    if consistency is not None and context.node.metadata.state.feature_level < 1:
-        raise RequestError(
-            "CONSISTENCY for a retention policy requires every node in the cluster to run this version; upgrade "
-            "the remaining nodes, then repeat the statement"
-        )
-    return consistency
-
-
-def _read_level(level: str | None, context: StatementContext) -> str | None:
-    """Return the level of a READ CONSISTENCY clause. Raises RequestError if any node may ignore it."""
-    if level is not None and context.node.metadata.state.feature_level < 4:
-        raise RequestError(
-            "READ CONSISTENCY requires every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining "
-            "nodes, then repeat the statement"
-        )
-    return level
-
-
-def _layout(
-    options: ast.PolicyOptions | ast.CreateRetentionPolicy | ast.AlterRetentionPolicy, context: StatementContext
-) -> tuple[str | bool | None, int | None]:
-    """Return the values of the PARTITION and SHARDS clauses. Raises RequestError if any node may ignore them."""
-    layout = options.partition_by, options.shard_count
-    if layout != (None, None) and context.node.metadata.state.feature_level < 5:
-        raise RequestError(
-            "PARTITION and SHARDS require every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining "
-            "nodes, then repeat the statement"
-        )
-    return layout
-
-
-def _downsample(clause: ast.Downsample | None, context: StatementContext) -> tuple[int, int] | None:
-    """Return the values of a DOWNSAMPLE clause. Raises RequestError if any node may not support it."""
-    if clause is None:
-        return None
-    if context.node.metadata.state.feature_level < 3:
-        raise RequestError(
-            "DOWNSAMPLE requires every node in the cluster to run DSDB 0.3.0 or later; upgrade the remaining nodes, "
-            "then repeat the statement"
-        )
-    return clause.interval_ns, clause.after_ns
-
-
-def _exempt(clause: ast.Downsample | None, context: StatementContext) -> MeasurementList | None:
-    """Return the EXCEPT list of a DOWNSAMPLE clause. Raises RequestError if any node may ignore it."""
-    exempt = None if clause is None else clause.exempt
-    if exempt and context.node.metadata.state.feature_level < 8:
-        raise RequestError(
-            "EXCEPT requires every node in the cluster to run DSDB 0.4.0 or later; upgrade the remaining nodes, then "
-            "repeat the statement"
-        )
-    return exempt
+def _check_support(statement: object, level: int) -> None:
+    """Raise RequestError if a statement has a clause that some node may ignore, given the cluster's feature level."""
+    clauses: list[tuple[object, int, str, str]] = []
+    policy = statement.policy if isinstance(statement, ast.CreateDatabase) else statement
+    if isinstance(policy, ast.PolicyOptions | ast.CreateRetentionPolicy | ast.AlterRetentionPolicy):
+        downsample = None if isinstance(policy, ast.PolicyOptions) else policy.downsample
+        has_layout = (policy.partition_by, policy.shard_count) != (None, None)
+        clauses += [
+            (policy.consistency is not None, 1, "CONSISTENCY for a retention policy requires", "this version"),
+            (downsample, 3, "DOWNSAMPLE requires", "DSDB 0.3.0 or later"),
+            (policy.read_consistency is not None, 4, "READ CONSISTENCY requires", "DSDB 0.4.0 or later"),
+            (has_layout, 5, "PARTITION and SHARDS require", "DSDB 0.4.0 or later"),
+            (downsample and downsample.exempt, 8, "EXCEPT requires", "DSDB 0.4.0 or later"),
+        ]
+    if isinstance(statement, ast.CreateDatabase | ast.AlterDatabase):
+        clauses.append((statement.options, 10, "REPLICA LABEL and OTLP TRANSLATION require", "DSDB 0.4.0 or later"))
+    for is_used, needed, subject, release in clauses:
+        if is_used and level < needed:
+            raise RequestError(
+                f"{subject} every node in the cluster to run {release}; upgrade the remaining nodes, then repeat the "
+                "statement"
+            )
 
 
 def _current_exemptions(statement: ast.Statement, context: StatementContext) -> MeasurementList:

@@ -18,9 +18,8 @@ from dsdbd.model.series import Series
 from dsdbd.model.summary_fields import interval_of, state_field
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.query import MAX_NS, MIN_NS, Deletion, MeasurementSchema, ValueDeletion
-from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, Op
+from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, Op, fields_in
 from dsdbd.query.plan.conditions import RowCondition
-from dsdbd.query.summaries.conditions import fields_in
 from dsdbd.query.summaries.stored_rows import interval_end
 
 if TYPE_CHECKING:

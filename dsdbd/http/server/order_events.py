@@ -46,7 +46,9 @@ async def recorded_order(
     try:
         yield
     except BaseException as error:
-        is_rejected = isinstance(error, NoLeader | NothingChanged) or (isinstance(error, DSDBError) and error.http_status < 500)
+        is_rejected = isinstance(error, NoLeader | NothingChanged) or (
+            isinstance(error, DSDBError) and error.http_status < 500
+        )
         if not is_rejected or isinstance(error, QueryCancelled):
             record("Failed, but may have taken effect")
         raise

@@ -146,6 +146,11 @@ class Cursor:
                 raise self.expected(self.peek(), kind)
             self.advance()
 
+    def expect_word(self, word: str) -> None:
+        """Consume the given non-reserved keyword, or raise QueryParseError."""
+        if not self.accept_word(word):
+            raise self.expected(self.peek(), word)
+
     def adjacent(self, kind: str) -> bool:
         """Return True if the next token is of the given kind and is not preceded by whitespace."""
         if self.kind != kind:

@@ -5,7 +5,8 @@ Each function is called after the leading keywords of its statement have been co
 
 from __future__ import annotations
 
-from typing import TypedDict
+from collections.abc import Callable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -44,7 +45,6 @@ from dsdbd.influxql.ast import (
     RenameTagValue,
     Revoke,
     RevokeAdmin,
-    Select,
     ServerRole,
     SetPassword,
     Source,
@@ -53,6 +53,7 @@ from dsdbd.influxql.ast import (
     UndropDatabase,
     UndropRetentionPolicy,
     UndropShard,
+    called_functions,
 )
 from dsdbd.influxql.durations import format_duration
 from dsdbd.influxql.parser.cursor import Cursor
@@ -60,7 +61,6 @@ from dsdbd.influxql.parser.expressions import parse_expr
 from dsdbd.influxql.parser.lexer import Token
 from dsdbd.influxql.parser.select import (
     IntoClause,
-    contains_call,
     group_by_interval_ns,
     parse_select,
     parse_sources,
@@ -85,15 +85,6 @@ _READ_LEVELS = {"ONE": "one", "QUORUM": "quorum", "DEFAULT": ""}
 # --- databases and retention policies
 
 
-class _OwnOptions(TypedDict, total=False):
-    """The options that DSDB adds to all three statements that define a retention policy."""
-
-    consistency: str
-    read_consistency: str
-    partition_by: str | bool
-    shard_count: int
-
-
 def parse_create_database(cursor: Cursor) -> CreateDatabase:
     """Parse CREATE DATABASE. WITH requires at least one option; options may appear in any order, once each."""
     name = cursor.identifier()
@@ -102,23 +93,15 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
     if cursor.keyword() not in (*_DATABASE_OPTIONS, *_OWN_OPTIONS, *_METRIC_OPTIONS):
         raise cursor.expected(cursor.peek(), *_DATABASE_OPTIONS)
     given: set[str] = set()
-    own, options = _OwnOptions(), NO_OPTIONS
-    duration_ns = replication = shard_duration_ns = policy_name = None
+    policy, options = PolicyOptions(), NO_OPTIONS
     while (kind := _option(cursor, (*_DATABASE_OPTIONS, *_METRIC_OPTIONS), given)) is not None:
-        if kind == "DURATION":
-            duration_ns = cursor.duration()
-        elif kind == "REPLICATION":
-            replication = cursor.replication()
-        elif kind == "SHARD":
+        if kind == "SHARD":  # Only this statement accepts INF.
             cursor.expect("DURATION")
-            shard_duration_ns = cursor.duration()
-        elif kind == "NAME":
-            policy_name = cursor.identifier()
+            policy = replace(policy, shard_duration_ns=cursor.duration())
         elif kind in _METRIC_OPTIONS:
             options = _metric_option(cursor, kind, options)
         else:
-            own |= _own_option(cursor, kind)
-    policy = PolicyOptions(duration_ns, replication, shard_duration_ns, policy_name, **own)
+            policy = replace(policy, **_policy_option(cursor, kind))
     return CreateDatabase(name, None if given.issubset(_METRIC_OPTIONS) else policy, options)
 
 
@@ -134,8 +117,7 @@ def _alter_database(cursor: Cursor) -> AlterDatabase:
 
 def _metric_option(cursor: Cursor, kind: str, options: DatabaseOptions) -> DatabaseOptions:
     """Parse the rest of a clause that starts with one of ``_METRIC_OPTIONS``, and add it to ``options``."""
-    if not cursor.accept_word(word := "LABEL" if kind == "REPLICA" else "TRANSLATION"):
-        raise cursor.expected(cursor.peek(), word)
+    cursor.expect_word("LABEL" if kind == "REPLICA" else "TRANSLATION")
     is_on = not cursor.accept_word("OFF")
     if kind == "OTLP":
         if is_on and not cursor.accept_word("PROMETHEUS"):
@@ -148,34 +130,20 @@ def _metric_option(cursor: Cursor, kind: str, options: DatabaseOptions) -> Datab
 
 def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
     """Parse a CREATE RETENTION POLICY statement."""
-    name = cursor.identifier()
-    cursor.expect("ON")
-    database = cursor.identifier()
+    name, database = _name_on_database(cursor)
     cursor.expect("DURATION")
     duration_ns = cursor.duration()
     cursor.expect("REPLICATION")
-    replication = cursor.replication()
+    statement = CreateRetentionPolicy(name, database, duration_ns, cursor.replication())
     given: set[str] = set()
-    shard_duration_ns = downsample = None
-    own = _OwnOptions()
-    options: tuple[str, ...] = ("SHARD", "DEFAULT", *_OWN_OPTIONS, _DOWNSAMPLE)
-    # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
-    while (kind := cursor.keyword()) in options and kind not in given:
+    while (kind := cursor.keyword()) in ("SHARD", "DEFAULT", *_OWN_OPTIONS, _DOWNSAMPLE) and kind not in given:
         cursor.advance()
-        given.add(kind)
-        if kind == "SHARD":
-            shard_duration_ns = _shard_duration(cursor)
-        elif kind in _OWN_OPTIONS:
-            own |= _own_option(cursor, kind)
-        elif kind == _DOWNSAMPLE:
-            downsample = _downsample(cursor)
-        else:
-            options = (*_OWN_OPTIONS, _DOWNSAMPLE)
+        # As in InfluxDB, SHARD DURATION must precede DEFAULT. DSDB's own options may appear in any position.
+        given |= {kind, "SHARD"} if kind == "DEFAULT" else {kind}
+        statement = replace(statement, **_policy_option(cursor, kind))
     if kind in _OWN_OPTIONS:
         raise cursor.error_at(f"found duplicate {kind} option", cursor.peek().at)
-    return CreateRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, downsample=downsample, **own
-    )
+    return statement
 
 
 def parse_alter(cursor: Cursor) -> Statement:
@@ -224,22 +192,10 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
     if cursor.keyword() not in (*_POLICY_OPTIONS, *_OWN_OPTIONS, _DOWNSAMPLE):
         raise cursor.expected(cursor.peek(), *_POLICY_OPTIONS)
     given: set[str] = set()
-    duration_ns = replication = shard_duration_ns = downsample = None
-    own = _OwnOptions()
+    statement = AlterRetentionPolicy(name, database)
     while (kind := _option(cursor, (*_POLICY_OPTIONS, _DOWNSAMPLE), given)) is not None:
-        if kind == "DURATION":
-            duration_ns = cursor.duration()
-        elif kind == "REPLICATION":
-            replication = cursor.replication()
-        elif kind == "SHARD":
-            shard_duration_ns = _shard_duration(cursor)
-        elif kind in _OWN_OPTIONS:
-            own |= _own_option(cursor, kind)
-        elif kind == _DOWNSAMPLE:
-            downsample = _downsample(cursor)
-    return AlterRetentionPolicy(
-        name, database, duration_ns, replication, shard_duration_ns, "DEFAULT" in given, downsample=downsample, **own
-    )
+        statement = replace(statement, **_policy_option(cursor, kind))
+    return statement
 
 
 def parse_drop_database(cursor: Cursor) -> DropDatabase:
@@ -249,9 +205,7 @@ def parse_drop_database(cursor: Cursor) -> DropDatabase:
 
 def parse_drop_policy(cursor: Cursor) -> DropRetentionPolicy:
     """Parse a DROP RETENTION POLICY statement."""
-    name = cursor.identifier()
-    cursor.expect("ON")
-    return DropRetentionPolicy(name, cursor.identifier(), now=cursor.accept_word("NOW"))
+    return DropRetentionPolicy(*_name_on_database(cursor), now=cursor.accept_word("NOW"))
 
 
 def parse_drop_shard(cursor: Cursor) -> DropShard:
@@ -265,14 +219,18 @@ def parse_undrop(cursor: Cursor) -> Statement:
         return UndropDatabase(cursor.identifier(), _new_name(cursor))
     if cursor.accept("RETENTION"):
         cursor.expect("POLICY")
-        name = cursor.identifier()
-        cursor.expect("ON")
-        return UndropRetentionPolicy(name, cursor.identifier(), _new_name(cursor))
+        return UndropRetentionPolicy(*_name_on_database(cursor), _new_name(cursor))
     if cursor.accept("SHARD"):
         return UndropShard(cursor.unsigned(), _new_name(cursor))
     if cursor.kind != "INTEGER":
         raise cursor.expected(cursor.peek(), "DATABASE", "RETENTION", "SHARD", "id")
     return Undrop(cursor.unsigned(), _new_name(cursor))
+
+
+def _name_on_database(cursor: Cursor) -> tuple[str, str]:
+    name = cursor.identifier()
+    cursor.expect("ON")
+    return name, cursor.identifier()
 
 
 def _new_name(cursor: Cursor) -> str | None:
@@ -291,15 +249,24 @@ def _option(cursor: Cursor, options: tuple[str, ...], given: set[str]) -> str | 
     return kind
 
 
-def _own_option(cursor: Cursor, kind: str) -> _OwnOptions:
-    """Parse the rest of a clause that starts with one of ``_OWN_OPTIONS``."""
-    if kind == _CONSISTENCY:
-        return {"consistency": _consistency_level(cursor)}
+def _policy_option(cursor: Cursor, kind: str) -> dict[str, object]:
+    """Parse the rest of a clause of a retention policy, and return the attribute that it sets."""
     if kind == _READ:
-        return {"read_consistency": _read_level(cursor)}
-    if kind == _PARTITION:
-        return {"partition_by": _partition(cursor)}
-    return {"shard_count": _shard_count(cursor)}
+        cursor.expect_word(_CONSISTENCY)
+    clauses: dict[str, tuple[str, Callable[[Cursor], object]]] = {
+        "NAME": ("name", Cursor.identifier),
+        "DURATION": ("duration_ns", Cursor.duration),
+        "REPLICATION": ("replication", Cursor.replication),
+        "SHARD": ("shard_duration_ns", _shard_duration),
+        "SHARDS": ("shard_count", _shard_count),
+        "DEFAULT": ("default", lambda _: True),
+        _CONSISTENCY: ("consistency", _consistency_level),
+        _READ: ("read_consistency", partial(_consistency_level, levels=_READ_LEVELS)),
+        _PARTITION: ("partition_by", _partition),
+        _DOWNSAMPLE: ("downsample", _downsample),
+    }
+    attribute, parse = clauses[kind]
+    return {attribute: parse(cursor)}
 
 
 def _partition(cursor: Cursor) -> str | bool:
@@ -340,8 +307,7 @@ def _downsample(cursor: Cursor) -> Downsample:
     interval_ns = cursor.duration(infinite=False)
     if not interval_ns:
         raise cursor.error_at("the downsampling interval must not be zero", at)
-    if not cursor.accept_word("AFTER"):
-        raise cursor.expected(cursor.peek(), "AFTER")
+    cursor.expect_word("AFTER")
     after_ns = cursor.duration(infinite=False)
     return Downsample(interval_ns, after_ns, _exemptions(cursor) if cursor.accept_word("EXCEPT") else None)
 
@@ -360,13 +326,6 @@ def _exemptions(cursor: Cursor) -> MeasurementList:
             raise cursor.expected(cursor.peek(), "identifier", "regex")
         if not cursor.accept(","):
             return MeasurementList(tuple(sorted(names)), tuple(sorted(patterns)))
-
-
-def _read_level(cursor: Cursor) -> str:
-    """Parse the rest of a READ CONSISTENCY clause."""
-    if not cursor.accept_word(_CONSISTENCY):
-        raise cursor.expected(cursor.peek(), _CONSISTENCY)
-    return _consistency_level(cursor, _READ_LEVELS)
 
 
 def _consistency_level(cursor: Cursor, levels: dict[str, str] = _CONSISTENCY_LEVELS) -> str:
@@ -486,9 +445,7 @@ def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
 
 def parse_create_continuous_query(cursor: Cursor) -> CreateContinuousQuery:
     """Parse a CREATE CONTINUOUS QUERY statement and validate its GROUP BY and RESAMPLE intervals."""
-    name = cursor.identifier()
-    cursor.expect("ON")
-    database = cursor.identifier()
+    name, database = _name_on_database(cursor)
     every_ns, for_ns = _resample(cursor) if cursor.accept("RESAMPLE") else (0, 0)
     cursor.expect("BEGIN", "SELECT")
     source = parse_select(cursor, IntoClause.REQUIRED)
@@ -498,7 +455,7 @@ def parse_create_continuous_query(cursor: Cursor) -> CreateContinuousQuery:
         interval_ns = group_by_interval_ns(source)
     except ValueError as error:
         problem = str(error)
-    if interval_ns == 0 and _aggregates(source):
+    if interval_ns == 0 and called_functions(source.fields):
         raise cursor.expected(last, "GROUP BY time(...)", *([problem] if problem else []))
     cursor.expect("END")
     if problem:
@@ -512,10 +469,6 @@ def parse_create_continuous_query(cursor: Cursor) -> CreateContinuousQuery:
     return CreateContinuousQuery(name, database, source, every_ns, for_ns)
 
 
-def _aggregates(select: Select) -> bool:
-    return any(contains_call(field.expr) for field in select.fields)
-
-
 def _resample(cursor: Cursor) -> tuple[int, int]:
     every_ns = cursor.duration(infinite=False) if cursor.accept("EVERY") else 0
     for_ns = cursor.duration(infinite=False) if cursor.accept("FOR") else 0
@@ -526,9 +479,7 @@ def _resample(cursor: Cursor) -> tuple[int, int]:
 
 def parse_backfill(cursor: Cursor) -> BackfillContinuousQuery:
     """Parse a BACKFILL CONTINUOUS QUERY statement."""
-    name = cursor.identifier()
-    cursor.expect("ON")
-    database = cursor.identifier()
+    name, database = _name_on_database(cursor)
     cursor.expect("FROM")
     start = parse_expr(cursor)
     end = parse_expr(cursor) if cursor.accept("TO") else None
@@ -540,9 +491,7 @@ def parse_backfill(cursor: Cursor) -> BackfillContinuousQuery:
 
 def parse_drop_continuous_query(cursor: Cursor) -> DropContinuousQuery:
     """Parse a DROP CONTINUOUS QUERY statement."""
-    name = cursor.identifier()
-    cursor.expect("ON")
-    return DropContinuousQuery(name, cursor.identifier())
+    return DropContinuousQuery(*_name_on_database(cursor))
 
 
 def parse_create_subscription(cursor: Cursor) -> CreateSubscription:
@@ -562,9 +511,7 @@ def parse_drop_subscription(cursor: Cursor) -> DropSubscription:
 
 
 def _subscription_name(cursor: Cursor) -> tuple[str, str, str]:
-    name = cursor.identifier()
-    cursor.expect("ON")
-    database = cursor.identifier()
+    name, database = _name_on_database(cursor)
     if not cursor.adjacent("."):
         raise cursor.expected_adjacent(".")
     cursor.take()

@@ -91,19 +91,6 @@ def group_by_interval_ns(select: Select) -> int:
     return 0
 
 
-def contains_call(expr: Expr) -> bool:
-    """Return True if the expression contains a function call."""
-    match expr:
-        case Call():
-            return True
-        case BinaryExpr(_, lhs, rhs):
-            return contains_call(lhs) or contains_call(rhs)
-        case ParenExpr(inner):
-            return contains_call(inner)
-        case _:
-            return False
-
-
 # --- clauses
 
 

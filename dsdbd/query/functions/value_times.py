@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from dsdbd.query.calendar_buckets import ValueTime
 from dsdbd.query.functions.aggregates import KEEP_POINT_TIMES
-from dsdbd.query.logical_plan import CallPlan, Expr, MathCall, Op, SelectPlan, Slot
+from dsdbd.query.logical_plan import CallPlan, Expr, SelectPlan, slots_in
 
 _POSITIONS = {"first": (0.0, 0.0), "last": (1.0, 1.0), "min": (0.0, 1.0), "max": (1.0, 0.0)}
 _MIDDLE = (0.5, 0.5)
@@ -40,14 +40,8 @@ def with_input_times(plan: SelectPlan, inputs: Mapping[str, ValueTime]) -> Selec
 
 def operand_times(plan: SelectPlan, expr: Expr, inputs: Mapping[str, ValueTime]) -> Iterator[ValueTime | None]:
     """Yield the moment of each operand of a result column."""
-    match expr:
-        case Slot("ref", index):
-            yield inputs.get(plan.refs[index].name)
-        case Slot("call", index):
-            yield value_time(plan, plan.calls[index], len(plan.calls[index].transforms))
-        case Op(_, lhs, rhs):
-            yield from operand_times(plan, lhs, inputs)
-            yield from operand_times(plan, rhs, inputs)
-        case MathCall(_, args):
-            for arg in args:
-                yield from operand_times(plan, arg, inputs)
+    for slot in slots_in(expr):
+        if slot.kind == "ref":
+            yield inputs.get(plan.refs[slot.index].name)
+        else:
+            yield value_time(plan, plan.calls[slot.index], len(plan.calls[slot.index].transforms))

@@ -9,10 +9,11 @@ import msgspec
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.influxql.where import mirrored
 from dsdbd.model.metric_storage import HISTOGRAM, is_bound_field
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, flattened
 from dsdbd.query.functions import math_functions
-from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, Pattern, TagLeaf
+from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, Pattern, TagLeaf, fields_in
 from dsdbd.query.schema import MeasurementSchema
 
 NO_SERIES = AnyOf(())
@@ -20,7 +21,6 @@ _NO_VALUE = MathCall("abs", [Lit("")])
 """An operand that has no value in any row, so every comparison with it is false."""
 _WITHOUT_ROW_VALUE = frozenset({ast.DurationLiteral, ast.TimeLiteral})
 _COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">=", "=~", "!~"})
-_MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
 class RowCondition(msgspec.Struct, frozen=True):
@@ -56,7 +56,7 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
     combined: Expr | None = None
     for part_filter in filters:
         combined = part_filter if combined is None else Op("AND", combined, part_filter)
-    fields = sorted({name for part_filter in filters for name in _field_names(part_filter)}) if filters else ()
+    fields = sorted({name for part_filter in filters for name in fields_in(part_filter)}) if filters else ()
     return RowCondition(
         flattened(predicates[0] if len(predicates) == 1 else AllOf(tuple(predicates))), combined, tuple(fields)
     )
@@ -127,17 +127,7 @@ def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
 
 def references(expr: ast.Expr) -> Iterator[ast.VarRef]:
     """Yield the fields and tags that an expression names."""
-    match expr:
-        case ast.VarRef():
-            yield expr
-        case ast.ParenExpr(inner):
-            yield from references(inner)
-        case ast.BinaryExpr(_, lhs, rhs):
-            yield from references(lhs)
-            yield from references(rhs)
-        case ast.Call(_, args):
-            for arg in args:
-                yield from references(arg)
+    return (node for node in ast.walk(expr) if isinstance(node, ast.VarRef))
 
 
 def _conjuncts(expr: ast.Expr) -> list[ast.Expr]:
@@ -169,7 +159,7 @@ def _tag_predicate(expr: ast.Expr, schema: MeasurementSchema) -> TagPredicate | 
         if op in _COMPARISONS and type(lhs) is ast.VarRef and _is_tag(lhs, schema):
             return _tag_comparison(op, lhs.name, rhs)
         if op in _COMPARISONS and type(rhs) is ast.VarRef and _is_tag(rhs, schema):
-            return _tag_comparison(_MIRRORED.get(op, op), rhs.name, lhs)
+            return _tag_comparison(mirrored(op), rhs.name, lhs)
     elif type(expr) is ast.ParenExpr:
         return _tag_predicate(expr.expr, schema)
     elif type(expr) is ast.BooleanLiteral:
@@ -235,7 +225,7 @@ def _operand(expr: ast.Expr, other: ast.Expr, schema: MeasurementSchema) -> Expr
 
 def _row_tag_comparison(op: str, lhs: ast.Expr, rhs: ast.Expr, schema: MeasurementSchema) -> Expr:
     if not _is_tag(lhs, schema):
-        lhs, rhs, op = rhs, lhs, _MIRRORED.get(op, op)
+        lhs, rhs, op = rhs, lhs, mirrored(op)
     left = _row_expr(lhs, schema)
     match rhs:
         case ast.StringLiteral(text) if op in ("=", "!="):
@@ -284,14 +274,3 @@ def _check_call(condition: ast.Call) -> None:
                 raise RequestError(f"invalid number of arguments for {name}, expected {expected}, got {len(args)}")
             for arg in args:
                 check_condition(arg)
-
-
-def _field_names(expr: Expr) -> set[str]:
-    match expr:
-        case FieldLeaf(name):
-            return {name}
-        case Op(_, lhs, rhs):
-            return _field_names(lhs) | _field_names(rhs)
-        case MathCall(_, args):
-            return {name for arg in args for name in _field_names(arg)}
-    return set()

@@ -194,20 +194,13 @@ def column_names(fields: Iterable[ast.Field]) -> list[str]:
 
 def check_no_wildcards(expr: ast.Expr) -> None:
     """Raise RequestError for a wildcard or pattern inside arithmetic."""
-    match expr:
-        case ast.Call(name, (ast.Wildcard(), *_)) if name not in math_functions.ARGUMENT_COUNTS:
-            raise RequestError(f"unsupported expression with wildcard: {name}()")
-        case ast.Call(name, (ast.RegexLiteral(), *_)) if name not in math_functions.ARGUMENT_COUNTS:
-            raise RequestError(f"unsupported expression with regex field: {name}()")
-        case ast.Call(_, args):
-            for arg in args:
-                check_no_wildcards(arg)
-        case ast.Wildcard():
-            raise RequestError("unable to use wildcard in a binary expression")
-        case ast.RegexLiteral():
-            raise RequestError("unable to use regex in a binary expression")
-        case ast.ParenExpr(inner):
-            check_no_wildcards(inner)
-        case ast.BinaryExpr(_, lhs, rhs):
-            check_no_wildcards(lhs)
-            check_no_wildcards(rhs)
+    for node in ast.walk(expr):
+        match node:
+            case ast.Call(name, (ast.Wildcard(), *_)) if name not in math_functions.ARGUMENT_COUNTS:
+                raise RequestError(f"unsupported expression with wildcard: {name}()")
+            case ast.Call(name, (ast.RegexLiteral(), *_)) if name not in math_functions.ARGUMENT_COUNTS:
+                raise RequestError(f"unsupported expression with regex field: {name}()")
+            case ast.Wildcard():
+                raise RequestError("unable to use wildcard in a binary expression")
+            case ast.RegexLiteral():
+                raise RequestError("unable to use regex in a binary expression")

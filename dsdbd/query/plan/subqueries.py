@@ -11,7 +11,16 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.query.calendar_buckets import ValueTime
 from dsdbd.query.functions.value_times import operand_times, with_input_times
-from dsdbd.query.logical_plan import CallPlan, Expr, MathCall, Op, OutputColumn, Ref, SelectPlan, Slot, SourcePlan
+from dsdbd.query.logical_plan import (
+    CallPlan,
+    Expr,
+    OutputColumn,
+    Ref,
+    SelectPlan,
+    Slot,
+    SourcePlan,
+    map_slots,
+)
 from dsdbd.query.plan.planner import Planner, reject_unsupported
 from dsdbd.query.plan.select_list import simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, is_subquery, subquery_source
@@ -160,39 +169,21 @@ def _prune_columns(plan: SelectPlan, names: tuple[str, ...], outer: SelectPlan) 
     call_fields = {call.ref.name for call in outer.calls}
     if not plan.calls and any(_is_tag_column(plan, plan.columns[at].expr) for at in used if names[at] in call_fields):
         return plan, names  # the other columns determine which rows exist
-    subset = _ColumnSubset(plan)
-    columns = [OutputColumn(column_names[at], subset.expr(plan.columns[at].expr)) for at in used]
-    if plan.calls and not subset.calls:
+    refs, calls = list[Ref](), list[CallPlan]()
+
+    def renumbered(slot: Slot) -> Slot:
+        if slot.kind == "ref":
+            return Slot("ref", _index_in(refs, plan.refs[slot.index]))
+        return Slot("call", _index_in(calls, plan.calls[slot.index]))
+
+    columns = [OutputColumn(column_names[at], map_slots(plan.columns[at].expr, renumbered)) for at in used]
+    if plan.calls and not calls:
         return plan, names
-    return replace(plan, columns=columns, refs=subset.refs, calls=subset.calls), tuple(names[at] for at in used)
+    return replace(plan, columns=columns, refs=refs, calls=calls), tuple(names[at] for at in used)
 
 
 def _is_tag_column(plan: SelectPlan, expr: Expr) -> bool:
     return isinstance(expr, Slot) and expr.kind == "ref" and plan.refs[expr.index].is_tag
-
-
-class _ColumnSubset:
-    """Rewrites a plan's column expressions after unused columns have been removed.
-
-    The field references and function calls that remain are collected and renumbered.
-    """
-
-    def __init__(self, plan: SelectPlan) -> None:
-        self._plan = plan
-        self.refs: list[Ref] = []
-        self.calls: list[CallPlan] = []
-
-    def expr(self, expr: Expr) -> Expr:
-        match expr:
-            case Slot("ref", index):
-                return Slot("ref", _index_in(self.refs, self._plan.refs[index]))
-            case Slot("call", index):
-                return Slot("call", _index_in(self.calls, self._plan.calls[index]))
-            case Op(op, lhs, rhs):
-                return Op(op, self.expr(lhs), self.expr(rhs))
-            case MathCall(name, args):
-                return MathCall(name, [self.expr(arg) for arg in args])
-        return expr
 
 
 def _index_in(entries: list[_Entry], entry: _Entry) -> int:

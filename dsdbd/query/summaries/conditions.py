@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op
+from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, fields_in, nodes_in
 from dsdbd.query.summaries.field import FieldSummaries
 
 COMPARISONS = frozenset({"<", "<=", ">", ">=", "=", "!=", "<>", "=~", "!~"})
@@ -16,14 +16,6 @@ _UNKNOWN = np.nan, np.nan
 _TINY = 1e-200
 _MAX_EXACT_INTEGER = 2.0**53
 _RISING_FUNCTIONS = {"floor": np.floor, "ceil": np.ceil, "sqrt": np.sqrt}
-
-
-def fields_in(expr: Expr) -> frozenset[str]:
-    """Return the fields that an expression reads."""
-    if isinstance(expr, FieldLeaf):
-        return frozenset({expr.name})
-    operands = (expr.lhs, expr.rhs) if isinstance(expr, Op) else expr.args if isinstance(expr, MathCall) else ()
-    return frozenset().union(*map(fields_in, operands))
 
 
 def undecided(
@@ -57,9 +49,7 @@ def undecided(
 
 def _can_evaluate(expr: Expr) -> bool:
     """Return False if an expression has a placeholder for a value that a subquery computes."""
-    if isinstance(expr, MathCall):
-        return expr.name not in ("", "positive") and all(map(_can_evaluate, expr.args))
-    return not isinstance(expr, Op) or (_can_evaluate(expr.lhs) and _can_evaluate(expr.rhs))
+    return not any(isinstance(one, MathCall) and one.name in ("", "positive") for one in nodes_in(expr))
 
 
 def _bounds(summaries: FieldSummaries) -> _Range:

@@ -19,9 +19,10 @@ from dsdbd.query.logical_plan import (
     Slot,
     SourcePlan,
     TagLeaf,
+    fields_in,
 )
 from dsdbd.query.plan.subqueries import NestedPlan
-from dsdbd.query.summaries.conditions import COMPARISONS, fields_in
+from dsdbd.query.summaries.conditions import COMPARISONS
 from dsdbd.query.summaries.demands import READINGS, DemandBuilder, Value
 
 _Columns = Callable[[str], Value]

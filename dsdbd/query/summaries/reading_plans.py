@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-
 from msgspec.structs import replace
 
-from dsdbd.query.logical_plan import Expr, MathCall, Op, OutputColumn, Ref, SelectPlan, Slot
+from dsdbd.query.logical_plan import Expr, OutputColumn, Ref, SelectPlan, Slot, map_slots, slots_in
 from dsdbd.query.plan.subqueries import NestedPlan
 from dsdbd.query.summaries.demands import READINGS
 
@@ -29,13 +27,13 @@ def reading_subquery(plan: SelectPlan, inner: NestedPlan) -> SelectPlan:
 
 def _with_shown_calls(plan: SelectPlan) -> SelectPlan:
     """Mark each call that is the only one in a result column, and repeat it if another column computes with it."""
-    used = [{slot.index for slot in _slots(column.expr) if slot.kind == "call"} for column in plan.columns]
+    used = [{slot.index for slot in slots_in(column.expr) if slot.kind == "call"} for column in plan.columns]
     calls, columns = list(plan.calls), list(plan.columns)
     for number, (index,) in ((number, indexes) for number, indexes in enumerate(used) if len(indexes) == 1):
         if (call := plan.calls[index]).function not in READINGS or call.transforms:
             continue
         if any(index in indexes and len(indexes) > 1 for indexes in used):
-            expr = _mapped(columns[number].expr, lambda one: Slot("call", len(calls)) if one.kind == "call" else one)
+            expr = map_slots(columns[number].expr, lambda one: Slot("call", len(calls)) if one.kind == "call" else one)
             columns[number] = replace(columns[number], expr=expr)
             calls.append(replace(call, is_real=True))
         else:
@@ -54,7 +52,7 @@ def _with_columns(nested: NestedPlan) -> NestedPlan:
 def _is_input(nested: NestedPlan, name: str) -> bool:
     """Return True if a function needs the estimated first or last value of a field in a column of a subquery."""
     plan, expr = nested.plan, _point_column(nested, name)
-    for field in () if expr is None else (plan.refs[slot.index].name for slot in _slots(expr)):
+    for field in () if expr is None else (plan.refs[slot.index].name for slot in slots_in(expr)):
         if plan.demands is not None and plan.demands.computes_with(field, plan.demands.readings.get(field, 0)):
             return True
         if any(_is_input(one, field) for one in nested.inner):
@@ -80,7 +78,7 @@ def _with_column(nested: NestedPlan, column: Ref) -> NestedPlan:
         refs.append(ref)
         return Slot("ref", len(refs) - 1)
 
-    columns = [*plan.columns, OutputColumn(key, _mapped(expr, repeated))]
+    columns = [*plan.columns, OutputColumn(key, map_slots(expr, repeated))]
     if not (added := range(len(plan.refs), len(refs))):
         return nested
     plan = replace(plan, columns=columns, refs=refs, real_refs=[*plan.real_refs, *added])
@@ -92,24 +90,3 @@ def _point_column(nested: NestedPlan, name: str) -> Expr | None:
     columns = nested.plan.columns
     names = [*nested.output_names, *(one.name for one in columns)]
     return None if nested.plan.calls or name not in names else columns[names.index(name) % len(columns)].expr
-
-
-def _slots(expr: Expr) -> Iterator[Slot]:
-    match expr:
-        case Slot():
-            yield expr
-        case Op(_, lhs, rhs):
-            yield from (*_slots(lhs), *_slots(rhs))
-        case MathCall(_, arguments):
-            yield from (slot for one in arguments for slot in _slots(one))
-
-
-def _mapped(expr: Expr, convert: Callable[[Slot], Slot]) -> Expr:
-    match expr:
-        case Slot():
-            return convert(expr)
-        case Op(operator, lhs, rhs):
-            return Op(operator, _mapped(lhs, convert), _mapped(rhs, convert))
-        case MathCall(function, arguments):
-            return MathCall(function, [_mapped(one, convert) for one in arguments])
-    return expr

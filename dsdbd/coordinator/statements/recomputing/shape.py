@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from dsdbd.coordinator.continuous.definition import Definition, policy_key, walk
+from dsdbd.coordinator.continuous.definition import Definition, policy_key
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
 from dsdbd.coordinator.statements.recomputing.reading import has_value, select_points
 from dsdbd.coordinator.statements.select_into import selector_tags
@@ -62,12 +62,14 @@ class Shape:
         self.fields = cache(self._fields)
         self.window_start = cache(definition.schedule.window_start)
         self.result_series = cache(self._result_series)
-        filling = [one for one in walk(select) if isinstance(one, ast.Select) and _fills(one, is_outer=one is select)]
+        filling = [
+            one for one in ast.walk(select) if isinstance(one, ast.Select) and _fills(one, is_outer=one is select)
+        ]
         self.fills = bool(filling or definition.overwritten_windows)
         self.stores_fill_values = not self.fills or (
-            "integral" not in _calls(select.fields)
+            "integral" not in ast.called_functions(select.fields)
             and all(isinstance(source, ast.Measurement) for source in select.sources)
-            and all(isinstance(one.expr, ast.Call) and not _calls(one.expr.args) for one in select.fields)
+            and all(isinstance(one.expr, ast.Call) and not ast.called_functions(one.expr.args) for one in select.fields)
         )
 
     def fits(self, value: Value) -> bool:
@@ -127,7 +129,7 @@ class Shape:
         inputs_of_subqueries = {name for name, one in inputs.items() if one.inputs != {name}}
         fields, origins = [], []
         for field in select.fields:
-            pattern = next((one for one in walk(field) if isinstance(one, ast.Wildcard | ast.RegexLiteral)), None)
+            pattern = next((one for one in ast.walk(field) if isinstance(one, ast.Wildcard | ast.RegexLiteral)), None)
             if pattern is None:
                 fields.append(field)
                 origins.append(origin(_names(field.expr)))
@@ -148,17 +150,13 @@ def _kept_tags(select: ast.Select, tags: frozenset[str]) -> frozenset[str]:
 
 
 def _fills(select: ast.Select, *, is_outer: bool) -> bool:
-    calls = _calls(select.fields)
+    calls = ast.called_functions(select.fields)
     counts_zero = select.fill is ast.FillKind.NULL and "count" in calls and not is_outer
     return counts_zero or "integral" in calls or select.fill not in (ast.FillKind.NULL, ast.FillKind.NONE)
 
 
-def _calls(root: object) -> set[str]:
-    return {node.name for node in walk(root) if isinstance(node, ast.Call)}
-
-
 def _names(expr: ast.Expr) -> frozenset[str]:
-    return frozenset(node.name for node in walk(expr) if isinstance(node, ast.VarRef | ast.Distinct)) - {"time"}
+    return frozenset(node.name for node in ast.walk(expr) if isinstance(node, ast.VarRef | ast.Distinct)) - {"time"}
 
 
 def _compared(condition: ast.Expr | None) -> frozenset[str]:

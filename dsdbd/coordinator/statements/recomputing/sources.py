@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.coordinator.continuous.definition import definitions, policy_key, walk
+from dsdbd.coordinator.continuous.definition import definitions, policy_key
 from dsdbd.coordinator.statements.recomputing.hashes import HashSet, row_hashes
 from dsdbd.coordinator.statements.recomputing.reading import has_value, select_points
 from dsdbd.coordinator.statements.recomputing.shape import Shape
@@ -69,7 +69,7 @@ class SourcePoints:
                 await reader.read(select, lambda counts: self._add(chain, counts))
         # A recomputation of an earlier query may have removed the only source points. Its own sources then vouch for
         # the window, unless it returns a result for any points: in that case, its results were deleted on purpose.
-        operands = walk(tuple(condition for _, condition in _conditions(query.statement.source)))
+        operands = ast.walk(tuple(condition for _, condition in _conditions(query.statement.source)))
         if not any(isinstance(one, ast.StringLiteral | ast.RegexLiteral) for one in operands):
             for writer in filter(None, map(definitions(state).get, query.writers)):
                 if not writer.problem:
@@ -149,5 +149,5 @@ def _on_tags(condition: ast.Expr | None, tags: Set[str]) -> ast.Expr | None:
         case ast.BinaryExpr("OR", lhs, rhs):
             one, other = _on_tags(lhs, tags), _on_tags(rhs, tags)
             return ast.BinaryExpr("OR", one, other) if one and other else None
-    refs = (node for node in walk(condition) if isinstance(node, ast.VarRef))
+    refs = (node for node in ast.walk(condition) if isinstance(node, ast.VarRef))
     return condition if all(ref.name in tags and ref.type in (None, "tag") for ref in refs) else None

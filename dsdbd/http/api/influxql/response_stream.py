@@ -311,19 +311,19 @@ class ResponseStream(Generic[_Response]):
             await self._add_chunk(chunk)
 
     async def _add_chunk(self, chunk: StatementResult) -> None:
-        pieces = self._encode([chunk])
+        pieces = self._encode(chunk)
         if _is_small(chunk.series):
             await self._body.write(b"".join(pieces))
             return
         while block := await self._reader.work(next_block, pieces):
             await self._body.write(block)
 
-    def _encode(self, results: Iterable[StatementResult]) -> Iterator[bytes]:
-        if (csv := self._csv) is not None:
-            return _flatten(csv.series(result.statement_id, result.series) for result in results)
+    def _encode(self, chunk: StatementResult) -> Iterator[bytes]:
+        if self._csv is not None:
+            return self._csv.series(chunk.statement_id, chunk.series)
         if self._content_type == MSGPACK:
-            return encode_results_msgpack(results, epoch=self._epoch)
-        return encode_results_json(results, pretty=self._pretty, epoch=self._epoch)
+            return encode_results_msgpack([chunk], epoch=self._epoch)
+        return encode_results_json([chunk], pretty=self._pretty, epoch=self._epoch)
 
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
@@ -332,8 +332,3 @@ def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
     for one in in_any_order(series):
         cells += len(one) * len(one.columns)
     return cells <= SMALL_RESPONSE_CELLS
-
-
-def _flatten(parts: Iterable[Iterator[bytes]]) -> Iterator[bytes]:
-    for part in parts:
-        yield from part
