@@ -197,6 +197,8 @@ def test_lost_warning_clears_when_data_role_is_removed(cluster: InProcessCluster
     wait_until(lambda: "points are lost" in warning(node, "lost"), "the loss is reported")
     node.rows(f"DROP DATA SERVER {own} FORCE")
     wait_until(lambda: "data role removed" in node.log, "it continues as a meta node")
+    wait_until(lambda: "points are lost" in warning(other, "lost"), "the shard's new owner reports the loss")
+    assert run_cli("node", "-host", other.address, "acknowledge-loss", str(data_id(other))).returncode == 0
     wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning clears")
 
 
