@@ -170,10 +170,12 @@ class SelectExecutor:
         if len(parsed.requests) > 1:
             return None
         (request,), times, options = parsed.requests.values(), time_range(parsed.times), cancelled.options
-        await self.cluster.prepare(request, None, times, cancelled)
         policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
+        if options.needs_quorum(policy) or self.cluster.rewrites.is_needed(request.database, options):
+            await self.cluster.prepare(request, None, times, cancelled)
+            policy = lookups.policy(self._node.metadata.state, request.database, request.policy)
         lookup = parsed.pruned_lookup(policy) if options.prunes and are_partitioned(policy.shard_groups) else None
-        shards = self.cluster.choose(request, None, times, options, lookup.series if lookup else None)
+        shards = self.cluster.shards.choose(request.database, request.policy, times, lookup.series if lookup else None)
         return _Chosen(request, times, shards, lookup if shards.is_pruned else None)
 
     # --- getting the schemas

@@ -50,6 +50,7 @@ class ShardChoice:
         is_pruned: Whether the predicate of the read has done so.
         is_current: False if ``places`` has dropped shards, or is from older metadata.
         sole_owner_in: The same as ``state`` if this node is the only owner of all these shards, and otherwise None.
+        owner_in: Likewise, if this node is one of the owners of each shard.
         replicated: The IDs of the shards with several owners.
         schemas: Recent responses of the local shards to schema requests, by measurement names.
     """
@@ -60,6 +61,7 @@ class ShardChoice:
         self.is_current = all(state.databases.get(one.database.name) is one.database for one in places)
         are_only_here = self.is_current and all(one.shard.owners == (node.data_id,) for one in places)
         self.sole_owner_in = state if are_only_here else None
+        self.owner_in = state if self.is_current and all(node.data_id in one.shard.owners for one in places) else None
         self.replicated = [one.shard.id for one in places if len(one.shard.owners) > 1]
         self.schemas: dict[tuple[str, ...], CachedSchema] = {}
 

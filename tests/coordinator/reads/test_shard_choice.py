@@ -79,6 +79,7 @@ class History:
     def check(self, choice: ShardChoice, places: Sequence[ShardPlace], *, is_open: bool) -> None:
         assert list(choice.places) == list(places)
         assert choice.state is self.node.metadata.state
+        assert (choice.owner_in is choice.state) == all(1 in one.shard.owners for one in choice.places)
         assert (choice.sole_owner_in is choice.state) == all(one.shard.owners == (1,) for one in places)
         assert choice.replicated == [one.shard.id for one in places if one.shard.owners == (1, 2)]
         if is_open:

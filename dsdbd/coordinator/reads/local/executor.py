@@ -251,13 +251,11 @@ class _CompletenessCheck:
                 self._reject_unreadable(error)
             return
         node = self._node
-        if self._shards.sole_owner_in is node.metadata.state:
-            self._verify_gaps()
-            return
         # A moved shard's files are removed only after the metadata has changed, so ownership is checked after the read.
-        for place in lookups.current_places(node.metadata.state, self._shards.places):
-            if node.data_id not in place.shard.owners:
-                raise node.shards.not_owner(place.shard.id)
+        if self._shards.owner_in is not node.metadata.state:
+            for place in lookups.current_places(node.metadata.state, self._shards.places):
+                if node.data_id not in place.shard.owners:
+                    raise node.shards.not_owner(place.shard.id)
         self.verify_files()
 
     def _reject_unreadable(self, error: OSError) -> None:
@@ -277,9 +275,9 @@ class _CompletenessCheck:
     def verify_files(self) -> None:
         """Raise ReplicaCorrupt if the rows read so far may be incomplete because of a corrupt file."""
         self._verify_gaps()
-        own = self._node.data_id
-        for shard_id, count in self._count_corruptions().items():
+        for shard_id, count in self._count_corruptions().items() if self._shards.replicated else ():
             if count > self._damages.get(shard_id, 0):
+                own = self._node.data_id
                 raise ReplicaCorrupt(f"data node {own} found a corrupt file while reading shard {shard_id}")
 
     def _verify_gaps(self) -> None:
