@@ -38,6 +38,20 @@ class Input(NamedTuple):
                 return cte["query_node"], scope, aliases + cte["aliases"][len(aliases) :]
         return None
 
+    def inline(self, subquery: Node) -> bool:
+        """Replace the item with a subquery that has a copy of its definition.
+
+        Returns False instead if a name in the definition would then refer to another common table expression.
+        """
+        _, scope, aliases = self.definition() or ({}, {}, [])
+        for name in {folded(node["table_name"]) for node in nodes(subquery) if node.get("type") == "BASE_TABLE"}:
+            if name in scope and scope[name][0] is not self.scope[name][0]:
+                return False
+        alias, sample = self.table["alias"] or self.table.get("table_name", ""), self.table["sample"]
+        self.table.clear()
+        self.table.update(subquery, alias=alias, sample=sample, column_name_alias=aliases)
+        return True
+
     def levels(self) -> Iterator[tuple[Node, list[str], Input | None]]:
         """Yield the nested queries of the item from the outside in, each with its column aliases and its own input."""
         item: Input | None = self
@@ -188,7 +202,7 @@ def _number_rows(
     """
     if item.table.get("is_numbered"):
         return True
-    query, aliases, inner = next(item.levels())
+    query, _, inner = next(item.levels())
     query, table = copy.deepcopy((query, template["from_table"]))  # a common table expression can have other readers
     if inner is None or _own_sort_keys(query):
         table["subquery"]["node"]["from_table"] = {**table, "subquery": {**table["subquery"], "node": query}}
@@ -202,10 +216,8 @@ def _number_rows(
         _hide_number(query)
         query["select_list"] += template["select_list"]
         table["subquery"]["node"] = query
-    table["alias"] = item.table["alias"] or item.table.get("table_name", "")
-    table["sample"] = item.table["sample"]
-    item.table.clear()
-    item.table.update(table, column_name_alias=aliases, is_numbered=True)
+    if not item.inline(table | {"is_numbered": True}):
+        raise order_error()
     return True
 
 

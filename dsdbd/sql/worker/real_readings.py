@@ -116,13 +116,10 @@ class ReadingFilter:
             return self._trace_query(query, scope, aliases, name)
         # A common table expression can have other readers, so a copy becomes a subquery.
         if marks := self._trace_query(query := copy.deepcopy(query), scope, aliases, name):
-            if any(item.scope[key][0] is not cte for key, (cte, _) in scope.items()):
-                raise Untraceable  # A name would refer to another common table expression.
             table = self._table("(SELECT 1)")
             table["subquery"]["node"] = query
-            table |= {"alias": item.table["alias"] or item.table["table_name"], "sample": item.table["sample"]}
-            item.table.clear()
-            item.table.update(table, column_name_alias=aliases)
+            if not item.inline(table):
+                raise Untraceable
         return marks
 
     def _trace_query(self, query: Node, scope: Mapping[str, Any], aliases: list[str], name: str) -> _Marks:
