@@ -18,6 +18,7 @@ import structlog
 from dsdbd.cluster.clocks.version_clock import VersionClock
 from dsdbd.cluster.disks.file_formats import use_new_formats
 from dsdbd.cluster.disks.identity import Kind
+from dsdbd.cluster.disks.lost import record_forced_removals
 from dsdbd.cluster.local_store import LocalStore
 from dsdbd.cluster.membership.admission import Admission
 from dsdbd.cluster.membership.applicant import Applicant
@@ -110,7 +111,6 @@ from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
 from dsdbd.system.tls.renewal import Certificates
-from dsdbd.cluster.disks.lost import record_forced_removals
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping

@@ -17,10 +17,10 @@ from dsdb_tools.backup.point_in_time import RestorePoint, find_restore_point, pa
 from dsdb_tools.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
 from dsdbd.errors import CorruptData, NotFound
+from dsdbd.meta.refusals import named_shards
 from dsdbd.text.bucket_address import is_bucket
 from dsdbd.text.counts import quantity
 from dsdbd.text.import_command import import_command
-from dsdbd.meta.refusals import named_shards
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

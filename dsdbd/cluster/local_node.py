@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
 from dsdbd.cluster.event_history import EventHistory
 from dsdbd.cluster.health import HealthRegistry
 from dsdbd.cluster.load.query_scheduler import QueryScheduler
+from dsdbd.cluster.rpc.message_codec import decode_response, encode
 from dsdbd.cluster.rpc.rejected_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.siblings import Siblings
@@ -22,6 +23,8 @@ from dsdbd.system.process.control_group import cpu_count
 from dsdbd.system.process.loop_lag import LoopLag
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from dsdbd.cluster.join_progress import JoinProgress
     from dsdbd.cluster.rpc.client import PeerClient
     from dsdbd.config import Config
@@ -30,6 +33,8 @@ if TYPE_CHECKING:
     from dsdbd.meta.metadata import Metadata
     from dsdbd.system.clock import SystemClock
     from dsdbd.system.disk.free_space import Disks
+
+_Answer = TypeVar("_Answer")
 
 
 class Addresses(msgspec.Struct, frozen=True):
@@ -129,6 +134,21 @@ class LocalNode(msgspec.Struct, dict=True):
         The set comes from the local metadata, so a node that has just started needs a read barrier first.
         """
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
+
+    async def ask(
+        self,
+        owner: int,
+        path: str,
+        request: object,
+        kind: type[_Answer],
+        locally: Callable[[bytes], Awaitable[bytes]] | None = None,
+        **options: Any,
+    ) -> _Answer:
+        """Return a data node's response to a message. ``locally`` serves it if that is this node. Raises DSDBError."""
+        address, body = lookups.registered_node(self.metadata.state, owner).tcp_addr, encode(request)
+        if locally is not None and owner == self.data_id:
+            return decode_response(await locally(body), kind, address)
+        return decode_response(await self.peers.call(address, "POST", path, body, **options), kind, address)
 
     def paused_nodes(self) -> dict[int, str]:
         """Return a mapping from node ID to node-to-node address for all nodes that are paused for maintenance."""

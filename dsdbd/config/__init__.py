@@ -10,23 +10,21 @@ To add a setting, add it to ``schema/sections.py`` and run ``python -m dsdbd.con
 setting to ``schema/removed.py``, so that old files still load.
 """
 
-from dsdbd.config.advertised_host import AdvertisedHost, advertised_address, advertised_host
+from dsdbd.config.advertised_host import advertised_address, advertised_host
 from dsdbd.config.directories import directories_of
 from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, cluster_file_secret, load_config
 from dsdbd.config.readable_secrets import is_container_secret, readable_secret_warnings, restrict_access_command
-from dsdbd.config.reload import Reload, apply_reload
+from dsdbd.config.reload import apply_reload
 from dsdbd.config.render import changed_settings, render_config, shown_settings
 from dsdbd.config.schema.sections import ClusterFile, Config, HostProcess
 from dsdbd.config.values import join_address, split_address
 
 __all__ = [
     "PACKAGED_BASE",
-    "AdvertisedHost",
     "ClusterFile",
     "Config",
     "Flags",
     "HostProcess",
-    "Reload",
     "advertised_address",
     "advertised_host",
     "apply_reload",

@@ -11,6 +11,7 @@ from fractions import Fraction
 
 from dsdbd.text.redaction import redact
 from dsdbd.text.scanning import match_token
+from dsdbd.text.times import duration_text
 
 NANOSECONDS = 1_000_000_000
 MAX_DURATION_NS = 292 * 365 * 86_400 * NANOSECONDS
@@ -87,26 +88,7 @@ def parse_duration(text: str) -> float:
 
 def format_duration(seconds: float) -> str:
     """Format a duration as Go does: ``1m0s``, ``500ms``, ``168h0m0s``."""
-    total = round(Fraction(seconds) * NANOSECONDS)
-    if total == 0:
-        return "0s"
-    if total < NANOSECONDS:
-        for unit in ("ms", "µs", "ns"):
-            if total >= _UNITS_NS[unit]:
-                return f"{_decimal(total, _UNITS_NS[unit])}{unit}"
-    minutes, rest = divmod(total, _UNITS_NS["m"])
-    hours, minutes = divmod(minutes, 60)
-    last = f"{_decimal(rest, NANOSECONDS)}s"
-    if hours:
-        return f"{hours}h{minutes}m{last}"
-    return f"{minutes}m{last}" if minutes else last
-
-
-def _decimal(value: int, unit: int) -> str:
-    whole, rest = divmod(value, unit)
-    if rest == 0:
-        return str(whole)
-    return f"{whole}.{str(rest).zfill(len(str(unit)) - 1).rstrip('0')}"
+    return duration_text(round(Fraction(seconds) * NANOSECONDS))
 
 
 def parse_size(value: int | str) -> int:

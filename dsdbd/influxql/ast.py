@@ -601,3 +601,10 @@ def walk(root: object) -> Iterator[object]:
 def called_functions(root: object) -> set[str]:
     """Return the names of all functions that a syntax tree calls."""
     return {node.name for node in walk(root) if isinstance(node, Call)}
+
+
+def operands(expr: Expr, *operators: str) -> list[Expr]:
+    """Return the parts of an expression that the given operators join, without their parentheses."""
+    if type(expr) is BinaryExpr and expr.op in operators:
+        return operands(expr.lhs, *operators) + operands(expr.rhs, *operators)
+    return operands(expr.expr, *operators) if type(expr) is ParenExpr else [expr]

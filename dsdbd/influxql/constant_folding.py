@@ -13,7 +13,7 @@ import math
 import operator
 from collections.abc import Callable
 from datetime import tzinfo
-from typing import Final
+from typing import Any, Final
 
 from dsdbd.influxql.ast import (
     BinaryExpr,
@@ -47,6 +47,14 @@ _CONSTANTS: Final = frozenset(
     }
 )
 _COMPOUND_NODES: Final = frozenset({BinaryExpr, ParenExpr, Call})
+_OPERATORS: Final[dict[str, Callable[[Any, Any], Any]]] = {
+    "+": operator.add,
+    "-": operator.sub,
+    "*": operator.mul,
+    "&": operator.and_,
+    "|": operator.or_,
+    "^": operator.xor,
+}
 _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
     "=": operator.eq,
     "!=": operator.ne,
@@ -170,12 +178,8 @@ def _fold_numbers(
 
 def _fold_floats(op: str, left: float, right: float) -> Expr | None:
     match op:
-        case "+":
-            value = left + right
-        case "-":
-            value = left - right
-        case "*":
-            value = left * right
+        case "+" | "-" | "*":
+            value = _OPERATORS[op](left, right)
         case "/":
             value = left / right if right else 0.0
         case "%" if right:
@@ -186,25 +190,11 @@ def _fold_floats(op: str, left: float, right: float) -> Expr | None:
 
 
 def _fold_integers(op: str, left: int, right: int) -> int | None:
-    match op:
-        case "+":
-            return left + right
-        case "-":
-            return left - right
-        case "*":
-            return left * right
-        case "/":
-            return _divide_toward_zero(left, right)
-        case "%":
-            return left - right * _divide_toward_zero(left, right) if right else 0
-        case "&":
-            return left & right
-        case "|":
-            return left | right
-        case "^":
-            return left ^ right
-        case _:
-            return None
+    if op == "/":
+        return _divide_toward_zero(left, right)
+    if op == "%":
+        return left - right * _divide_toward_zero(left, right) if right else 0
+    return _OPERATORS[op](left, right) if op in _OPERATORS else None
 
 
 def _divide_toward_zero(left: int, right: int) -> int:
@@ -262,8 +252,6 @@ def _fold_times(op: str, lhs: Expr, rhs: Expr, zone: tzinfo | None) -> Expr | No
         case IntegerLiteral(left_ns), DurationLiteral(right_ns) if op in {"+", "-"}:
             # An integer to the left of a duration is a timestamp in nanoseconds since the epoch.
             return TimeLiteral(left_ns + right_ns if op == "+" else left_ns - right_ns)
-        case _:
-            pass
     left_time, right_time = _as_time(lhs, zone), _as_time(rhs, zone)
     if left_time is not None and right_time is not None:
         if op == "-":

@@ -29,14 +29,6 @@ class RequiredPrivilege(msgspec.Struct, frozen=True):
 ADMIN: Final = RequiredPrivilege(ast.Privilege.ALL, admin=True)
 _READ_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.READ)
 _ALL_REQUEST_DATABASE: Final = RequiredPrivilege(ast.Privilege.ALL)
-_NEED_READ_REQUEST_DATABASE: Final = (
-    ast_show.ShowContinuousQueries,
-    ast_show.ShowQueries,
-)
-_NEED_READ_NAMED_DATABASE: Final = (
-    ast_show.ShowRetentionPolicies,
-    ast_show.ShowMeasurements,
-)
 
 
 def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ...]:
@@ -59,9 +51,9 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return (RequiredPrivilege(ast.Privilege.ALL, database),)
         case ast_show.ShowDatabases() | ast_show.ShowOptions() | ast.KillQuery():
             return ()
-        case _ if isinstance(statement, _NEED_READ_REQUEST_DATABASE):
+        case ast_show.ShowContinuousQueries() | ast_show.ShowQueries():
             return (_READ_REQUEST_DATABASE,)
-        case _ if isinstance(statement, _NEED_READ_NAMED_DATABASE):
+        case ast_show.ShowRetentionPolicies() | ast_show.ShowMeasurements():
             return (RequiredPrivilege(ast.Privilege.READ, statement.database),)
         case _ if isinstance(statement, ast_show.FromStatement):
             own = RequiredPrivilege(ast.Privilege.READ, statement.database)

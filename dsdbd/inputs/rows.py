@@ -11,9 +11,8 @@ from dsdbd.model.line_protocol.parsed import Parsed, Refused
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
-    from dsdbd.model.columns import Points
     from dsdbd.model.line_protocol.grammar import Value
     from dsdbd.model.series import Series
 
@@ -56,8 +55,7 @@ class RowCollector:
                 return
         self.refused.add(1, key, reason)
 
-    def parsed(self, more: Sequence[Points] = ()) -> Parsed:
-        """Return the collected rows and errors, together with the additional points in ``more``."""
+    def parsed(self) -> Parsed:
+        """Return the collected rows and errors."""
         points = [part for found in self._measurements.values() for part in found.points()]
-        points += more
         return Parsed(tuple(points), tuple(self.refused.first), (), sum(map(len, points)), self.refused.count, 0)

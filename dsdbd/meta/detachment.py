@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.meta.apply.dropped import with_shards
-from dsdbd.meta.recovery import Survey, recovered, utc
+from dsdbd.meta.recovery import Survey, recovered
 from dsdbd.meta.state import Shard, lookups
 from dsdbd.meta.state.open_join import OpenJoin
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,8 +22,8 @@ def missing_shards(state: MetaState, data_ids: set[int]) -> dict[int, str]:
     """Return a description of each live shard that none of the data nodes owns, by shard ID."""
     return {
         one.shard.id: (
-            f"shard {one.shard.id} of {one.database.name}.{one.policy.name}, {utc(one.group.start_ns)} to "
-            f"{utc(one.group.end_ns)} (data nodes: {', '.join(map(str, one.shard.owners)) or 'none'})"
+            f"shard {one.shard.id} of {one.database.name}.{one.policy.name}, {time_text(one.group.start_ns)} to "
+            f"{time_text(one.group.end_ns)} (data nodes: {', '.join(map(str, one.shard.owners)) or 'none'})"
         )
         for one in lookups.all_shards(state)
         if data_ids.isdisjoint(one.shard.owners)

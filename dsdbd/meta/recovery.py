@@ -18,7 +18,6 @@ Raft logs that its nodes move aside.
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -26,6 +25,7 @@ import msgspec
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import MetaState, Recovery, lookups
 from dsdbd.meta.state.open_join import JoinPolicy
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -126,7 +126,7 @@ def consequences(survey: Survey, written_ns: int) -> str:
 {survey.tcp_addr} would become the only voter and continue with its local metadata.
 voters now:     {", ".join(sorted(survey.voters))}
 given up:       {lost} (unreachable)
-metadata here:  index {max(survey.last_index, state.index)}, written {utc(written_ns)}
+metadata here:  index {max(survey.last_index, state.index)}, written {time_text(written_ns)}
 may be missing: databases, retention policies, users and shards that were created after that time
 may reappear:   users and databases that were dropped after that time, revoked privileges, and old passwords
 shards:         {len(orphans)} of {len(shards)} have no reachable owner{which}
@@ -167,7 +167,7 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
     """Return a notice for each ``dsdbd recover`` run in the last week, since it may have lost metadata changes."""
     return [
         (
-            f"the cluster was recovered from a lost quorum at {one.tcp_addr} on {utc(one.at_ns)}: the voters "
+            f"the cluster was recovered from a lost quorum at {one.tcp_addr} on {time_text(one.at_ns)}: the voters "
             f"{', '.join(one.given_up)} were removed. Metadata changes that only these nodes had are missing, so "
             "dropped users and databases, revoked privileges and old passwords may have reappeared"
         )
@@ -175,8 +175,3 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
         # ``dsdbd detach`` records a recovery in which no voter was lost.
         if one.given_up and now_ns - one.at_ns < _NOTICE_DURATION_NS
     ]
-
-
-def utc(at_ns: int) -> str:
-    """Format a timestamp as RFC 3339 in UTC, with second precision."""
-    return datetime.fromtimestamp(at_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
+from dsdbd.influxql import ast
 from dsdbd.influxql.format.statements import exemptions_text, partition_text
-from dsdbd.meta.state import Privilege, lookups
+from dsdbd.meta.state import lookups
+from dsdbd.text.times import duration_text, time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -15,13 +16,6 @@ if TYPE_CHECKING:
 
 Cell = str | int | bool | list[str]
 
-_PRIVILEGE_TEXT = {
-    Privilege.NONE: "NO PRIVILEGES",
-    Privilege.READ: "READ",
-    Privilege.WRITE: "WRITE",
-    Privilege.ALL: "ALL PRIVILEGES",
-}
-
 
 class Table(NamedTuple):
     """One series of a result: its name (empty for none), columns and rows."""
@@ -29,26 +23,6 @@ class Table(NamedTuple):
     name: str
     columns: tuple[str, ...]
     rows: list[tuple[Cell, ...]]
-
-
-def duration_text(duration_ns: int) -> str:
-    """Format a duration as Go does: ``0s``, ``168h0m0s``, ``1h30m0s``, ``1.5s``, ``10ms``."""
-    if duration_ns < 0:
-        return "-" + duration_text(-duration_ns)
-    for unit, name in ((1, "ns"), (10**3, "µs"), (10**6, "ms")):
-        if 0 < duration_ns < 10**9 and duration_ns < unit * 1000:
-            return f"{_decimal(duration_ns, unit)}{name}"
-    minutes, rest_ns = divmod(duration_ns, 60 * 10**9)
-    hours, minutes = divmod(minutes, 60)
-    seconds = f"{_decimal(rest_ns, 10**9)}s"
-    if hours:
-        return f"{hours}h{minutes}m{seconds}"
-    return f"{minutes}m{seconds}" if minutes else seconds
-
-
-def time_text(time_ns: int) -> str:
-    """Format a timestamp as RFC 3339 in UTC, truncated to the second."""
-    return datetime.fromtimestamp(time_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def show_databases(state: MetaState) -> Table:
@@ -165,7 +139,9 @@ def show_users(state: MetaState) -> Table:
 def show_grants(state: MetaState, user_name: str) -> Table:
     """Return a user's privileges, sorted by database. Raises NotFound."""
     held = sorted(lookups.user(state, user_name).privileges.items())
-    return Table("", ("database", "privilege"), [(name, _PRIVILEGE_TEXT[privilege]) for name, privilege in held])
+    return Table(
+        "", ("database", "privilege"), [(name, ast.Privilege[str(privilege.name)].value) for name, privilege in held]
+    )
 
 
 def show_continuous_queries(state: MetaState) -> list[Table]:
@@ -193,10 +169,3 @@ def show_subscriptions(state: MetaState) -> list[Table]:
 def _span(policy: RetentionPolicy, group: ShardGroup) -> tuple[str, str, str]:
     expiry_ns = group.end_ns + policy.duration_ns
     return time_text(group.start_ns), time_text(group.end_ns), time_text(expiry_ns)
-
-
-def _decimal(value: int, unit: int) -> str:
-    whole, rest = divmod(value, unit)
-    digits = len(str(unit)) - 1
-    fraction = f"{rest:0{digits}d}".rstrip("0") if rest else ""
-    return f"{whole}.{fraction}" if fraction else str(whole)

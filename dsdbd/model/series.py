@@ -51,7 +51,7 @@ def parse_key(key: bytes) -> Series:
             tags = []
             for pair in pairs:
                 name, value = _EQUALS.split(pair, maxsplit=1)
-                tags.append((_unescape_tag(name), _unescape_tag(value)))
+                tags.append((unescape_tag(name), unescape_tag(value)))
     except ValueError as error:
         raise CorruptData(f"{key[:200]!r} is not a valid series key: {error}") from error
     if not all(name and value for name, value in tags):
@@ -67,10 +67,6 @@ def _escape_tag(text: str) -> str:
     return _escape(text).replace("=", "\\=")
 
 
-def _unescape_tag(text: str) -> str:
-    return text.replace("\\,", ",").replace("\\ ", " ").replace("\\=", "=")
-
-
 def stable_hash(key: bytes) -> int:
     """Return the stable 64-bit hash that assigns a series to a shard (BLAKE2b, little-endian).
 
@@ -81,3 +77,10 @@ def stable_hash(key: bytes) -> int:
 
 series_hash = Memo(stable_hash, lambda key, _: len(key)).__getitem__
 """A cached function that returns the stable 64-bit hash by which a series key is assigned to a shard."""
+
+
+def unescape_tag(text: str) -> str:
+    """Remove the line protocol escapes of a tag key, tag value or field key."""
+    if "\\" not in text:
+        return text
+    return text.replace("\\,", ",").replace("\\ ", " ").replace("\\=", "=")

@@ -5,9 +5,8 @@ different node.
 
 - ``qualify_sources`` fills in databases and retention policies, and ``sources_of`` lists the measurements to read.
 - One owner of each shard returns its ``shard_schema``, and ``merge_schemas`` combines the schemas.
-- ``plan_by_types`` plans the statement once for each set of measurements with compatible field types. ``plan_select``
-  builds a single plan for a statement without subqueries. ``paginate`` splits a plan with a large result into smaller
-  plans whose results are concatenated.
+- ``plan_by_types`` plans the statement once for each set of measurements with compatible field types. ``paginate``
+  splits a plan with a large result into smaller plans whose results are concatenated.
 - ``run_partial`` runs a plan on the node that stores the shards. ``merge`` merges the partial results, and ``finish``
   computes the final rows.
 - ``output/`` streams the rows to the client as JSON, CSV, MessagePack or Arrow.
@@ -49,7 +48,7 @@ from dsdbd.query.paging.row_slices import RowSlices
 from dsdbd.query.paging.steps import Emit, Fetch, Steps
 from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
-from dsdbd.query.plan.planner import plan_select, time_parts
+from dsdbd.query.plan.planner import time_parts
 from dsdbd.query.plan.sources import pin_fields, qualify_sources, select_measurements, sources_of, split_by_types
 from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
@@ -119,7 +118,6 @@ __all__ = [
     "pin_fields",
     "plan_by_types",
     "plan_deletions",
-    "plan_select",
     "qualify_sources",
     "read_batches",
     "read_range",

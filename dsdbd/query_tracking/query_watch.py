@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Protocol, Self
 import structlog
 
 from dsdbd.errors import DSDBError
-from dsdbd.meta.show_tables import duration_text
 from dsdbd.query.cancel import QueryCancelled
+from dsdbd.text.times import duration_text
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode

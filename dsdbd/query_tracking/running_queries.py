@@ -16,12 +16,12 @@ from dsdbd.cluster.load.fair_slots import Holdings
 from dsdbd.cluster.membership.messages import QueryActivity
 from dsdbd.errors import Overloaded, RequestError
 from dsdbd.limits import MAX_RUNNING_QUERIES
-from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
 from dsdbd.query.cancel import StopReason
 from dsdbd.query_tracking.slow_queries import SlowQueries
 from dsdbd.system.process.query_job import Tenant
 from dsdbd.text.redaction import redact
+from dsdbd.text.times import duration_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -33,11 +33,11 @@ from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.meta.commands import ContinuousQueryRun, RecordContinuousQueryRuns
-from dsdbd.meta.show_tables import time_text
 from dsdbd.services.continuous_query_corrections import Correction, Corrections
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.services.monitor_database import MonitorDatabase
 from dsdbd.system.clock import elapsed_s
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator

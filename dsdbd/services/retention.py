@@ -9,10 +9,10 @@ import structlog
 
 from dsdbd.cluster.clocks.agreed_time import CLOCK_SETTLE_S, StableClock
 from dsdbd.cluster.membership.detection.closed_nodes import full_nodes
-from dsdbd.meta.show_tables import time_text
 from dsdbd.services import shard_groups
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.system.clock import elapsed_s
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdbd.meta import show_tables
+from dsdbd.text.times import duration_text, time_text
 
 HOUR = 3_600 * 10**9
 
@@ -23,10 +23,10 @@ HOUR = 3_600 * 10**9
     ],
 )
 def test_durations_are_formatted_like_go(duration_ns, text):
-    assert show_tables.duration_text(duration_ns) == text
+    assert duration_text(duration_ns) == text
 
 
 def test_timestamps_are_truncated_to_seconds():
-    assert show_tables.time_text(-1) == "1969-12-31T23:59:59Z"
-    assert show_tables.time_text(2**63 - 1) == "2262-04-11T23:47:16Z"
-    assert show_tables.time_text(-(2**63)) == "1677-09-21T00:12:43Z"
+    assert time_text(-1) == "1969-12-31T23:59:59Z"
+    assert time_text(2**63 - 1) == "2262-04-11T23:47:16Z"
+    assert time_text(-(2**63)) == "1677-09-21T00:12:43Z"

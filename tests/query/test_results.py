@@ -11,7 +11,8 @@ from dsdbd.errors import NotFound, RequestError
 from dsdbd.influxql.ast import Select
 from dsdbd.limits import MAX_QUERY_BUCKETS
 from dsdbd.model.scan import ScanChunk, ScanRequest
-from dsdbd.query import QueryCancelled, plan_select, qualify_sources, run_partial, shard_schema, sources_of
+from dsdbd.query import QueryCancelled, qualify_sources, run_partial, shard_schema, sources_of
+from dsdbd.query.plan.planner import Planner
 from tests.query.query_engine import MemoryShard, Row, json_answer, parse_one
 from tests.query.sample_data import ROWS, S
 
@@ -83,7 +84,7 @@ def plan_of(text: str) -> object:
     select = parse_one(text)
     assert isinstance(select, Select)
     schemas = {("d", "autogen"): shard_schema(NODES[0])}
-    return plan_select(qualify_sources(select, "d", lambda _: "autogen"), schemas, NOW)
+    return Planner(schemas, NOW).plan(qualify_sources(select, "d", lambda _: "autogen"))
 
 
 class CountingShard(MemoryShard):

@@ -5,7 +5,8 @@ import pytest
 from dsdbd.errors import RequestError
 from dsdbd.model.predicate import AllOf
 from dsdbd.model.scan import ScanRequest
-from dsdbd.query import decode_plan, encode_plan, merge_schemas, plan_select, qualify_sources, shard_schema
+from dsdbd.query import decode_plan, encode_plan, merge_schemas, qualify_sources, shard_schema
+from dsdbd.query.plan.planner import Planner
 from dsdbd.query.select_limits import CountingReader, PointBudget, check_series, limit_buckets
 from tests.query.query_engine import MemoryShard, Row, parse_one
 
@@ -26,7 +27,7 @@ def shard():
 def planned(text, shard):
     select = qualify_sources(parse_one(text), "d", lambda _: "autogen")
     schemas = {SOURCE: merge_schemas([shard_schema([shard])])}
-    return plan_select(select, schemas, now_ns=100 * MINUTE)
+    return Planner(schemas, now_ns=100 * MINUTE).plan(select)
 
 
 @pytest.mark.parametrize("order", ["", " order by time desc"])

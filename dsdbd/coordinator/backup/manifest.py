@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 import numpy as np
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 FORMAT = 1
 """The manifest format version. A manifest with any other version is rejected."""
 _MASK = (1 << 64) - 1
-_T = TypeVar("_T")
 
 
 class Subscription(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

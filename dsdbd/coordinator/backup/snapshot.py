@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdbd.cluster.metadata_catch_up import reach_index
-from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.backup.discard_entries import UNKNOWN, discard_of, entry_of
 from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, OpenedShard, digest_text
@@ -153,13 +153,10 @@ class BackupSource:
 
     async def digests_at(self, owner: int, shard_id: int, *, verifies: bool = False) -> DigestsResponse:
         """Return the digests of an owner's replica of a shard. Raises Unavailable."""
-        body = encode(DigestsRequest(shard_id, self._node.metadata.state.index, verifies))
-        address = self._peer(owner).tcp_addr
-        if owner == self._node.data_id:
-            raw = await self.serve_digests(body)
-        else:
-            raw = await self._post(address, "/internal/backup/digests", body)
-        return decode_response(raw, DigestsResponse, address)
+        path, request = "/internal/backup/digests", DigestsRequest(shard_id, self._node.metadata.state.index, verifies)
+        return await self._node.ask(
+            owner, path, request, DigestsResponse, self.serve_digests, timeout_s=_TIMEOUT_S, last_resort=True
+        )
 
     async def serve_digests(self, body: bytes) -> bytes:
         """Return the per-measurement digests of a local replica, for ``POST /internal/backup/digests``.
@@ -198,16 +195,9 @@ class BackupSource:
         return combine_deletes([*(one.deletes for one in answers), *known.values()], len(owners))
 
     async def _deletes_at(self, owner: int, request: DeletesRequest) -> DeletesResponse:
-        body = encode(request)
+        path, locally = "/internal/backup/deletes", self.serve_deletes
         with contextlib.suppress(DSDBError):
-            address = self._peer(owner).tcp_addr
-            if owner == self._node.data_id:
-                raw = await self.serve_deletes(body)
-            else:
-                raw = await self._node.peers.call(
-                    address, "POST", "/internal/backup/deletes", body, timeout_s=_DELETES_TIMEOUT_S
-                )
-            return decode_response(raw, DeletesResponse, address)
+            return await self._node.ask(owner, path, request, DeletesResponse, locally, timeout_s=_DELETES_TIMEOUT_S)
         return DeletesResponse([])
 
     async def serve_deletes(self, body: bytes) -> bytes:
@@ -218,15 +208,11 @@ class BackupSource:
 
     # --- requests to the owners
 
-    async def _post(self, address: str, path: str, body: bytes) -> bytes:
-        """Send a request to a shard owner, even if recent requests to that owner have failed."""
-        return await self._node.peers.call(address, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True)
-
     async def _complete(self, owner: int, shard_id: int) -> None:
         """Make an owner repair its replica from a majority of the owners. Raises Unavailable."""
         body = encode(CompleteRequest(self._node.metadata.state.index, [shard_id]))
         address = self._peer(owner).tcp_addr
-        await self._post(address, COMPLETE_PATH, body)
+        await self._node.peers.call(address, "POST", COMPLETE_PATH, body, timeout_s=_TIMEOUT_S, last_resort=True)
 
     async def _open_at(self, owner: int, shard_id: int, *, clean: bool) -> OpenedShard:
         """Open one owner's replica of a shard for backup, and list its files. Raises Unavailable.
@@ -238,9 +224,9 @@ class BackupSource:
         before = await self.digests_at(owner, shard_id)
         peer = self._peer(owner)
         for turn in range(_MAX_LISTING_ATTEMPTS):
-            body = encode(ListRequest(shard_id))
-            raw = await self._post(peer.tcp_addr, "/internal/files", body)
-            listing = decode_response(raw, Listing, peer.tcp_addr)
+            listing = await self._node.ask(
+                owner, "/internal/files", ListRequest(shard_id), Listing, timeout_s=_TIMEOUT_S, last_resort=True
+            )
             after = await self.digests_at(owner, shard_id)
             if after.digests == before.digests or turn == _MAX_LISTING_ATTEMPTS - 1:
                 break
@@ -274,10 +260,7 @@ class BackupSource:
         return sorted(place.shard.owners, key=rank)
 
     def _peer(self, owner: int) -> DataNode:
-        found = lookups.data_node(self._node.metadata.state, owner)
-        if found is None:
-            raise ShardUnavailable(f"data node {owner} is not registered")
-        return found
+        return lookups.registered_node(self._node.metadata.state, owner)
 
 
 def combine_deletes(answers: Sequence[list[DeleteEntry]], owners: int) -> list[DeleteEntry]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, encode
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.coordinator.backup.manifest import DeleteEntry, ListedFile, copy_fingerprint
 from dsdbd.coordinator.backup.snapshot import combine_deletes, recorded_deletes, replica_digests
 from dsdbd.errors import DSDBError
@@ -95,15 +95,10 @@ class UnchangedShards:
         return unchanged
 
     async def _summaries_at(self, owner: int, shard_ids: list[int]) -> dict[int, Summary] | None:
-        if (peer := lookups.data_node(self._node.metadata.state, owner)) is None:
-            return None
-        body = encode(SummariesRequest(shard_ids))
+        request, locally = SummariesRequest(shard_ids), self.serve_summaries
         with contextlib.suppress(DSDBError):
-            if owner == self._node.data_id:
-                raw = await self.serve_summaries(body)
-            else:
-                raw = await self._node.peers.call(peer.tcp_addr, "POST", PATH, body, timeout_s=_TIMEOUT_S)
-            return decode_response(raw, SummariesResponse, peer.tcp_addr).summaries
+            response = await self._node.ask(owner, PATH, request, SummariesResponse, locally, timeout_s=_TIMEOUT_S)
+            return response.summaries
         return None
 
     async def serve_summaries(self, body: bytes) -> bytes:

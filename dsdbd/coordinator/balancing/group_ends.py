@@ -24,11 +24,11 @@ from dsdbd.coordinator.balancing.survey import SurveyRequest, survey
 from dsdbd.errors import DSDBError, MetaRejected, Unavailable
 from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites, PrepareSuccessor
 from dsdbd.meta.placement.balancing import uneven_groups
-from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.group_ends import pending_ends
 from dsdbd.storage.blocks.tombstone import decode_tombstones
 from dsdbd.system.clock import elapsed_s
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

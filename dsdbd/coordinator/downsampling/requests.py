@@ -6,9 +6,7 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
-from dsdbd.cluster.rpc.message_codec import decode_response, encode
-from dsdbd.errors import ShardUnavailable
-from dsdbd.meta.state import DownsamplingRule, lookups
+from dsdbd.meta.state import DownsamplingRule
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -50,10 +48,5 @@ async def run_step(
     node: LocalNode, owner: int, step: Step, shard_id: int, *, attempt: int = 0, rule: DownsamplingRule | None = None
 ) -> StepResult:
     """Run a step on an owner, which may be this node. Raises DSDBError."""
-    state = node.metadata.state
-    peer = lookups.data_node(state, owner)
-    if peer is None:
-        raise ShardUnavailable(f"data node {owner} is not registered")
-    body = encode(StepRequest(step, shard_id, state.index, attempt, rule.interval_ns if rule else 0, rule))
-    response = await node.peers.call(peer.tcp_addr, "POST", PATH, body, timeout_s=_TIMEOUT_S)
-    return decode_response(response, StepResult, peer.tcp_addr)
+    request = StepRequest(step, shard_id, node.metadata.state.index, attempt, rule.interval_ns if rule else 0, rule)
+    return await node.ask(owner, PATH, request, StepResult, timeout_s=_TIMEOUT_S)

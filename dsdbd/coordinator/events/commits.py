@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.meta import commands
-from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode

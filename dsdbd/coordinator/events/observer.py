@@ -33,7 +33,7 @@ class ClusterObserver:
         self._started_ns: dict[str, int] = {}
         """The start time of each peer, or 0 if it has never responded and that has been recorded."""
         self._tombstones: object = None
-        detector.on_transition(self._note_transition)
+        detector.on_transition.append(self._note_transition)
 
     async def run(self) -> None:
         """Observe the cluster until cancelled."""

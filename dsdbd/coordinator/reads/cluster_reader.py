@@ -223,10 +223,9 @@ class ClusterReader:
         self, choice: ShardChoice, plan: SelectPlan, cancelled: Cancellation, most_rows: int, *, is_small: bool
     ) -> OwnerResponse | None:
         """Run a plan on the shards of ``local_schemas``. Return None if the caller must use ``gather``."""
-        request = ReadRequest("select", plan.sources[0].database, plan.sources[0].policy, [], most_rows=most_rows)
-        if choice.state is not self._node.metadata.state or self.rewrites.is_needed(
-            request.database, cancelled.options
-        ):
+        source = plan.sources[0]
+        request = ReadRequest("select", source.database, source.policy, [], most_rows=most_rows)
+        if choice.state is not self._node.metadata.state or self.rewrites.is_needed(source.database, cancelled.options):
             return None
         response = await self._try_locally(request, choice, plan, cancelled, is_small=is_small)
         if response is not None and choice.state is not self._node.metadata.state:

@@ -132,19 +132,9 @@ def best_by_rank(
     is_unavailable: Callable[[int], bool],
 ) -> Sequence[int]:
     """Return the best-ranked owners, comparing availability first, then freshness, then distance."""
-    if len(owners) == 1:
-        return owners
-    best: list[int] = []
-    lowest: tuple[int, ...] = ()
-    for owner in owners:
-        # Unavailable owners rank last, whether or not they are up to date.
-        unavailable = is_unavailable(owner)
-        rank = (unavailable, unavailable or not is_clean(owner), distance(owner))
-        if rank < lowest or not best:
-            best, lowest = [owner], rank
-        elif rank == lowest:
-            best.append(owner)
-    return best
+    # Unavailable owners rank last, whether or not they are up to date.
+    ranks = [(2 if is_unavailable(owner) else not is_clean(owner), distance(owner)) for owner in owners]
+    return [owner for owner, rank in zip(owners, ranks, strict=True) if rank == min(ranks)]
 
 
 def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:

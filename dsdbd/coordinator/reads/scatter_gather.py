@@ -432,9 +432,7 @@ class ScatterGather:
     ) -> bytes | NoResult:
         """Send a read request to another node and return the response. Raises Unavailable or the node's error."""
         node = self._node
-        peer = lookups.data_node(node.metadata.state, owner)
-        if peer is None:
-            raise ShardUnavailable(f"data node {owner} is not registered")
+        peer = lookups.registered_node(node.metadata.state, owner)
         body = encode(msgspec.structs.replace(request, metadata_index=node.metadata.state.index))
         timeout_s = node.config.cluster.shard_mapper_timeout_s
         path = f"/internal/read?{when_behind}{origin_parameters(node.metadata.state)}{ended}"

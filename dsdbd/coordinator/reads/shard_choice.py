@@ -104,6 +104,9 @@ class ShardChooser:
         policy = lookups.policy(state, database, policy_name)
         groups = lookups.groups_overlapping(policy, *times)
         span = (database, policy.name, groups[0].id, groups[-1].id) if groups else None
+        choice: ShardChoice | None
+        if wanted is None and (choice := cache.get((span,))):
+            return choice
         if (layouts := cache.get(span)) is None:
             layouts = {(one.partition, len(one.shards)) for one in groups if one.partition and len(one.shards) > 1}
             cache[span] = layouts
@@ -114,7 +117,7 @@ class ShardChooser:
             for partition, count in layouts:
                 if len(selected := matching_positions(partition, count, series)) < count:
                     positions[partition, count] = tuple(selected)
-        choice: ShardChoice | None = cache.get(key := (span, *positions.items()))
+        choice = cache.get(key := (span, *positions.items()))
         if choice is None:
             places = [
                 lookups.ShardPlace(state.databases[database], policy, group, group.shards[position])

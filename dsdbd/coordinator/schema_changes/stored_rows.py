@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.cluster.rpc.message_codec import decode_response, encode
+from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.replica_writer import ShardWrite
@@ -67,14 +67,11 @@ class StoredRows(NamedTuple):
 
     async def _may_have(self, owner: int, measurement: str, shards: list[int]) -> set[int]:
         state, found = self.node.metadata.state, set(shards)
-        body, peer = encode(AbsenceRequest(state.index, measurement, shards)), lookups.data_node(state, owner)
-        if peer is not None and state.feature_level >= 4:
+        request, locally = AbsenceRequest(state.index, measurement, shards), self.repair.digest_server.absence
+        if state.feature_level >= 4:
             with contextlib.suppress(DSDBError):  # ``read`` reports an owner that remains unavailable.
-                if owner == self.node.data_id:
-                    raw = await self.repair.digest_server.absence(body)
-                else:
-                    raw = await self.node.peers.call(peer.tcp_addr, "POST", ABSENCE_PATH, body, timeout_s=_TIMEOUT_S)
-                found.difference_update(decode_response(raw, list[int], peer.tcp_addr))
+                absent = await self.node.ask(owner, ABSENCE_PATH, request, list[int], locally, timeout_s=_TIMEOUT_S)
+                found.difference_update(absent)
         return found
 
     async def read(

@@ -21,9 +21,9 @@ from dsdbd.influxql.privileges import required_privileges
 from dsdbd.influxql.where import time_value
 from dsdbd.limits import MAX_CONTINUOUS_QUERY_WINDOWS
 from dsdbd.meta.commands import RecordBackfill
-from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import Privilege, lookups
 from dsdbd.text.counts import quantity
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.continuous.time_ranges import Range

@@ -87,8 +87,9 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
             return _drop(statement, context.node)
         case ast.CreateRetentionPolicy() | ast.AlterRetentionPolicy():
             is_new, clause = isinstance(statement, ast.CreateRetentionPolicy), statement.downsample
-            kind: Callable[..., commands.Command]
-            kind = commands.CreateRetentionPolicy if is_new else commands.UpdateRetentionPolicy
+            kind: Callable[..., commands.Command] = (
+                commands.CreateRetentionPolicy if is_new else commands.UpdateRetentionPolicy
+            )
             return kind(
                 statement.database,
                 statement.name,

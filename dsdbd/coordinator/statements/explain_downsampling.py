@@ -15,10 +15,10 @@ from dsdbd.errors import MetaRejected
 from dsdbd.meta.apply.command import HANDLERS
 from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.refusals import Refusal
-from dsdbd.meta.show_tables import time_text
 from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import due_groups
 from dsdbd.query.summaries.checks import FAILING_QUERIES
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd.coordinator.statements.context import table_rows
-from dsdbd.meta.show_tables import duration_text
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.process.control_group import cpu_count
+from dsdbd.text.times import duration_text
 from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:

@@ -25,6 +25,7 @@ from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.model.summary_fields import field_of_state
 from dsdbd.replication.transfer import file_client
 from dsdbd.text.counts import quantity
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -291,7 +292,7 @@ def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
     if any(entry.kind is not DroppedKind.RAW_POINTS for entry in found):
         found = [entry for entry in found if entry.kind is not DroppedKind.RAW_POINTS]
     if len(found) > 1:
-        ids = ", ".join(f"UNDROP {entry.id} (dropped {show_tables.time_text(entry.dropped_ns)})" for entry in found)
+        ids = ", ".join(f"UNDROP {entry.id} (dropped {time_text(entry.dropped_ns)})" for entry in found)
         raise RequestError(f"several dropped objects have that name; choose one by its ID: {ids}")
     return found[0]
 

@@ -16,13 +16,6 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.statements.context import StatementContext
     from dsdbd.meta.state import MetaState
 
-_PRIVILEGES = {
-    ast.Privilege.NONE: Privilege.NONE,
-    ast.Privilege.READ: Privilege.READ,
-    ast.Privilege.WRITE: Privilege.WRITE,
-    ast.Privilege.ALL: Privilege.ALL,
-}
-
 
 def login_required(node: LocalNode) -> bool:
     """Return True if authentication is required, either by the node's configuration or cluster-wide."""
@@ -55,9 +48,9 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
         case ast.DropUser(name):
             return commands.DropUser(name)
         case ast.Grant(privilege, database, user):
-            return commands.SetPrivilege(user, database, _PRIVILEGES[privilege])
+            return commands.SetPrivilege(user, database, Privilege[privilege.name])
         case ast.Revoke(privilege, database, user):
-            return commands.RevokePrivilege(user, database, _PRIVILEGES[privilege])
+            return commands.RevokePrivilege(user, database, Privilege[privilege.name])
         case ast.GrantAdmin(user):
             return commands.SetAdminPrivilege(user, admin=True)
         case ast.RevokeAdmin(user):

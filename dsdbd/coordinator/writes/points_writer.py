@@ -13,7 +13,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 import msgspec
-import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.membership.detection.closed_nodes import closed_nodes
@@ -70,7 +69,6 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import KeepWhole
     from dsdbd.replication.handoff.service import HintedHandoff
 
-log = structlog.get_logger("write")
 Forward = Callable[[str, str, "Sequence[Points]"], None]
 """A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"

@@ -18,8 +18,8 @@ class SeriesEpochs:
         self._detector = detector
         self._epochs: dict[int, int | None] = {}
         self._seen_state: object = None
-        detector.on_response(self._note)
-        detector.on_transition(self._note)
+        detector.on_response.append(self._note)
+        detector.on_transition.append(self._note)
 
     def current(self) -> dict[int, int | None]:
         """Return the series epoch of each other data node that may reject writes that create new series, by ID.

@@ -58,7 +58,6 @@ from dsdbd.influxql.ast import (
 from dsdbd.influxql.durations import format_duration
 from dsdbd.influxql.parser.cursor import Cursor
 from dsdbd.influxql.parser.expressions import parse_expr
-from dsdbd.influxql.parser.lexer import Token
 from dsdbd.influxql.parser.select import (
     IntoClause,
     group_by_interval_ns,
@@ -407,26 +406,18 @@ def parse_set_password(cursor: Cursor) -> SetPassword:
 
 def parse_grant(cursor: Cursor) -> Statement:
     """Parse a GRANT statement."""
-    privilege, token = _privilege(cursor, "TO")
-    if token.kind == "TO":
-        return GrantAdmin(cursor.identifier())
-    database = cursor.identifier()
-    cursor.expect("TO")
-    return Grant(privilege, database, cursor.identifier())
+    return _privilege_change(cursor, "TO", Grant, GrantAdmin)
 
 
 def parse_revoke(cursor: Cursor) -> Statement:
     """Parse a REVOKE statement."""
-    privilege, token = _privilege(cursor, "FROM")
-    if token.kind == "FROM":
-        return RevokeAdmin(cursor.identifier())
-    database = cursor.identifier()
-    cursor.expect("FROM")
-    return Revoke(privilege, database, cursor.identifier())
+    return _privilege_change(cursor, "FROM", Revoke, RevokeAdmin)
 
 
-def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
-    """Parse a privilege and the ON keyword. After ALL, ``user_word`` (TO or FROM) is accepted instead of ON."""
+def _privilege_change(
+    cursor: Cursor, user_word: str, kind: type[Grant | Revoke], admin: type[GrantAdmin | RevokeAdmin]
+) -> Statement:
+    """Parse the rest of GRANT or REVOKE. After ALL, ``user_word`` (TO or FROM) is accepted instead of ON."""
     token = cursor.peek()
     if token.kind not in {"READ", "WRITE", "ALL"}:
         raise cursor.expected(token, "READ", "WRITE", "ALL [PRIVILEGES]")
@@ -437,7 +428,11 @@ def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
     allowed = ("ON", user_word) if everything else ("ON",)
     if cursor.peek().kind not in allowed:
         raise cursor.expected(cursor.peek(), *allowed)
-    return Privilege.ALL if everything else Privilege(token.kind), cursor.take()
+    if cursor.take().kind == user_word:
+        return admin(cursor.identifier())
+    database = cursor.identifier()
+    cursor.expect(user_word)
+    return kind(Privilege[token.kind], database, cursor.identifier())
 
 
 # --- continuous queries, subscriptions, running queries

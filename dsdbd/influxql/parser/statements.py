@@ -20,12 +20,6 @@ from dsdbd.limits import MAX_LITERAL_LIST_CHARS, MAX_QUERY_CHARS
 _Parse: TypeAlias = Callable[[Cursor], Statement]
 _KeywordTable: TypeAlias = Mapping[str, Union[_Parse, "_KeywordTable"]]
 
-_CARDINALITY_OF: Final[Mapping[str, type[show.ShowCardinality]]] = {
-    "FIELD": show.ShowFieldKeyCardinality,
-    "MEASUREMENT": show.ShowMeasurementCardinality,
-    "TAG": show.ShowTagKeyCardinality,
-}
-
 
 def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statement, ...]:
     """Parse the statements of a query in order, skipping empty statements.
@@ -107,8 +101,7 @@ def _drop_server(role: ServerRole) -> _Parse:
     return lambda cursor: ddl.parse_drop_server(cursor, role)
 
 
-def _cardinality(of: str) -> _KeywordTable:
-    kind = _CARDINALITY_OF[of]
+def _cardinality(kind: type[show.ShowCardinality]) -> _KeywordTable:
     return {
         "EXACT": {"CARDINALITY": lambda cursor: parser_show.parse_cardinality(cursor, kind, exact=True)},
         "CARDINALITY": lambda cursor: parser_show.parse_cardinality(cursor, kind, exact=False),
@@ -128,9 +121,9 @@ _STATEMENTS: Final[_KeywordTable] = {
         "DATABASES": _constant(show.ShowDatabases()),
         "DIAGNOSTICS": _with_module(show.ShowDiagnostics),
         "DROPPED": _constant(show.ShowDropped()),
-        "FIELD": {"KEY": _cardinality("FIELD"), "KEYS": parser_show.parse_show_field_keys},
+        "FIELD": {"KEY": _cardinality(show.ShowFieldKeyCardinality), "KEYS": parser_show.parse_show_field_keys},
         "GRANTS": {"FOR": _with_name(show.ShowGrants)},
-        "MEASUREMENT": _cardinality("MEASUREMENT"),
+        "MEASUREMENT": _cardinality(show.ShowMeasurementCardinality),
         "MEASUREMENTS": parser_show.parse_show_measurements,
         "OPTIONS": _constant(show.ShowOptions()),
         "QUERIES": _constant(show.ShowQueries()),
@@ -143,7 +136,7 @@ _STATEMENTS: Final[_KeywordTable] = {
         "STATS": _with_module(show.ShowStats),
         "SUBSCRIPTIONS": _constant(show.ShowSubscriptions()),
         "TAG": {
-            "KEY": _cardinality("TAG"),
+            "KEY": _cardinality(show.ShowTagKeyCardinality),
             "KEYS": parser_show.parse_show_tag_keys,
             "VALUES": parser_show.parse_show_tag_values,
         },

@@ -16,12 +16,12 @@ from dsdbd.meta.apply.raw_points import with_raw_groups
 from dsdbd.meta.apply.schema_changes import require_no_schema_change
 from dsdbd.meta.apply.shards import new_group, with_ids_of
 from dsdbd.meta.refusals import Refusal, named_shards, refusal
-from dsdbd.meta.show_tables import duration_text
 from dsdbd.meta.state import DownsamplingRule, DroppedKind, Shard
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.downsampling import attempts, find_attempt, retained_groups
 from dsdbd.meta.state.lookups import shards_of
 from dsdbd.meta.state.shard_group_times import DAY_NS
+from dsdbd.text.times import duration_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

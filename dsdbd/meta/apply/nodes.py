@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from functools import reduce
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from dsdbd.meta.state import ROLE_SWITCHED_OFF, DataNode, MetaNode, Node, QueryN
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_node
 from dsdbd.meta.state.lookups import replica_hosts
 from dsdbd.meta.state.open_join import OpenJoin
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -307,7 +307,7 @@ def _reject_removed(state: MetaState, role: Role, uuid: str) -> None:
     for stone in state.tombstones:
         returns = state.feature_level >= 2 and stone.reason == ROLE_SWITCHED_OFF
         if stone.uuid == uuid and stone.role is role and not returns:
-            when = datetime.fromtimestamp(stone.removed_at_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+            when = time_text(stone.removed_at_ns)
             # Both roles share one identity, so the directory must be kept while the node has the other role.
             other = Role.DATA if role is Role.META else Role.META
             held = [f"run {other.drop_statement(node.id)}, " for node in _nodes(state, other) if node.uuid == uuid]

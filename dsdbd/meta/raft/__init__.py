@@ -15,14 +15,12 @@ and checks that it catches a variant that acknowledges before syncing. ``tests/s
 each membership change of a cluster that grows from one node.
 """
 
-from dsdbd.meta.raft.api import NotCommitted, PeerStatus, RaftStatus, RaftTimings, StateMachine
+from dsdbd.meta.raft.api import NotCommitted, RaftStatus, RaftTimings
 from dsdbd.meta.raft.node import RaftNode
 
 __all__ = [
     "NotCommitted",
-    "PeerStatus",
     "RaftNode",
     "RaftStatus",
     "RaftTimings",
-    "StateMachine",
 ]

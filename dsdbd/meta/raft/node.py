@@ -125,7 +125,6 @@ class RaftNode:
         security: LinkSecurity,
         timings: RaftTimings | None = None,
         on_fatal: Callable[[DSDBError], None],
-        on_change: Callable[[RaftStatus], None] | None = None,
         on_refused: Callable[[str, str], None] | None = None,
         creates: Callable[[bytes], bool] = lambda _: False,
         abstains: bool = False,
@@ -150,7 +149,6 @@ class RaftNode:
         self._machine = machine
         self._cluster_id = cluster_id
         self._on_fatal = on_fatal
-        self._on_change = on_change
         self._on_refused = on_refused
         self._creates = creates
         self._abstains = abstains
@@ -162,7 +160,6 @@ class RaftNode:
         self._transport = PeerTransport(self_address)
         self._replies = ReplyQueue()
         self._pending: dict[object, Callable[[Any, int], None]] = {}
-        self._published: object = None
         self._running = False
         self._core: Any = None
         self._connections: Connections
@@ -223,7 +220,7 @@ class RaftNode:
         self._connections = Connections(self._credentials, self._transport, self._report_refusal)
         self._transport.dials_all = self._locate(self.self_address) != self.self_address
         self._dialing = DialLoop(self._connections, self._security, self.timings.dead_after_s, self._locate)
-        self._ticker = Ticker(self._core, self._after_tick, self._fail)
+        self._ticker = Ticker(self._core, self._replies.flush, self._fail)
         self._transport.on_activity = self._ticker.kick
         self._transport.on_wanted = self._dialing.start
         self._transport.open_for_messages = True
@@ -514,16 +511,6 @@ class RaftNode:
             last_contact_s=None if contact_s is None else max(0.0, now_s - contact_s),
             match_index=self._core.match_index(node),
         )
-
-    def _after_tick(self) -> None:
-        core = self._core
-        self._replies.flush()
-        if self._on_change is None:
-            return
-        view = core.role, core.leader, core.raftCurrentTerm, core.voters, core.removed, core.has_quorum
-        if view != self._published:
-            self._published = view
-            self._on_change(self.status())
 
     def _report_refusal(self, peer: str, message: str) -> None:
         if self._on_refused is not None and self._refusals.allow((peer, message), monotonic_s()):

@@ -320,6 +320,13 @@ def data_node(state: MetaState, node_id: int) -> DataNode | None:
     return nodes[position] if position < len(nodes) and nodes[position].id == node_id else None
 
 
+def registered_node(state: MetaState, node_id: int) -> DataNode:
+    """Return the data node with the given ID. Raises ShardUnavailable."""
+    if (found := data_node(state, node_id)) is None:
+        raise ShardUnavailable(f"data node {node_id} is not registered")
+    return found
+
+
 def replica_hosts(state: MetaState) -> int:
     """Return the number of hosts that automatic replication factors follow."""
     return len({node.host for node in state.data_nodes if not node.draining or state.feature_level < 6})

@@ -14,7 +14,7 @@ import re
 from typing import NamedTuple, TypeAlias
 
 from dsdbd import limits
-from dsdbd.model.series import Series
+from dsdbd.model.series import Series, unescape_tag
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 Value: TypeAlias = float | int | str | bool
@@ -99,12 +99,6 @@ def _skip(line: str, at: int) -> int:
     return at
 
 
-def _unescape_tag(text: str) -> str:
-    if "\\" not in text:
-        return text
-    return text.replace("\\,", ",").replace("\\ ", " ").replace("\\=", "=")
-
-
 def _scan_key(line: str) -> tuple[int, Series]:
     """Parse the measurement and tags, and return their end offset and the series."""
     if not line or line[0] == ",":
@@ -139,7 +133,7 @@ def _scan_tag(line: str, start: int) -> tuple[int, str, str]:
         raise LineProblem("missing fields")
     if end.group() == "=":
         raise LineProblem("invalid tag format")
-    return end.start(), _unescape_tag(line[start : equals.start()]), _unescape_tag(line[value_start : end.start()])
+    return end.start(), unescape_tag(line[start : equals.start()]), unescape_tag(line[value_start : end.start()])
 
 
 def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[str, Value]]]:

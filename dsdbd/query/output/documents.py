@@ -239,13 +239,9 @@ class CsvDocument:
         del error, partial
         return b""
 
-    def close(self) -> bytes:
-        """Finish the document. Produces no output."""
-        return b""
-
     def pieces(self) -> Iterator[bytes]:
         """Yield the remaining output, which is always empty for CSV."""
-        yield self.close()
+        yield b""
 
 
 class Chunker:

@@ -190,7 +190,7 @@ def _times(times_ns: Int64s, unit_ns: int | None) -> list[Any]:
 
 
 def _cells(column: Column, start: int, stop: int) -> list[Any]:
-    piece = Column(column.type, column.values[start:stop], None if column.valid is None else column.valid[start:stop])
+    piece = column.slice(start, stop)
     if column.type is FieldType.STRING:
         values: list[Any] = decode_dictionary(piece).values.to_pylist()
     else:

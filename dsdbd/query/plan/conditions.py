@@ -47,7 +47,7 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
         return RowCondition(flattened(whole))
     predicates: list[TagPredicate] = []
     filters: list[Expr] = []
-    for part in _conjuncts(condition):
+    for part in ast.operands(condition, "AND"):
         predicate = _tag_predicate(part, schema)
         if predicate is None:
             filters.append(_row_expr(part, schema))
@@ -128,12 +128,6 @@ def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
 def references(expr: ast.Expr) -> Iterator[ast.VarRef]:
     """Yield the fields and tags that an expression names."""
     return (node for node in ast.walk(expr) if isinstance(node, ast.VarRef))
-
-
-def _conjuncts(expr: ast.Expr) -> list[ast.Expr]:
-    if type(expr) is ast.BinaryExpr and expr.op == "AND":
-        return _conjuncts(expr.lhs) + _conjuncts(expr.rhs)
-    return _conjuncts(expr.expr) if type(expr) is ast.ParenExpr else [expr]
 
 
 def _is_tag(expr: ast.Expr, schema: MeasurementSchema) -> bool:

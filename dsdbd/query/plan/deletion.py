@@ -203,11 +203,4 @@ def _compares_tags(comparison: ast.BinaryExpr, field_names: Collection[str]) -> 
 
 def _comparisons(expr: ast.Expr | None) -> Iterator[ast.BinaryExpr]:
     """Yield the individual comparisons in a tree of AND and OR operators."""
-    match expr:
-        case ast.ParenExpr(inner):
-            yield from _comparisons(inner)
-        case ast.BinaryExpr("AND" | "OR", lhs, rhs):
-            yield from _comparisons(lhs)
-            yield from _comparisons(rhs)
-        case ast.BinaryExpr():
-            yield expr
+    return (one for one in (ast.operands(expr, "AND", "OR") if expr else ()) if isinstance(one, ast.BinaryExpr))

@@ -82,21 +82,6 @@ _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string
 _CASTS |= {cast: cast for cast in EXACT_CASTS}
 
 
-def plan_select(select: ast.Select, schemas: Schemas, now_ns: int) -> SelectPlan:
-    """Plan a SELECT that has no subqueries.
-
-    Args:
-        select: The statement. Every source must have a database and a retention policy (see ``qualify_sources``).
-        schemas: The schemas of the sources. A measurement without a schema has no points.
-        now_ns: The value of ``now()``.
-
-    Raises:
-        RequestError: The statement is invalid. The message matches InfluxDB 1.x or identifies the unsupported
-            expression.
-    """
-    return Planner(schemas, now_ns).plan(select)
-
-
 def time_parts(select: ast.Select, now_ns: int) -> tuple[TimePart, ...]:
     """Return the time ranges of a statement, each with its condition on tags and fields. Raises RequestError."""
     return split_by_time(select.condition, now_ns, ZoneInfo(select.timezone) if select.timezone else None)

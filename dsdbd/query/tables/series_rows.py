@@ -128,7 +128,4 @@ def iterate_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[Serie
 
 def slice_columns(columns: tuple[Column, ...], start: int, stop: int) -> tuple[Column, ...]:
     """Return a view of each column from row ``start`` up to, but not including, ``stop``."""
-    return tuple(
-        Column(column.type, column.values[start:stop], None if column.valid is None else column.valid[start:stop])
-        for column in columns
-    )
+    return tuple(column.slice(start, stop) for column in columns)

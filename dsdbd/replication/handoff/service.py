@@ -97,7 +97,7 @@ class HintedHandoff:
         self.counters = dict.fromkeys(_COUNTED, 0)
         self.is_open = False
         """True if this node stores hints. False before ``open`` is called, and if hinted handoff is disabled."""
-        detector.on_serving(self.wake)
+        detector.on_serving.append(self.wake)
         node.health.register(self._checks)
 
     async def open(self) -> None:
@@ -419,9 +419,7 @@ class HintedHandoff:
 
     async def _send(self, record: Record, owner: int) -> None:
         node, key = self._node, record.key
-        peer = lookups.data_node(node.metadata.state, owner)
-        if peer is None:
-            raise Unavailable(f"data node {owner} is not registered")
+        peer = lookups.registered_node(node.metadata.state, owner)
         path = f"/internal/shards/{key.shard_id}?index={node.metadata.state.index}&replay=1"
         body = bytes(record.payload)
         if record.kind is RecordKind.DELETE:

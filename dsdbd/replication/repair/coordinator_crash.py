@@ -168,7 +168,7 @@ class CrashedCoordinators:
         self._checks: list[_Check] = []
         self._changed = asyncio.Event()
         self.counters = dict.fromkeys(("nodes", "shards"), 0)
-        detector.on_process_lost(self._on_lost)
+        detector.on_process_lost.append(self._on_lost)
 
     # --- for reads and writes
 

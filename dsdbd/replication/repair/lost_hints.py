@@ -71,7 +71,7 @@ class LostHints:
         self._read_repair = read_repair
         self._attempts = RetryTimes(min(_MAX_BACKOFF_S, node.config.anti_entropy.check_interval_s))
         # The repair needs all owners, so retry when any node becomes reachable again.
-        detector.on_serving(lambda _: self._attempts.reset())
+        detector.on_serving.append(lambda _: self._attempts.reset())
 
     async def run(self) -> None:
         """Check for lost hints every second; runs until cancelled."""

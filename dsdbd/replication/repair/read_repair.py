@@ -148,9 +148,7 @@ class ReadRepair:
             await self._complete(places, part, everyone=everyone)
             return
         shards = [place.shard.id for place in places]
-        peer = lookups.data_node(self._node.metadata.state, owner)
-        if peer is None:
-            raise ShardUnavailable(f"data node {owner} is not registered")
+        peer = lookups.registered_node(self._node.metadata.state, owner)
         index = self._node.metadata.state.index
         request = CompleteRequest(index, shards, measurements, min_ns, max_ns, everyone)
         await self._node.peers.call(peer.tcp_addr, "POST", COMPLETE_PATH, encode(request), timeout_s=_TIMEOUT_S)

@@ -131,7 +131,7 @@ class AntiEntropy:
             node.statistics.register("goneCoordinators", self.crashed_coordinators.counters)
         node.metadata.on_change(lambda _: self._changed.set())
         # The writes that a node accepted while it was unreachable are unknown until the replicas are compared.
-        detector.on_up(self._on_node_up)
+        detector.on_up.append(self._on_node_up)
         detector.missed_writes.on_undelivered.append(self.suspect)
 
     # --- state of the replicas

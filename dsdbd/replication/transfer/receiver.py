@@ -104,7 +104,7 @@ class ShardReceiver:
             node.statistics.register("transfer", self.counters)
         node.health.register_warnings("moves", self.problems)
         node.metadata.on_change(lambda _: self._changed.set())
-        detector.on_serving(self._on_peer_back)
+        detector.on_serving.append(self._on_peer_back)
 
     def progress(self) -> list[dict[str, Any]]:
         """Return the progress of running and recently finished transfers (``MoveProgress.as_row``)."""

@@ -18,7 +18,7 @@ that DuckDB lacks.
 
 from dsdbd.sql.catalog.contents import TableInfo
 from dsdbd.sql.catalog.relations import relations
-from dsdbd.sql.catalog.translation import Translation, is_catalog_statement, translate
+from dsdbd.sql.catalog.translation import is_catalog_statement, translate
 from dsdbd.sql.catalog.view import SessionView, session_view
 
-__all__ = ["SessionView", "TableInfo", "Translation", "is_catalog_statement", "relations", "session_view", "translate"]
+__all__ = ["SessionView", "TableInfo", "is_catalog_statement", "relations", "session_view", "translate"]

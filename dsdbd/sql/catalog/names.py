@@ -6,6 +6,8 @@ import hashlib
 import re
 from collections.abc import Iterable
 
+from dsdbd.sql.statements import statement
+
 PUBLIC, PG_CATALOG, INFORMATION_SCHEMA = "public", "pg_catalog", "information_schema"
 OWNER = "dsdb"
 """The role that owns all databases, schemas and tables. No client logs in as this role."""
@@ -34,11 +36,7 @@ KEYWORDS = frozenset(_KEYWORDS.split())
 
 def quoted(name: str) -> str:
     """Return ``name`` as a SQL identifier, in double quotes if necessary."""
-    return name if _PLAIN.fullmatch(name) and name not in KEYWORDS else _in_quotes(name)
-
-
-def _in_quotes(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
+    return name if _PLAIN.fullmatch(name) and name not in KEYWORDS else statement.quoted(name)
 
 
 def string_literal(text: str) -> str:
@@ -53,7 +51,7 @@ def display_name(schema: str, name: str, *, is_visible: bool) -> str:
 
 def written_names(schema: str, name: str, *, is_visible: bool) -> set[str]:
     """Return every way to write a table's name: quoted or unquoted, and without its schema if on the search path."""
-    names, schemas = {quoted(name), _in_quotes(name)}, {quoted(schema), _in_quotes(schema)}
+    names, schemas = {quoted(name), statement.quoted(name)}, {quoted(schema), statement.quoted(schema)}
     found = {f"{parent}.{child}" for parent in schemas for child in names}
     return found | names if is_visible else found
 

@@ -24,10 +24,10 @@ from dsdbd.sql.postgresql.types import (
     Expr,
     Type,
     from_duckdb,
-    identifier,
     repeatable,
 )
 from dsdbd.sql.statements.row_order import TRANSLATED_CALLS
+from dsdbd.sql.statements.statement import quoted
 
 _INTERVAL_PARAMETERS = ("years", "months", "weeks", "days", "hours", "mins", "secs")
 _FRAME_UNITS = {0x2: "RANGE", 0x4: "ROWS", 0x8: "GROUPS"}
@@ -174,7 +174,7 @@ def _user_function(name: str, arguments: Sequence[Expr], parameters: Sequence[st
                 "Unknown Function",
             )
         converted.append(casts.resolved(argument) if kind.name == "other" else casts.cast(argument, kind))
-    return Expr(f"{identifier(name)}({', '.join(one.sql for one in converted)})", from_duckdb(result))
+    return Expr(f"{quoted(name)}({', '.join(one.sql for one in converted)})", from_duckdb(result))
 
 
 def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Expr:

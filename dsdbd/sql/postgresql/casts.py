@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
+from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.literals.arrays import array_items
 from dsdbd.sql.postgresql import values
@@ -23,7 +24,6 @@ from dsdbd.sql.postgresql.types import (
     UNKNOWN,
     Expr,
     Type,
-    quote,
     render,
 )
 
@@ -41,7 +41,7 @@ _PLAIN_CASTS = {
 
 def string(value: str) -> Expr:
     """Return a constant expression of type text."""
-    return Expr(quote(value), TEXT, value)
+    return Expr(string_literal(value), TEXT, value)
 
 
 def now() -> Expr:
@@ -64,22 +64,22 @@ def constant(text: str, target: Type) -> Expr:
             items = list(array_items(text.strip()))
         except ValueError:
             raise unsupported(
-                f"the array {quote(text[:100])}", "It must be a valid array with one dimension."
+                f"the array {string_literal(text[:100])}", "It must be a valid array with one dimension."
             ) from None
         return array([NULL if item is None else constant(item, target.element) for item in items], target.element)
     if target.name in (*STRINGS, "unknown"):
-        return Expr(quote(text), target, text)
+        return Expr(string_literal(text), target, text)
     if target.name in DATETIMES and (word := text.strip().lower()) in _RELATIVE:
         return cast(now() if word == "now" else today(_RELATIVE[word]), target)
     value = values.canonical(target.name, text)
     if target.name == "numeric":
         scale = len(value.partition(".")[2])
         if scale > MAX_FIXED_SCALE or len(value) > _MAX_FIXED_DIGITS:
-            return Expr(quote(value), NUMERIC, value)
+            return Expr(string_literal(value), NUMERIC, value)
         target = Type("numeric", scale)
     if target.name == "bool" or (target.name == "int4" and not value.startswith("-")):
         return Expr(value, target, value)
-    return Expr(f"CAST({quote(value)} AS {target.duckdb})", target, value)
+    return Expr(f"CAST({string_literal(value)} AS {target.duckdb})", target, value)
 
 
 def array(items: Sequence[Expr], element: Type | None = None) -> Expr:
@@ -133,7 +133,7 @@ def represent(expr: Expr, target: Type) -> Expr:
     if expr.type == target:
         return expr
     if target == NUMERIC and expr.literal is not None:
-        return Expr(quote(expr.literal), target, expr.literal)
+        return Expr(string_literal(expr.literal), target, expr.literal)
     operand = "NULL" if _is_null(expr) else expr.as_digits or expr.sql
     return Expr(f"CAST({operand} AS {target.duckdb})", target)
 
@@ -195,7 +195,9 @@ def cast(expr: Expr, target: Type) -> Expr:
         return constant(expr.literal, target)
     if source.name in STRINGS and not target.is_array:
         context = values.CONTEXT.get()
-        arguments = f"'{target.name}', {expr}, {quote(context.time_zone)}, {quote(context.date_style)}"
+        arguments = (
+            f"'{target.name}', {expr}, {string_literal(context.time_zone)}, {string_literal(context.date_style)}"
+        )
         return Expr(f"CAST(postgres_input({arguments}) AS {target.duckdb})", target)
     if "numeric" in (source.name, target.name) and source.name in NUMBERS and target.name in NUMBERS:
         return _to_numeric(expr) if target.name == "numeric" else _from_numeric(expr, target)

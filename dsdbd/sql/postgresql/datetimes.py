@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import partial
 
+from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.literals.intervals import DAY_US, UNITS, Interval, parse_interval
 from dsdbd.sql.literals.zones import abbreviation_offset_s
 from dsdbd.sql.postgresql import values
@@ -12,7 +13,7 @@ from dsdbd.sql.postgresql.casts import cast, constant, exportable, now, represen
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
 from dsdbd.sql.postgresql.numbers import compute
 from dsdbd.sql.postgresql.signatures import Signatures, literal
-from dsdbd.sql.postgresql.types import DATETIMES, FLOAT8, INTERVAL, NUMERIC, TEXT, Expr, Type, quote, render, repeatable
+from dsdbd.sql.postgresql.types import DATETIMES, FLOAT8, INTERVAL, NUMERIC, TEXT, Expr, Type, render, repeatable
 
 _UNITS = UNITS | {"quarter": "quarter", "qtr": "quarter"}
 _TIMESTAMPS = ("timestamp", "timestamptz")
@@ -333,7 +334,7 @@ def zone_name(name: str) -> str:
 def _at_time_zone(zone: Expr, value: Expr) -> Expr:
     if zone.literal is not None and (offset_s := abbreviation_offset_s(zone.literal)):
         return _at_offset(constant(f"{offset_s} seconds", INTERVAL), value)
-    name = f"postgres_zone({zone})" if zone.literal is None else quote(zone_name(zone.literal))
+    name = f"postgres_zone({zone})" if zone.literal is None else string_literal(zone_name(zone.literal))
     return Expr(f"timezone({name}, {value})", Type("timestamp" if value.type.name == "timestamptz" else "timestamptz"))
 
 

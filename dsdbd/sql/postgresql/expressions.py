@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from dsdbd.sql.catalog.functions import OID_ALIAS_TYPES, TYPES
+from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.postgresql import calls, casts, comparisons, strings
 from dsdbd.sql.postgresql.environment import CatalogStatement, Environment
 from dsdbd.sql.postgresql.errors import invalid, unsupported
@@ -24,7 +25,6 @@ from dsdbd.sql.postgresql.types import (
     Expr,
     Parameter,
     Type,
-    quote,
     render,
     repeatable,
 )
@@ -327,7 +327,7 @@ def type_named(node: Node) -> Type:
         return Type(name).array if "arrayBounds" in node else Type(name)
     if name in OID_ALIAS_TYPES or (name in TYPES and name not in ("bpchar", "char")):
         raise CatalogStatement(f"the type {name}")
-    raise unsupported(f"the type {quote(name)}")
+    raise unsupported(f"the type {string_literal(name)}")
 
 
 _HANDLERS: dict[str, Callable[[Expressions, Node], Expr]] = {

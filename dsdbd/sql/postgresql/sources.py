@@ -18,7 +18,8 @@ from dsdbd.sql.postgresql.errors import invalid, unsupported
 from dsdbd.sql.postgresql.expressions import Expressions
 from dsdbd.sql.postgresql.parser import Node, names, unwrap
 from dsdbd.sql.postgresql.scopes import Column, Namespace, Query, Scope, column_name
-from dsdbd.sql.postgresql.types import INT8, Expr, from_arrow, identifier, repeatable
+from dsdbd.sql.postgresql.types import INT8, Expr, from_arrow, repeatable
+from dsdbd.sql.statements.statement import quoted
 
 _COLUMN_WORK = 50
 
@@ -105,12 +106,12 @@ def _table(environment: Environment, fields: Node, scope: Scope) -> Source:
     written = tuple(map(environment.full_name, path))
     table, alias = environment.find_table(written), environment.alias()
     columns = [
-        Column(name, Expr(f"{alias}.{identifier(name)}", from_arrow(kind)), name in table.hidden)
+        Column(name, Expr(f"{alias}.{quoted(name)}", from_arrow(kind)), name in table.hidden)
         for name, kind in table.columns.items()
     ]
     namespace = Namespace(columns)
     relations = [((*qualifier, path[-1]), namespace) for qualifier in {(), path[:-1], *table.qualifiers}]
-    return Source(f"{'.'.join(map(identifier, written))} AS {alias}", relations, columns)
+    return Source(f"{'.'.join(map(quoted, written))} AS {alias}", relations, columns)
 
 
 def _function(environment: Environment, fields: Node, lateral: Scope) -> Source:

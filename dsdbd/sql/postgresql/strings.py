@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from functools import partial
 
+from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.postgresql import casts
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
 from dsdbd.sql.postgresql.patterns import (
@@ -16,7 +17,7 @@ from dsdbd.sql.postgresql.patterns import (
     translate_replacement,
 )
 from dsdbd.sql.postgresql.signatures import Signatures, literal, rejected
-from dsdbd.sql.postgresql.types import BOOL, INT4, STRINGS, TEXT, UNKNOWN, Expr, quote, render, repeatable
+from dsdbd.sql.postgresql.types import BOOL, INT4, STRINGS, TEXT, UNKNOWN, Expr, render, repeatable
 
 _BACKSLASH, _NO_FLAGS = casts.string("\\"), casts.string("")
 _QUOTED = "CASE WHEN contains({0}, '\\') THEN 'E' ELSE '' END "
@@ -131,7 +132,7 @@ def _matches(operator: str, text: Expr, pattern: Expr) -> Expr:
     if pattern.literal is None:
         regex = f"postgres_regex({pattern}, {ignore_case})"
     else:
-        regex = quote(translate_regex(pattern.literal, ignore_case=ignore_case).text)
+        regex = string_literal(translate_regex(pattern.literal, ignore_case=ignore_case).text)
     return Expr(f"({'NOT ' * operator.startswith('!')}regexp_matches({text}, {regex}))", BOOL)
 
 
@@ -177,7 +178,9 @@ def all_matches(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
     if "^" in found.text.replace("[^", ""):
         raise unsupported("repeated matching of an anchored regular expression")
     groups = range(1, min(found.groups, 10) + 1) or [0]
-    lists = ", ".join(f"regexp_extract_all({repeatable(text)}, {quote(found.text)}, {group})" for group in groups)
+    lists = ", ".join(
+        f"regexp_extract_all({repeatable(text)}, {string_literal(found.text)}, {group})" for group in groups
+    )
     parts = ", ".join(f"struct_extract(found, {place})" for place in range(1, len(groups) + 1))
     return Expr(f"unnest(list_transform(list_zip({lists}), lambda found: [{parts}]))", TEXT.array)
 
@@ -189,15 +192,15 @@ def _regexp_replace(text: Expr, pattern: Expr, replacement: Expr, flags: Expr = 
         return Expr(render(template, text, pattern, replacement, flags), TEXT)
     letters = _flags(flags, "gi")
     found = _extracting(pattern, letters)
-    rewrite = quote(translate_replacement(literal(replacement, "a replacement string"), found.groups))
-    return Expr(f"regexp_replace({text}, {quote(found.text)}, {rewrite}, '{'g' * ('g' in letters)}')", TEXT)
+    rewrite = string_literal(translate_replacement(literal(replacement, "a replacement string"), found.groups))
+    return Expr(f"regexp_replace({text}, {string_literal(found.text)}, {rewrite}, '{'g' * ('g' in letters)}')", TEXT)
 
 
 def _regexp_split(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
     found = _extracting(pattern, _flags(flags, "i") + "g")
     if "^" in found.text.replace("[^", ""):
         raise unsupported("splitting at an anchored regular expression")
-    return Expr(f"regexp_split_to_array({text}, {quote(found.text)})", TEXT.array)
+    return Expr(f"regexp_split_to_array({text}, {string_literal(found.text)})", TEXT.array)
 
 
 def concatenate(left: Expr, right: Expr) -> Expr:
@@ -235,7 +238,7 @@ def _format(template: str, values: Sequence[Expr]) -> Expr:
     parts, index = ["''"], 0
     for part in _FORMAT_PART.findall(template):
         if not part.startswith("%") or part == "%%":
-            parts.append(quote(part.replace("%%", "%")))
+            parts.append(string_literal(part.replace("%%", "%")))
             continue
         if part[-1] not in "sIL":
             raise unsupported(f"the format() specifier {part}")

@@ -154,16 +154,6 @@ class Expr(msgspec.Struct, frozen=True):
 NULL = Expr("NULL", UNKNOWN)
 
 
-def quote(value: str) -> str:
-    """Return ``value`` as a SQL string literal."""
-    return "'" + value.replace("'", "''") + "'"
-
-
-def identifier(name: str) -> str:
-    """Return a quoted identifier."""
-    return '"' + name.replace('"', '""') + '"'
-
-
 def render(template: str, *arguments: Expr) -> str:
     """Substitute expressions into a DuckDB SQL template with placeholders such as ``{0}``.
 

@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from typing import Any, TextIO
 
 import structlog
-from structlog.typing import EventDict, FilteringBoundLogger, Processor
+from structlog.typing import EventDict, Processor
 
 from dsdbd.errors import ConfigError
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
@@ -68,7 +68,7 @@ def set_up_logging(environ: Mapping[str, str], stream: TextIO | None = None) -> 
     stream = stream if stream is not None else sys.stderr
     level = _choose(environ, "DSDB_LOG_LEVEL", tuple(LEVELS)) or "info"
     form = _choose(environ, "DSDB_LOG_FORMAT", _FORMATS) or ("human" if stream.isatty() else "json")
-    shared: list[Processor] = [structlog.contextvars.merge_contextvars, _complete]
+    shared: list[Processor] = [_complete]
     renderer = _renderer(form, stream, environ)
     handler = _LogHandler(stream)
     handler.setFormatter(
@@ -101,22 +101,15 @@ def set_level(level: str) -> None:
             setattr(_Logger, name, method)
 
 
-def get_logger(name: str) -> FilteringBoundLogger:
-    """Return the logger for a daemon component. Its log lines include ``logger=name``."""
-    logger: FilteringBoundLogger = structlog.get_logger(name)
-    return logger
-
-
 class _Logger(structlog.make_filtering_bound_logger(logging.DEBUG)):  # type: ignore[misc]  # a class made at run time
     """The daemon's logger class. ``set_level`` replaces the methods for disabled levels with no-ops."""
 
     def _proxy_to_logger(self, method_name: str, event: Any = None, **values: Any) -> None:
         sink = self._logger
-        if self._processors[-1] is _json_line and (sink.name, method_name) in _REQUEST_LOGGERS and not self._context:
-            merged = structlog.contextvars.merge_contextvars(sink, method_name, values)
-            if line := _plain_line(sink.name, event, merged):
-                sink.info(line)
-                return
+        is_plain = self._processors[-1] is _json_line and (sink.name, method_name) in _REQUEST_LOGGERS
+        if is_plain and not self._context and (line := _plain_line(sink.name, event, values)):
+            sink.info(line)
+            return
         super()._proxy_to_logger(method_name, event, **values)
 
 

@@ -14,7 +14,8 @@ from dsdbd.coordinator.statements.select_into import points_of, selector_tags
 from dsdbd.errors import RequestError
 from dsdbd.influxql.ast import Select
 from dsdbd.model.series import parse_key
-from dsdbd.query import finish, merge, merge_schemas, plan_select, qualify_sources, run_partial, shard_schema
+from dsdbd.query import finish, merge, merge_schemas, qualify_sources, run_partial, shard_schema
+from dsdbd.query.plan.planner import Planner
 from tests.query.query_engine import MemoryShard, Row, parse_one
 from tests.query.sample_data import ROWS, S
 
@@ -31,7 +32,7 @@ def blocks(statement: str, rows: list[Row]) -> list[SeriesBlock]:
     assert isinstance(select, Select)
     shard = MemoryShard(rows)
     schemas = {("d", "autogen"): merge_schemas([shard_schema([shard])])}
-    plan = plan_select(qualify_sources(select, "d", lambda _: "autogen"), schemas, 60 * S)
+    plan = Planner(schemas, 60 * S).plan(qualify_sources(select, "d", lambda _: "autogen"))
     return list(finish(plan, merge(plan, [run_partial(plan, ("d", "autogen"), [shard], lambda: False)])))
 
 

@@ -109,7 +109,6 @@ class Member:
         self.machine = machine or MapMachine()
         self.fatal: list[Exception] = []
         self.refused: list[tuple[str, str]] = []
-        self.changes: list[object] = []
         self.listener: Listener | None = None
         self.node = RaftNode(
             self_address=address,
@@ -121,7 +120,6 @@ class Member:
             timings=timings,
             locate=locate,
             on_fatal=self.fatal.append,
-            on_change=self.changes.append,
             on_refused=lambda peer, sentence: self.refused.append((peer, sentence)),
         )
 

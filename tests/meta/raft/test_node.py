@@ -125,7 +125,6 @@ def test_election_forwarding_leadership_transfer_and_quorum_loss(tmp_path):
         with pytest.raises(NotCommitted) as refused:
             await leader.node.propose(set_command("r2", "k", 2), 1)
         assert (refused.value.reason, refused.value.outcome_unknown) == ("MISSING_LEADER", False)
-        assert len(leader.changes) > 3
         await leader.stop()
 
     run(body)

@@ -10,6 +10,7 @@ import pytest
 from dsdbd import query
 from dsdbd.errors import CorruptData
 from dsdbd.query.execution import compact_format
+from dsdbd.query.plan.planner import Planner
 from tests.query.execution.test_compiled_buckets import random_query, random_shard
 from tests.query.query_engine import parse_one
 
@@ -21,7 +22,7 @@ def partials(rng, count):
     schemas = {SOURCE: query.shard_schema(shards)}
     others = ["SELECT f, b, i FROM m GROUP BY host", "SELECT max(f), i FROM m", "SELECT median(f) FROM m GROUP BY *"]
     for text in [*others, *(random_query(rng) for _ in range(count))]:
-        plan = query.plan_select(query.qualify_sources(parse_one(text), "db", lambda _: "rp"), schemas, 0)
+        plan = Planner(schemas, 0).plan(query.qualify_sources(parse_one(text), "db", lambda _: "rp"))
         yield plan, [query.run_partial(plan, SOURCE, [shard], lambda: False) for shard in shards]
 
 

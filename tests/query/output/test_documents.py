@@ -129,7 +129,7 @@ def test_streamed_csv_matches_single_call_encoding(statements: list[Drawn], epoc
         for part in parts:
             pieces += document.part(part)
         pieces.append(document.end())
-    pieces.append(document.close())
+    pieces += document.pieces()
     results = [StatementResult(number, whole) for number, (whole, _) in enumerate(statements)]
     assert b"".join(pieces) == b"".join(encode_results_csv(results, epoch=epoch))
 
@@ -162,7 +162,7 @@ def test_rows_after_a_mark_are_discarded(document: JsonDocument | CsvDocument) -
     again = list(document.part(ResultPart([rows_of("n", None, 1, 2)])))
     assert thrown == again
     document.back()
-    text = b"".join([*first, opening, document.end("failed"), document.close()])
+    text = b"".join([*first, opening, document.end("failed"), *document.pieces()])
     if document.can_tell_errors:
         assert json.loads(text)["results"][1] == {"statement_id": 1, "error": "failed"}
     else:

@@ -29,13 +29,13 @@ from dsdbd.query import (
     merge,
     merge_schemas,
     paginate,
-    plan_select,
     qualify_sources,
     run_groups,
     run_partial,
     shard_schema,
 )
 from dsdbd.query.paging.steps import RowEstimate
+from dsdbd.query.plan.planner import Planner
 from dsdbd.query.tables.series_rows import iterate_series
 from tests.helpers.examples import examples
 from tests.query.query_engine import MemoryShard, Row, parse_one
@@ -91,7 +91,7 @@ def select(text: str, nodes: Sequence[Sequence[MemoryShard]], goal: int = 0) -> 
     statement = parse_one(text)
     assert isinstance(statement, Select)
     schemas = {SOURCE: merge_schemas([decode_schema(encode_schema(shard_schema(shards))) for shards in nodes])}
-    plan = plan_select(qualify_sources(statement, "d", lambda _: "autogen"), schemas, 0)
+    plan = Planner(schemas, 0).plan(qualify_sources(statement, "d", lambda _: "autogen"))
     found = PagedAnswer({}, [], 0, 0)
     if goal == 0:
         whole = merge(plan, [run_partial(plan, SOURCE, shards, lambda: False) for shards in nodes])

@@ -53,8 +53,8 @@ def test_crash_is_reported_once_with_or_without_restart(tmp_path: Path) -> None:
         detector = services_of(node).detector
         lost: list[int] = []
         back: list[int] = []
-        detector.on_process_lost(lambda number, silent_s: lost.append(number) if silent_s >= 0 else None)
-        detector.on_up(back.append)
+        detector.on_process_lost.append(lambda number, silent_s: lost.append(number) if silent_s >= 0 else None)
+        detector.on_up.append(back.append)
         watching = asyncio.create_task(detector.run())
         try:
             async with asyncio.timeout(60):

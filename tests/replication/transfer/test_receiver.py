@@ -48,7 +48,7 @@ def test_peer_recovery_triggers_immediate_retry(tmp_path: Path) -> None:
         (said,) = transfer.problems()
         assert "shard 7 of 'd' cannot be copied to this node yet: " in said
         for times in (2, 3):
-            for callback in services.detector._on_serving:
+            for callback in services.detector.on_serving:
                 callback(2)
             await until(lambda times=times: transfer.counters["failures"] == times)  # type: ignore[misc]
             assert len(transfer.problems()) == 1, "it failed once more"
@@ -65,7 +65,7 @@ def test_peer_recovery_clears_warning_of_transfer_in_comparison_phase(tmp_path: 
         transfer = services.transfer
         transfer._running[7] = MoveProgress(7, "d", "p", 1, 0, state=COMPARING, error="a:2 is unreachable")
         assert len(transfer.problems()) == 1
-        for callback in services.detector._on_serving:
+        for callback in services.detector.on_serving:
             callback(2)
         assert transfer.problems() == []
         store.close()

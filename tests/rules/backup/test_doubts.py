@@ -5,8 +5,10 @@ import shutil
 
 import pytest
 
+from dsdb_tools.backup.verify import summary
+from dsdbd.coordinator.backup.manifest import decode_manifest
 from dsdbd.errors import CorruptData
-from dsdbd.meta.commands import BeginMoves, ShardMove
+from dsdbd.meta.commands import BeginMoves, DropDataNode, ShardMove
 from dsdbd.replication.repair.doubts import Doubt
 from dsdbd.replication.takeovers import PendingTakeover
 from tests.backup.stand_in_node import back_up
@@ -14,11 +16,8 @@ from tests.helpers.databases import data_id
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
 from tests.rules.cluster.test_disks import fill, flag_of, started_without_disk
-from tests.rules.replication.replicas import Replicas
 from tests.rules.cluster.test_events import held
-from dsdbd.meta.commands import DropDataNode
-from dsdb_tools.backup.verify import summary
-from dsdbd.coordinator.backup.manifest import decode_manifest
+from tests.rules.replication.replicas import Replicas
 
 LOSS = "of d has lost points with a disk"
 

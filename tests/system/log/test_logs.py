@@ -13,10 +13,11 @@ from datetime import datetime
 
 import pytest
 import structlog
+from structlog import get_logger
 
 from dsdbd.config.schema import table
 from dsdbd.errors import ConfigError
-from dsdbd.system.log.logs import LEVELS, MAX_TEXT_CHARACTERS, RECENT, get_logger, set_up_logging
+from dsdbd.system.log.logs import LEVELS, MAX_TEXT_CHARACTERS, RECENT, set_up_logging
 from dsdbd.system.log.recent_log import RecentLog
 from dsdbd.text.redaction import REDACTED
 
@@ -34,7 +35,6 @@ def restored_logging() -> Iterator[None]:
     root.handlers[:], root.level = handlers, level
     logging.captureWarnings(False)
     structlog.reset_defaults()
-    structlog.contextvars.clear_contextvars()
 
 
 def lines_of(stream: io.StringIO) -> list[dict[str, object]]:
@@ -123,11 +123,10 @@ def test_unknown_choices_are_config_errors(name: str, value: str) -> None:
 def test_context_is_bound_and_exceptions_are_part_of_the_line() -> None:
     stream = io.StringIO()
     set_up_logging({}, stream)
-    structlog.contextvars.bind_contextvars(request_id="r1")
     try:
         raise ValueError("bad: SET PASSWORD FOR x = 'hidden1'")
     except ValueError as error:
-        get_logger("http").exception("failed", error=error)
+        get_logger("http").bind(request_id="r1").exception("failed", error=error)
     (line,) = lines_of(stream)
     assert line["request_id"] == "r1" and line["level"] == "error"
     assert "Traceback" in str(line["exception"]) and "ValueError" in str(line["exception"])

@@ -83,11 +83,16 @@ class FailureDetector:
         self.missed_writes = MissedWrites(node, marks, self._peers, self._links, self._ticks)
         self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
-        self._on_transition: list[Callable[[WatchedPeer], None]] = []
-        self._on_up: list[Callable[[int], None]] = []
-        self._on_serving: list[Callable[[int], None]] = []
-        self._on_process_lost: list[Callable[[int, float], None]] = []
-        self._on_response: list[Callable[[WatchedPeer], None]] = []
+        self.on_transition: list[Callable[[WatchedPeer], None]] = []
+        """Called when any peer goes down or comes back up. All callbacks run on the event loop."""
+        self.on_up: list[Callable[[int], None]] = []
+        """Called with the ID of each data node that comes back up."""
+        self.on_serving: list[Callable[[int], None]] = []
+        """Called with the ID of a data node when it is up with open storage, or when its slow link recovers."""
+        self.on_process_lost: list[Callable[[int, float], None]] = []
+        """Called when a peer goes down or has restarted, with its ID in write versions and its seconds of silence."""
+        self.on_response: list[Callable[[WatchedPeer], None]] = []
+        """Called after each probe response."""
         node.statistics.register("detector", self.counters)
         node.health.register_warnings("slow", lambda: list(self.slowness.problems().values()))
         node.health.register_warnings("network", self.link_problems)
@@ -318,32 +323,6 @@ class FailureDetector:
             watched.sets_us_aside, watched.set_us_aside_s = True, time.monotonic()
             self._sum_up_reports()
 
-    def on_transition(self, callback: Callable[[WatchedPeer], None]) -> None:
-        """Register a callback that is called on the event loop when any peer goes down or comes back up."""
-        self._on_transition.append(callback)
-
-    def on_response(self, callback: Callable[[WatchedPeer], None]) -> None:
-        """Register a callback that is called on the event loop after each probe response."""
-        self._on_response.append(callback)
-
-    def on_up(self, callback: Callable[[int], None]) -> None:
-        """Register a callback that is called on the event loop with the ID of each data node that comes back up."""
-        self._on_up.append(callback)
-
-    def on_serving(self, callback: Callable[[int], None]) -> None:
-        """Register a callback that is called on the event loop when a data node can serve requests again.
-
-        The callback receives the node ID when the node is up with open storage, or when a slow or lossy link recovers.
-        """
-        self._on_serving.append(callback)
-
-    def on_process_lost(self, callback: Callable[[int, float], None]) -> None:
-        """Register a callback that is called on the event loop when a peer goes down or has restarted.
-
-        The callback receives the node ID used in the peer's write versions and the seconds since its last response.
-        """
-        self._on_process_lost.append(callback)
-
     # --- probing
 
     async def run(self) -> None:
@@ -362,7 +341,7 @@ class FailureDetector:
                         # Treat each peer as if it had been down, because its activity during the pause is unknown.
                         watched.excludes_us = True
                         watched.probe_now.set()
-                        self._notify(self._on_up, watched)
+                        self._notify(self.on_up, watched)
                 self._ticks.tick(now_s, gone_s)
                 raft_ages_s = self._raft_ages_s()
                 for watched in list(self.peers()):
@@ -416,12 +395,12 @@ class FailureDetector:
             watched.downs += 1
             watched.round_trips = LatencyWindow()
             self.counters["downs"] += 1
-            run_callbacks(self._on_transition, watched)
+            run_callbacks(self.on_transition, watched)
             limit = watched.limit
             if limit is not None and not limit.expired() and not state.is_heard(now_s):
                 # A fresh connection finds a recovered link faster.
                 limit.reschedule(asyncio.get_running_loop().time())
-            run_callbacks(self._on_process_lost, watched.number, now_s - state.seen_s)
+            run_callbacks(self.on_process_lost, watched.number, now_s - state.seen_s)
 
     def _check_link(self, watched: WatchedPeer, now_s: float) -> None:
         """Read the TCP statistics of a link, and probe again immediately if the link may have become slow."""
@@ -433,7 +412,7 @@ class FailureDetector:
         if watched.link.is_doubtful and not (doubted and named):
             watched.probe_now.set()
         if named and watched.report.serves and not watched.link.problem():
-            self._notify(self._on_serving, watched)
+            self._notify(self.on_serving, watched)
 
     def _notify(self, callbacks: list[Callable[[int], None]], watched: WatchedPeer) -> None:
         if watched.data_id is not None:
@@ -535,7 +514,7 @@ class FailureDetector:
         self._remember(watched, answer)
         watched.started_ns = answer.started_ns
         is_up_again = state.record_response(time.monotonic())
-        run_callbacks(self._on_response, watched)
+        run_callbacks(self.on_response, watched)
         self._peers.silent.pop(watched.uuid, None)
         self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
         # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
@@ -547,16 +526,16 @@ class FailureDetector:
         if is_up_again:
             log.info("node is up again", address=watched.address, data_id=watched.data_id)
             self.counters["returns"] += 1
-            run_callbacks(self._on_transition, watched)
+            run_callbacks(self.on_transition, watched)
             watched.link.reset()
         elif is_another:
             # The peer restarted between two probes.
-            run_callbacks(self._on_process_lost, watched.number, silent_s)
+            run_callbacks(self.on_process_lost, watched.number, silent_s)
         if is_up_again or is_another:
             node.peers.set_up(watched.address)
-            self._notify(self._on_up, watched)
+            self._notify(self.on_up, watched)
         if answer.serves and (is_up_again or is_another or not was_open):
-            self._notify(self._on_serving, watched)
+            self._notify(self.on_serving, watched)
 
     def _note_other_node(self, watched: WatchedPeer, reason: str) -> None:
         """Count a response from another node like a refused connection, because its traffic prevents a timeout."""

@@ -20,8 +20,8 @@ from dsdbd.coordinator.statements.recomputing.sources import result_series
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints
 from dsdbd.errors import OutcomeUnknown, PartialWrite, RequestError, Unavailable
-from dsdbd.meta.show_tables import time_text
 from dsdbd.text.counts import quantity
+from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Set

@@ -28,10 +28,7 @@ _CHUNKED_BY_ROWS = (
     ast.Select,
     ast_show.ShowSeries,
     ast_show.ShowFieldKeys,
-    ast_show.ShowSeriesCardinality,
-    ast_show.ShowMeasurementCardinality,
-    ast_show.ShowTagKeyCardinality,
-    ast_show.ShowFieldKeyCardinality,
+    ast_show.ShowCardinality,
     ast_show.ShowTagValuesCardinality,
 )
 _CHUNKED_BY_SERIES = (ast_show.ShowTagKeys, ast_show.ShowTagValues)

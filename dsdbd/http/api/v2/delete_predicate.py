@@ -99,21 +99,17 @@ def _parsed(predicate: str) -> ast.Expr:
 
 def _comparisons(expr: ast.Expr, predicate: str) -> Iterator[tuple[str, str]]:
     """Yield the (name, value) pair of each equality comparison in a conjunction."""
-    match expr:
-        case ast.ParenExpr(inner):
-            yield from _comparisons(inner, predicate)
-        case ast.BinaryExpr("AND", lhs, rhs):
-            yield from _comparisons(lhs, predicate)
-            yield from _comparisons(rhs, predicate)
-        # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
-        case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
-            if name in _RESERVED_NAMES or name.lower() == "time":
+    for comparison in ast.operands(expr, "AND"):
+        match comparison:
+            # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
+            case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
+                if name in _RESERVED_NAMES or name.lower() == "time":
+                    raise RequestError(
+                        f"delete - the predicate may reference only _measurement and tags, not {name}: {predicate}"
+                    )
+                yield name, value
+            case _:
                 raise RequestError(
-                    f"delete - the predicate may reference only _measurement and tags, not {name}: {predicate}"
+                    "delete - predicate only supports equality operators and conjunctions, such as "
+                    f'_measurement="air" AND room="attic": {predicate}'
                 )
-            yield name, value
-        case _:
-            raise RequestError(
-                "delete - predicate only supports equality operators and conjunctions, such as "
-                f'_measurement="air" AND room="attic": {predicate}'
-            )
