@@ -104,8 +104,8 @@ class ShardChooser:
         policy = lookups.policy(state, database, policy_name)
         groups = lookups.groups_overlapping(policy, *times)
         span = (database, policy.name, groups[0].id, groups[-1].id) if groups else None
-        choice: ShardChoice | None
-        if wanted is None and (choice := cache.get((span,))):
+        choice: ShardChoice | None = cache.get((span,)) if wanted is None else None
+        if choice is not None:
             return choice
         if (layouts := cache.get(span)) is None:
             layouts = {(one.partition, len(one.shards)) for one in groups if one.partition and len(one.shards) > 1}
