@@ -8,7 +8,6 @@ from typing import Any, Protocol
 
 import msgspec
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 
@@ -40,7 +39,7 @@ class Block(Protocol):
     """Sorted, immutable rows of one measurement, in memory or in a file.
 
     Row ranges are passed as two int64 arrays, ``starts`` and ``stops``, and must be disjoint and ascending. Results
-    concatenate the rows of all ranges. Reading from a file can raise CorruptData or OSError.
+    concatenate the rows of all ranges. Reading from a file can raise CorruptFile or OSError.
     """
 
     @property
@@ -90,18 +89,10 @@ class Block(Protocol):
         """
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptBlock or OSError."""
+        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptFile or OSError."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the version (write timestamp) of each row in the given ranges."""
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
         """Return the values of ``field``, which must be in ``fields``, for the row ranges."""
-
-
-class CorruptBlock(CorruptData):
-    """A CorruptData error that identifies the segment, or other block of rows, that could not be read."""
-
-    def __init__(self, message: str, block: Block) -> None:
-        super().__init__(message)
-        self.block = block

@@ -17,8 +17,7 @@ from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import is_summary_field
-from dsdbd.storage.blocks.block import CorruptBlock
-from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
+from dsdbd.storage.cold.selection import Selection, Selector, Wanted
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.small_measurements import cached_small_measurements, small_measurements
 from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
@@ -32,7 +31,7 @@ from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
 from dsdbd.storage.scan.live_content import live_series
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import rows_token
 
@@ -275,20 +274,18 @@ class ColdShard:
                         has_yielded = True
                         yield result
                     return
-                except (CorruptFile, CorruptBlock, FileNotFoundError) as error:
+                except (CorruptFile, FileNotFoundError) as error:
                     self._recover(error, snapshot)
                     if has_yielded and not shard.dropped:
                         raise ShardUnavailable(
                             f"{error}; this was detected while reading shard {shard.shard_id}; retry the query"
                         ) from error
 
-    def _recover(self, error: CorruptFile | CorruptBlock | FileNotFoundError, snapshot: Snapshot) -> None:
+    def _recover(self, error: CorruptFile | FileNotFoundError, snapshot: Snapshot) -> None:
         """Quarantine a corrupt or missing file. Raises the error again unless another attempt can succeed."""
         check_may_wait()
         if isinstance(error, CorruptFile):
             self.shard.disk_files.quarantine(error.path, error)
-        elif isinstance(error, CorruptBlock) and isinstance(error.block, Segment):
-            self.shard.disk_files.quarantine(error.block.path, error)
         else:
             self.shard.manifest.recheck()
         if self.shard.disk_files.version() == snapshot.version:
@@ -342,10 +339,7 @@ def _live_series(snapshot: Snapshot, selection: Selection, predicate: TagPredica
         for source in selection.sources:
             runs = source.lookup.runs
             of_runs = [replace(mask, series=mask.series[runs.series]) for mask in masks]
-            try:
-                is_live[live_series(source.block, runs, of_runs)] = True
-            except CorruptData as error:
-                raise CorruptBlock(error.message, source.block) from error
+            is_live[live_series(source.block, runs, of_runs)] = True
         numbers = numbers[is_live[numbers]]
     return index.subset(snapshot.name, numbers)
 

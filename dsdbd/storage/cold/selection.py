@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.block import Runs
@@ -50,14 +48,6 @@ class Wanted(NamedTuple):
     is_sample: bool = False
 
 
-class CorruptFile(CorruptData):
-    """A CorruptData error that identifies the file."""
-
-    def __init__(self, message: str, path: Path) -> None:
-        super().__init__(message)
-        self.path = path
-
-
 class Selection:
     """The rows of the series that match a predicate. Other series and deleted rows may be included.
 
@@ -85,13 +75,10 @@ class Selector:
     def select(self, parts: Sequence[Part], shared: SharedParts) -> Selection:
         """Select from the parts and the unflushed rows. Raises CorruptFile, OSError, RequestError or Overloaded."""
         for part in sorted(parts, key=lambda part: not part.file.is_shared):
-            try:
-                if part.file.is_shared:
-                    self._add_shared(part, shared)
-                else:
-                    self._add_segment(part)
-            except CorruptData as error:
-                raise CorruptFile(error.message, self._directory.path / part.file.path) from error
+            if part.file.is_shared:
+                self._add_shared(part, shared)
+            else:
+                self._add_segment(part)
         if self._snapshot.unflushed is not None:
             self._add_unflushed(self._snapshot.unflushed)
         return self._found

@@ -13,16 +13,15 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.rows import Rows, series_starts
 from dsdbd.storage.blocks.tag_filter import may_match
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.manifest.contents import Part
 from dsdbd.storage.manifest.listing import ListedFile
+from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.format import NANOS, TIME, VERSION
 
 _MAX_KEPT_BYTES = 16 << 20
@@ -78,10 +77,8 @@ class SharedParts:
                     yield from _by_field(file, group, rows + within.start, series, part, fields)
         except MemoryError as error:
             raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(path)) from error
-        except (OSError, pa.ArrowException, LookupError, ValueError, TypeError, AttributeError) as error:
-            if isinstance(error, OSError) and error.errno is not None and not is_unreadable(error):
-                raise
-            raise CorruptData(f"shared segment {path} cannot be read: {error}") from error
+        except READ_ERRORS as error:
+            raise_read_error(error, "shared segment", path)
 
     def _open(self, root: Path, file: ListedFile) -> _SharedFile:
         if root != self._root or sum(one.size_bytes for one in self._files.values()) > _MAX_KEPT_BYTES:

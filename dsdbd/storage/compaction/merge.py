@@ -9,12 +9,10 @@ from pathlib import Path
 import msgspec
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.limits import MIN_RAFT_FREE_BYTES
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows
 from dsdbd.storage.compaction.policy import choose_full_merge, choose_merge, within_memory
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
@@ -105,7 +103,7 @@ def merge_segments(
     duplicates, also with ranks, and ``on_merged`` is called before the new file replaces its inputs.
 
     Returns the series rank of each run in the new file, which is durable on return. If no rows remain, returns None and
-    creates no file. Raises CorruptBlock, CompactionStopped or OSError, in which case no file is left behind.
+    creates no file. Raises CorruptFile, CompactionStopped or OSError, in which case no file is left behind.
     """
     types = dict(schema_of(segments))
     sources = [_Source(segment, ranks) for segment in segments]
@@ -174,11 +172,8 @@ class _Source:
         return self._next_group < self._segment.row_groups
 
     def read_group(self) -> None:
-        """Read the next row group. Raises CorruptBlock, OSError."""
-        try:
-            rows = self._segment.read_group(self._next_group, self._run_ranks)
-        except CorruptData as error:
-            raise CorruptBlock(error.message, self._segment) from error
+        """Read the next row group. Raises CorruptFile, OSError."""
+        rows = self._segment.read_group(self._next_group, self._run_ranks)
         self._next_group += 1
         self.rows = rows if self.rows is None else concat_rows([self.rows, rows], self._segment.fields)
 

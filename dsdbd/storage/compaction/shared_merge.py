@@ -8,7 +8,6 @@ from typing import Protocol
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.row_ranges import coalesce
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
@@ -40,14 +39,6 @@ class Notes(Protocol):
         """Make the notes durable."""
 
 
-class CorruptSharedSegment(CorruptData):
-    """A CorruptData error that identifies the corrupt shared segment."""
-
-    def __init__(self, message: str, file: SharedSegment) -> None:
-        super().__init__(message)
-        self.file = file
-
-
 class SharedSource:
     """Reads a shared segment from start to end. It holds one row group, so that each is decoded only once."""
 
@@ -62,7 +53,7 @@ class SharedSource:
         return file.group_values * _BUFFERED_VALUE_BYTES
 
     def read(self, start: int, stop: int) -> Iterator[ValueTable]:
-        """Yield the values of a row range in file order. Raises CorruptSharedSegment or OSError."""
+        """Yield the values of a row range in file order. Raises CorruptFile or OSError."""
         while start < stop:
             if not self._first <= start < self._first + len(self._group):
                 self._load(start)
@@ -71,15 +62,12 @@ class SharedSource:
             yield part
 
     def _load(self, row: int) -> None:
-        try:
-            starts = self.file.group_starts().tolist()
-            at = bisect.bisect_right(starts, row)
-            self._first, self._group = starts[at - 1], self.file.read(starts[at - 1], starts[at], keep=False)
-        except CorruptData as error:
-            raise CorruptSharedSegment(error.message, self.file) from error
+        starts = self.file.group_starts().tolist()
+        at = bisect.bisect_right(starts, row)
+        self._first, self._group = starts[at - 1], self.file.read(starts[at - 1], starts[at], keep=False)
 
     def read_fields(self, fields: Int64s) -> Iterator[ValueTable]:
-        """Yield the values of fields that are in file order. Raises CorruptSharedSegment or OSError."""
+        """Yield the values of fields that are in file order. Raises CorruptFile or OSError."""
         bounds = self.file.bounds_of(fields)
         starts, stops = coalesce(*bounds[bounds[:, 1] > bounds[:, 0]].T)
         for start, stop in zip(starts.tolist(), stops.tolist(), strict=True):
@@ -100,7 +88,7 @@ def merged_portions(
     """Yield the values of ``files`` (oldest first) and the unsorted ``new`` values in file order, without duplicates.
 
     Deleted values and the files' fields in ``without`` are omitted. ``notes`` is saved before the iterator ends.
-    Raises CorruptSharedSegment or OSError.
+    Raises CorruptFile or OSError.
     """
     added, note = concat_values(new), None if notes is None else notes.add_values
     stored = np.concatenate([np.empty(0, np.int64), *(file.fields for file in files)])

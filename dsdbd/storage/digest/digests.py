@@ -50,7 +50,7 @@ class Digester:
 def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None, notes: DigestNotes) -> Grid | None:
     """Return the checksums by which replicas compare a measurement, or None if the snapshot has no rows.
 
-    The per-block digests and the overall digest are cached on the measurement. Raises CorruptBlock or OSError.
+    The per-block digests and the overall digest are cached on the measurement. Raises CorruptFile or OSError.
     """
     scan, measurement = snapshot.scan, snapshot.measurement
     hashes = snapshot.hashes()
@@ -91,7 +91,7 @@ def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, 
     """Return the replica comparison digest of a measurement's recently written rows, or None if there are none.
 
     The rows are selected by version and coordinator, as in ``Rows.since``. Blocks that contain only older versions are
-    not read. Raises CorruptBlock or OSError.
+    not read. Raises CorruptFile or OSError.
     """
     rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
     cells = Digester(snapshot.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)

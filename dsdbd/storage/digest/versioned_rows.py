@@ -12,11 +12,10 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools
 from dsdbd.model.digest import UInt64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import Block, CorruptBlock
+from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows, fold_for_storage, merge_equal_versions, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks, without_deleted
 from dsdbd.storage.measurement.measurement import Measurement
@@ -51,7 +50,7 @@ def limits_for(fields: int) -> Limits:
 class VersionedScan(msgspec.Struct, frozen=True):
     """A scan of all series of a measurement that preserves row versions, for comparing and repairing replicas.
 
-    Because all series are read, a series' position in the scan equals its ID. Every method may raise CorruptBlock or
+    Because all series are read, a series' position in the scan equals its ID. Every method may raise CorruptFile or
     OSError.
     """
 
@@ -139,10 +138,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
             return
         series = block.runs().series
         for group in range(block.row_groups):
-            try:
-                rows = block.read_group(group, series)
-            except CorruptData as error:
-                raise CorruptBlock(error.message, block) from error
+            rows = block.read_group(group, series)
             fields = {key: column for key, column in rows.fields.items() if self.reader.types.get(key) is column.type}
             yield without_deleted(source.deletions, Rows(rows.series, rows.time_ns, rows.version, fields))
 
@@ -179,7 +175,7 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
     def sources_since(self, version: int) -> list[int]:
         """Return the indexes of the blocks that may contain rows whose version is at least ``version``.
 
-        Raises CorruptBlock or OSError.
+        Raises CorruptFile or OSError.
         """
         sources = self.scan.reader.sources
         return [number for number, source in enumerate(sources) if newest_version(source.block) >= version]
@@ -190,11 +186,8 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
 
 
 def newest_version(block: Block) -> int:
-    """Return an upper bound on the row versions in a block. Raises CorruptBlock or OSError."""
+    """Return an upper bound on the row versions in a block. Raises CorruptFile or OSError."""
     if not isinstance(block, Segment):
         versions = block.versions(np.zeros(1, dtype=np.int64), np.array([block.rows], dtype=np.int64))
         return int(versions.max())
-    try:
-        return block.newest_version()
-    except CorruptData as error:
-        raise CorruptBlock(error.message, block) from error
+    return block.newest_version()

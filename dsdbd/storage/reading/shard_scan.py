@@ -13,7 +13,6 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import ScanChunk, ScanRequest
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows, join_fields
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
 from dsdbd.storage.index.series_index import SeriesIndex
@@ -26,6 +25,7 @@ from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries
 from dsdbd.storage.scan.scan import Scan, buffer_batches
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.state import ShardState
@@ -96,9 +96,9 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
                 has_yielded = True
                 yield from batches
             return
-        except CorruptBlock as error:
-            of = next(one for one in pinned if error.block in one.segments)
-            of.state.quarantine(of.measurement, error)
+        except CorruptFile as error:
+            of = next(one for one in pinned if any(file.path == error.path for file in one.segments))
+            of.state.quarantine(error)
             if has_yielded:
                 raise ShardUnavailable(
                     f"{error.message}; the corruption was detected while reading shard {of.state.shard_id}; retry "

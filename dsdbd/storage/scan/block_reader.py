@@ -9,10 +9,9 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.block import Block, CorruptBlock
+from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
@@ -55,7 +54,7 @@ class ScanSource(msgspec.Struct, frozen=True):
 
 
 class BlockReader(msgspec.Struct, frozen=True, dict=True):
-    """Reads rows from several blocks. Every method may raise CorruptBlock or OSError.
+    """Reads rows from several blocks. Every method may raise CorruptFile or OSError.
 
     Attributes:
         sources: The blocks. Blocks of the same shard are ordered oldest first.
@@ -201,7 +200,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
 
     def rows(self, part: RunSelection) -> Rows:
         """Read the selected rows with their versions, excluding deleted rows."""
-        versions = self.versions(part)
+        versions = self.sources[part.source].block.versions(*coalesce(part.starts, part.stops))
         times, columns = self.columns(part)
         series = np.repeat(part.position, part.stops - part.starts)
         return without_deleted(self.sources[part.source].deletions, Rows(series, times, versions, columns))
@@ -215,27 +214,13 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         block = self.sources[part.source].block
         starts, stops = coalesce(part.starts, part.stops)
         names = self.fields_of(block)
-        try:
-            if part.times is not None and len(names) == 1:
-                # Only one column is needed, so prefetching would not save a read.
-                return part.times, {names[0]: block.column(names[0], starts, stops)}
-            block.prepare(starts, stops, names)
-            return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
+        if part.times is not None and len(names) == 1:
+            # Only one column is needed, so prefetching would not save a read.
+            return part.times, {names[0]: block.column(names[0], starts, stops)}
+        block.prepare(starts, stops, names)
+        return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
         """Read the timestamps of the given row ranges from one segment or in-memory block."""
         block = self.sources[source].block
-        try:
-            return block.times(*coalesce(starts, stops))
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
-
-    def versions(self, part: RunSelection) -> Int64s:
-        """Read the versions of the selected rows."""
-        block = self.sources[part.source].block
-        try:
-            return block.versions(*coalesce(part.starts, part.stops))
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
+        return block.times(*coalesce(starts, stops))

@@ -23,7 +23,7 @@ def read(
     is a non-empty, ascending array of the selected series IDs. Tombstones are not applied. Returns None if the general
     scan is needed: there are more than ``max_values`` values, a value was overwritten, or many row groups are uncached.
 
-    Raises CorruptBlock, OSError and WouldBlock.
+    Raises CorruptFile, OSError and WouldBlock.
     """
 
 def backlog_of(

@@ -67,7 +67,7 @@ class Scan(msgspec.Struct, frozen=True):
     edge: Edge | None = None
 
     def pieces(self) -> Iterator[ScanChunk]:
-        """Yield the scan's rows in batches. Raises CorruptBlock or OSError."""
+        """Yield the scan's rows in batches. Raises CorruptFile or OSError."""
         reader = self.reader
         parts = []
         for number, source in enumerate(reader.sources):

@@ -1,6 +1,6 @@
 """Reads a segment, the Parquet file of one measurement, as a block of sorted rows.
 
-docs/format/segment.md documents the format for external readers. Corruption raises CorruptData, and the shard then
+docs/format/segment.md documents the format for external readers. Corruption raises CorruptFile, and the shard then
 quarantines the file.
 """
 
@@ -22,13 +22,13 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import TagColumn
-from dsdbd.storage.bad_sectors import is_unreadable
-from dsdbd.storage.blocks.block import CorruptBlock, Decoded, Runs
+from dsdbd.storage.blocks.block import Decoded, Runs
 from dsdbd.storage.blocks.row_ranges import coalesce, expand
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
 from dsdbd.storage.segment.columns import SPAN_GROUPS, ColumnReader, open_reader
+from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.format import (
     METADATA_KEY,
     TIME,
@@ -47,10 +47,6 @@ _MAX_PLAUSIBLE_ALLOCATION_BYTES = 1 << 30
 A larger allocation indicates a corrupt length field.
 """
 _T = TypeVar("_T")
-
-
-class _CorruptSegment(CorruptData):
-    """Corruption whose message already names the segment."""
 
 
 class HasFields(Protocol):
@@ -100,7 +96,7 @@ class Segment:
             raise
 
     def _reading(self, work: Callable[[], _T]) -> _T:
-        """Run a read, converting Arrow decoding errors and unreadable disk sectors to CorruptData.
+        """Run a read, converting Arrow decoding errors and unreadable disk sectors to CorruptFile.
 
         Other OSErrors propagate unchanged. Running out of memory raises OSError, unless it happens while reading the
         footer or the allocation is so large that a length must be corrupt.
@@ -112,18 +108,10 @@ class Segment:
             if not self._opened or (
                 wanted and int(wanted[1]) > _MAX_PLAUSIBLE_ALLOCATION_BYTES + 4 * self.memory_bytes
             ):
-                raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
+                raise_read_error(error, "segment", self.path)
             raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(self.path)) from error
-        except _CorruptSegment:
-            raise
-        except CorruptData as error:
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error.message}") from error
-        except (pa.ArrowException, LookupError, ValueError, TypeError, AttributeError) as error:
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
-        except OSError as error:
-            if error.errno is not None and not is_unreadable(error):
-                raise
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
+        except READ_ERRORS as error:
+            raise_read_error(error, "segment", self.path)
 
     def _open(self) -> None:
         reader = open_reader(self.path, self._cache, self._id)
@@ -317,12 +305,9 @@ class Segment:
         return None if part is None else (bounds[part.first], part.column.values, part.column.valid)
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptBlock or OSError."""
+        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptFile or OSError."""
         check_may_read()
-        try:
-            self.prepare(np.array([start]), np.array([stop]), fields)
-        except CorruptData as error:
-            raise CorruptBlock(error.message, self) from error
+        self.prepare(np.array([start]), np.array([stop]), fields)
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the versions of the rows in the given ranges. Raises CorruptData or OSError."""

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-import msgspec
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -19,7 +18,6 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import ARROW_TYPES, Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.model.words import column_of
-from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.file_columns import FileColumns
 from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.rows import Rows
@@ -27,6 +25,7 @@ from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_o
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
 from dsdbd.storage.segment.columns import open_reader
+from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.encodings import (
     NUMERIC_BATCH_ROWS,
     choose_encoding,
@@ -200,7 +199,7 @@ class SharedSegment:
     """An open shared segment: a Parquet file with the values of many small measurements of a shard.
 
     A column is the values of one field of one series. ``number_columns`` must be called before any values are read.
-    Every method may raise CorruptData or OSError.
+    Every method may raise CorruptFile or OSError.
 
     Attributes:
         low: The first file number that the segment covers.
@@ -234,14 +233,8 @@ class SharedSegment:
     def _reading(self, work: Callable[[], _T]) -> _T:
         try:
             return work()
-        except CorruptData as error:
-            raise CorruptData(f"shared segment {self.path} cannot be read: {error.message}") from error
-        except OSError as error:
-            if error.errno is not None and not is_unreadable(error):
-                raise
-            raise CorruptData(f"shared segment {self.path} cannot be read: {error}") from error
-        except (pa.ArrowException, msgspec.MsgspecError, zlib.error, LookupError, ValueError, TypeError) as error:
-            raise CorruptData(f"shared segment {self.path} cannot be read: {error}") from error
+        except READ_ERRORS as error:
+            raise_read_error(error, "shared segment", self.path)
 
     def _open(self) -> None:
         with self.path.open("rb", buffering=0) as file:

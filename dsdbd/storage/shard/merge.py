@@ -8,7 +8,6 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Int64s
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import Tombstone, without_deleted
 from dsdbd.storage.compaction.merge import (
     UNTHROTTLED,
@@ -22,6 +21,7 @@ from dsdbd.storage.digest.digests import sums_of_parts
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS, SharedRows
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_digest import BlockSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
@@ -184,8 +184,10 @@ class SegmentMerger:
             applied = state.tombstones.all
         try:
             merged = self._write(measurement, name, segments, numbers, throttle)
-        except CorruptBlock as error:
-            state.quarantine(measurement, error)
+        except CorruptFile as error:
+            if all(segment.path != error.path for segment in segments):
+                raise  # The output is corrupt, and has been removed.
+            state.quarantine(error)
             return True
         except FileNotFoundError:
             if state.dropped:

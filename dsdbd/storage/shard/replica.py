@@ -13,7 +13,6 @@ import numpy as np
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.digest import Grid, TimeRanges, totals_of
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Overwritten
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
@@ -27,6 +26,7 @@ from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
 from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_digest import FileSums
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
@@ -63,7 +63,7 @@ def open_snapshot(
     """Yield a snapshot of a measurement's rows in an inclusive time range, or None if it has no rows.
 
     The snapshot is readable until the ``with`` block exits. If ``below`` is set, rows with that version or higher may
-    be omitted to avoid sorting them. If a read raises CorruptBlock, the caller should quarantine the block and open a
+    be omitted to avoid sorting them. If a read raises CorruptFile, the caller should quarantine the block and open a
     new snapshot. Raises OSError.
     """
     state.load()
@@ -288,8 +288,8 @@ class Replica:
                     return None
                 try:
                     return work(snapshot)
-                except CorruptBlock as error:
-                    state.quarantine(snapshot.measurement, error)
+                except CorruptFile as error:
+                    state.quarantine(error)
                 except FileNotFoundError:
                     if not state.dropped:
                         raise
@@ -329,8 +329,8 @@ class Replica:
                 read = snapshot.scan.read_all(chosen.series(hashes), sources, with_overwritten=with_overwritten)
                 found = (chosen.rows(rows, hashes) for rows in read)
                 yield from export_batches(measurement, snapshot.measurement.index.keys, found)
-            except CorruptBlock as error:
-                state.quarantine(snapshot.measurement, error)
+            except CorruptFile as error:
+                state.quarantine(error)
                 raise ShardUnavailable(
                     f"{error.message}; the corruption was detected while reading shard {self.shard.shard_id}; "
                     "retry the request"
@@ -390,9 +390,8 @@ class Replica:
             with open_snapshot(state, points.measurement, low, high) as snapshot:
                 try:
                     rows = np.flatnonzero(self._are_missing(points, versions, snapshot))
-                except CorruptBlock as error:
-                    assert snapshot is not None, "a corrupt block can only come from a snapshot"
-                    state.quarantine(snapshot.measurement, error)
+                except CorruptFile as error:
+                    state.quarantine(error)
                     continue
             if not len(rows):
                 return None

@@ -9,11 +9,10 @@ from operator import attrgetter
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Extent, MeasurementSummary
-from dsdbd.storage.blocks.block import Block, CorruptBlock
+from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable
@@ -22,6 +21,7 @@ from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY, SharedRows, sum
 from dsdbd.storage.nonblocking import check_may_read, locked
 from dsdbd.storage.scan.live_content import LiveContent, live_content, sampled_content
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.series_version import SeriesVersion
@@ -173,8 +173,8 @@ class ShardSchema:
                 state.pin(segments)
             try:
                 contents = [examine(measurement, block, tombstones) for block in blocks]
-            except CorruptBlock as error:
-                state.quarantine(measurement, error)
+            except CorruptFile as error:
+                state.quarantine(error)
                 continue
             except FileNotFoundError:
                 if state.dropped:
@@ -204,21 +204,15 @@ class ShardSchema:
             cached = measurement.live.get(block)
         if cached is not None and cached[0] == tombstones:
             return cached[1]
-        try:
-            content = live_content(block, _masks(measurement, block, tombstones, block.runs().series))
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
+        content = live_content(block, _masks(measurement, block, tombstones, block.runs().series))
         with self.state.lock:
             measurement.live[block] = tombstones, content
         return content
 
 
 def _sampled_content(measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
-    try:
-        tag_key_sets, _ = measurement.index.tag_key_sets(block.runs().series)
-        return sampled_content(block, tag_key_sets, partial(_masks, measurement, block, tombstones))
-    except CorruptData as error:
-        raise CorruptBlock(error.message, block) from error
+    tag_key_sets, _ = measurement.index.tag_key_sets(block.runs().series)
+    return sampled_content(block, tag_key_sets, partial(_masks, measurement, block, tombstones))
 
 
 def _masks(

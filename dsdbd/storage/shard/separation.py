@@ -12,8 +12,9 @@ from dsdbd.storage.blocks.rows import join_fields
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space
 from dsdbd.storage.compaction.policy import balanced_suffix
-from dsdbd.storage.compaction.shared_merge import CorruptSharedSegment, SharedSource, merged_portions
+from dsdbd.storage.compaction.shared_merge import SharedSource, merged_portions
 from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.dedicated_flush import flush_blocks
@@ -172,11 +173,11 @@ class Separator:
                     self._rest(values)
             del sources
             self._replace(files, [field for name in names for field in state.catalog.fields.of(name)], added)
-        except CorruptSharedSegment as error:
-            state.quarantine_shared(error.file, error)
-        except Exception:
-            self._undo(files, added)
-            raise
+        except Exception as error:
+            if not isinstance(error, CorruptFile) or all(file.path != error.path for file in files):
+                self._undo(files, added)
+                raise
+            state.quarantine(error)
 
     def _batches(self, name: str, sources: Sequence[SharedSource]) -> Iterator[ValueTable]:
         """Yield a measurement's values, oldest file first, in batches that fit in memory as a table."""

@@ -7,11 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
-from dsdbd.storage.compaction.shared_merge import CorruptSharedSegment, merged_portions
+from dsdbd.storage.compaction.shared_merge import merged_portions
 from dsdbd.storage.measurement.head import Head
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.discards import OverwriteNotes
@@ -98,8 +97,8 @@ class SharedFlusher:
             try:
                 series = segment.runs().series
                 groups = [segment.read_group(group, series) for group in range(segment.row_groups)]
-            except CorruptData as error:
-                self._state.quarantine(self._state.measurement(name), CorruptBlock(error.message, segment))
+            except CorruptFile as error:
+                self._state.quarantine(error)
                 continue
             for rows in groups:
                 for key, column in rows.fields.items():
@@ -180,9 +179,11 @@ class SharedFlusher:
             )
             try:
                 file = state.directory.write_shared(portions, low, high)
-            except CorruptSharedSegment as error:
-                state.quarantine_shared(error.file, error)
-                merged = [file for file in merged if file is not error.file]
+            except CorruptFile as error:
+                if all(file.path != error.path for file in merged):
+                    raise  # The output is corrupt, and has been removed.
+                state.quarantine(error)
+                merged = [file for file in merged if file.path != error.path]
                 continue
             if len(merged) == len(state.shared) and not state.compacting:
                 state.tombstones.forget_shared()

@@ -17,7 +17,6 @@ import numpy as np
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.tombstone import DeletionMask
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.integer_map import IntegerMap
@@ -34,6 +33,7 @@ from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.nonblocking import check_may_read, locked
 from dsdbd.storage.problems import may_exist
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.settings import ShardKey
@@ -350,7 +350,7 @@ class ShardState:
             self.tombstones.all,
         )
 
-    def _check_may_quarantine(self, error: CorruptData | CorruptBlock) -> None:
+    def _check_may_quarantine(self, error: CorruptData) -> None:
         """Raise ShardUnavailable if this shard state has been replaced and so must not quarantine a corrupt file.
 
         A retry quarantines the file in the shard's current state.
@@ -548,8 +548,8 @@ class ShardState:
                 for rows in shared:
                     found.append(read(rows))  # noqa: PERF401 - the length identifies the failed read
                 return shared, found
-            except CorruptData as error:
-                self.quarantine_shared(shared[len(found)].file, error)
+            except CorruptFile as error:
+                self.quarantine(error)
             except FileNotFoundError:
                 if not shared[len(found)].file.obsolete and not self.dropped:
                     raise
@@ -559,19 +559,6 @@ class ShardState:
         """Read a measurement's rows in shared segments as in-memory blocks; see ``read_shared``."""
         shared, found = self.read_shared(name, SharedRows.blocks)
         return shared, [block for blocks in found for block in blocks]
-
-    def quarantine_shared(self, file: SharedSegment, error: CorruptData) -> None:
-        """Remove a corrupt shared segment from the shard and move its file to ``corrupt/``."""
-        with self.lock:
-            self._check_may_quarantine(error)
-            if file not in self.shared:
-                return
-            self.exclude_corrupt(file.path)
-            self.damages += 1
-            self.remove_shared([file])
-            self.mark_fields_changed(file.fields)
-        file.close()
-        self.directory.quarantine(file.path, error)
 
     def remove_shared(self, files: Sequence[SharedSegment]) -> None:
         """Remove shared segments from the shard without deleting their files. Requires ``lock``."""
@@ -586,8 +573,8 @@ class ShardState:
             for file in shared:
                 try:
                     held.append(file.read())
-                except CorruptData as error:
-                    self.quarantine_shared(file, error)
+                except CorruptFile as error:
+                    self.quarantine(error)
                 except FileNotFoundError:
                     if not file.obsolete and not self.dropped:
                         raise
@@ -641,28 +628,28 @@ class ShardState:
             segment.close()
             self.generations.remove([segment.path])
 
-    def quarantine(self, measurement: Measurement, error: CorruptBlock) -> None:
-        """Remove a corrupt segment from the shard and move its file to ``corrupt/``."""
-        segment = error.block
-        assert isinstance(segment, Segment), "an in-memory block cannot be corrupt"
+    def quarantine(self, error: CorruptFile) -> None:
+        """Remove a corrupt open segment of either kind from the shard, and move its file to ``corrupt/``."""
         with self.lock:
             self._check_may_quarantine(error)
-            if segment not in measurement.segments:
+            file = next((file for file in self.files() if file.path == error.path), None)
+            if file is None:
                 return
-            self.exclude_corrupt(segment.path)
+            self.exclude_corrupt(file.path)
             self.damages += 1
-            measurement.segments.remove(segment)
-            self.mark_changed(measurement)
-        segment.close()
-        self.directory.quarantine(segment.path, error)
+            if isinstance(file, SharedSegment):
+                self.remove_shared([file])
+                self.mark_fields_changed(file.fields)
+            else:
+                self.made[file.measurement].segments.remove(file)
+                self.mark_changed(self.made[file.measurement])
+        file.close()
+        self.directory.quarantine(file.path, error)
 
     def quarantine_file(self, path: Path, error: CorruptData) -> None:
         """Quarantine a corrupt segment of either kind, whether or not the shard is loaded. Requires ``files_lock``."""
-        file = next((file for file in self.files() if file.path == path), None)
-        if isinstance(file, SharedSegment):
-            self.quarantine_shared(file, error)
-        elif file is not None:
-            self.quarantine(self.made[file.measurement], CorruptBlock(error.message, file))
+        if any(file.path == path for file in self.files()):
+            self.quarantine(CorruptFile(error.message, path))
         elif path.exists() and path not in self.generations.withdrawn():
             self._quarantine_unopened(path, error)
         self.generations.withdraw(path)  # this invalidates the manifest even if the file has vanished
@@ -750,8 +737,8 @@ class ShardState:
     def _number_segment(self, measurement: Measurement, name: str, segment: Segment) -> None:
         try:
             tags = segment.read_tags()
-        except CorruptData as error:
-            self.quarantine(measurement, CorruptBlock(error.message, segment))
+        except CorruptFile as error:
+            self.quarantine(error)
             return
         # The index has its own lock, so queries can read the shard's files in the meantime.
         series = measurement.index.numbers_of_columns(name, tags)
@@ -787,8 +774,8 @@ class ShardState:
             try:
                 if self._is_deleted(name, segment, segment.newest_version()):
                     deleted.append(segment)
-            except CorruptData as error:
-                self.quarantine(measurement, CorruptBlock(error.message, segment))
+            except CorruptFile as error:
+                self.quarantine(error)
         if deleted and not self._is_retired:
             self.tombstones.note_removal([name])
         with self.lock:

@@ -15,10 +15,10 @@ from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
 from dsdbd.model.series import Series
-from dsdbd.storage.blocks.block import CorruptBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows, fold_for_storage, sort_rows
 from dsdbd.storage.compaction.merge import UNTHROTTLED, CompactionStopped, Throttle, merge_segments, throttle_wait_s
 from dsdbd.storage.segment.column_cache import ColumnCache
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.writer import write_segment
 from tests.helpers.examples import examples
@@ -155,9 +155,9 @@ def test_corruption_error_identifies_the_segment(tmp_path: Path) -> None:
     data = bytearray((tmp_path / "1.parquet").read_bytes())
     data[60:200] = bytes(140)
     (tmp_path / "1.parquet").write_bytes(data)
-    with pytest.raises(CorruptBlock) as caught:
+    with pytest.raises(CorruptFile) as caught:
         merged(tmp_path, segments)
-    assert caught.value.block is segments[1] and isinstance(caught.value, CorruptData)
+    assert caught.value.path == segments[1].path and isinstance(caught.value, CorruptData)
     assert not (tmp_path / "merged.parquet").exists()
 
 
