@@ -90,7 +90,7 @@ class ShardPart(NamedTuple):
         kept = np.ones(len(points), dtype=np.bool_) if self.newest is None else versions <= self.newest
         mine = [one for one in self.deleted if one.measurement == points.measurement]
         if mine:
-            kept &= ~deleted_points(points, versions, np.full(len(points), -1, dtype=np.int64), (), mine)
+            kept &= ~deleted_points(points, versions, mine)
         return points.select(np.flatnonzero(kept))
 
 

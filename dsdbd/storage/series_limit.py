@@ -17,6 +17,7 @@ from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.shard.schema import live_series
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
@@ -276,6 +277,6 @@ def _series_keys(shard: Shard) -> Iterator[Iterable[bytes]]:
         return
     schema.state.number_all_series()
     for name in schema.measurements():
-        numbers = np.flatnonzero(schema.live_series(name))
+        numbers = np.flatnonzero(live_series([schema], name))
         for start in range(0, len(numbers), INDEX_BATCH_SIZE):
             yield schema.state.catalog.entry(name).keys(numbers[start : start + INDEX_BATCH_SIZE])

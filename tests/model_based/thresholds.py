@@ -92,9 +92,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "measurement.shard_series": {"_MAX_SERIES_IN_SET": 2},
     "reading.shard_scan": {
         "_MIN_SHARDS_FOR_COMBINED_SORT": 2,
-        "_MAX_TABLE_ROWS_FOR_COMBINED_SORT": 16,
         "_MAX_COMPILED_SCAN_VALUES": 96,
-        "_MIN_SHARED_ROWS_TO_SELECT": 8,
     },
     "reading.shard_set": {
         "_MIN_SHARDS_TO_CACHE": 2,
@@ -134,6 +132,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "shard.bulk_digests": {"_MAX_DENSE_VALUES": 16},
     "shard.delete_log": {"_MAX_INSPECTED_TOMBSTONES": 3, "_MAX_RANGES": 2, "_MAX_RECORDS": 8},
     "shard.discards": {"_MAX_RECORDS": 4, "_MAX_NAMES": 1},
+    "shard.measurement_view": {"_MAX_TABLE_ROWS_FOR_COMBINED_SORT": 16, "_MIN_SHARED_ROWS_TO_SELECT": 8},
     "shard.replica": {"_MIN_MEASUREMENTS_FOR_BULK_DIGEST": 2},
     "shard.separation": {"_MAX_SHARED_FILES": 3, "_MIN_VALUES_TO_SEPARATE": 24, "_DUE_FACTOR": 1},
     "shard.shared_flush": {"_MAX_COMPACTION_VALUES": 128, "_MAX_EAGER_MERGE_VALUES": 32},
@@ -296,7 +295,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "index.hash_table._MAX_LOAD_FACTOR",
         "measurement.head_table._MAX_CELLS_PER_VALUE",
         "inventory.live._NEW_SERIES_COST",
-        "inventory.measurement._SHARD_COST",
+        "shard.schema._SHARD_COST",
         "cold.cold_shard._TOKEN_COST",
         "reading.shard_set._SELECTION_COST",
         "reading.shard_set._SERIES_COST",

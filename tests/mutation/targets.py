@@ -113,7 +113,7 @@ TARGETS = {
     "lists": (
         "query/show/cached_lists.py",
         "storage/cold/cold_shard.py rows_token _is_within _inventories series_between",
-        "storage/inventory/measurement.py",
+        "storage/shard/schema.py live_series have_points _runs _among_values",
         "storage/reading/shard_set.py rows_token series_token _is_within _token _series_token series_between",
         "storage/shard/series_version.py",
         "storage/shard/view.py",

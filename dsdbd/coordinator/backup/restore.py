@@ -305,5 +305,4 @@ def _deleted(points: Points, tombstones: Sequence[Tombstone]) -> int:
     """Return the number of backup rows that are masked by a shard's tombstones."""
     assert points.versions is not None, "backup rows must have versions"
     mine = [tombstone for tombstone in tombstones if tombstone.measurement == points.measurement]
-    unknown = np.full(len(points), -1, dtype=np.int64)
-    return int(np.count_nonzero(deleted_points(points, points.versions, unknown, (), mine)))
+    return int(np.count_nonzero(deleted_points(points, points.versions, mine)))

@@ -157,7 +157,7 @@ class Puller:
         store = self._storage.opened
         shard = None if store is None else store.shard(place.shard.id)
         is_cut = part.min_ns > place.group.start_ns or part.max_ns < place.group.end_ns - 1
-        if not is_cut or shard is None or shard.state.loaded:
+        if not is_cut or shard is None or not shard.prefers_whole_digests:
             return None
         wider = Range(measurements=part.measurements)
         own = await self._digest_server.content(place, wider)

@@ -42,6 +42,9 @@ class Block(Protocol):
     concatenate the rows of all ranges. Reading from a file can raise CorruptFile or OSError.
     """
 
+    lookup: Any
+    """The ``RunLookup`` that scans share, or None before the first scan."""
+
     @property
     def rows(self) -> int:
         """Number of rows."""
@@ -93,6 +96,9 @@ class Block(Protocol):
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the version (write timestamp) of each row in the given ranges."""
+
+    def newest_version(self) -> int:
+        """Return an upper bound on the row versions."""
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
         """Return the values of ``field``, which must be in ``fields``, for the row ranges."""

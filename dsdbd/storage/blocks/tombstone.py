@@ -254,14 +254,14 @@ def affected_series(
             yield predicate, mask
 
 
-def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
-    """Return a boolean mask of the rows that tombstones delete, or None if no row is deleted.
+def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools:
+    """Return a boolean mask of the rows that tombstones delete.
 
     ``rows.series`` must contain positions in the series mask of each ``DeletionMask``, rather than series IDs.
     """
-    if not masks or not len(rows):
-        return None
     hidden: Bools = np.zeros(len(rows), dtype=np.bool_)
+    if not masks or not len(rows):
+        return hidden
     # There may be thousands of single-series masks, so compare each mask only with the rows of its series.
     starts = np.flatnonzero(np.concatenate([[True], rows.series[1:] != rows.series[:-1]]))
     stops, series = np.append(starts[1:], len(rows)), rows.series[starts]
@@ -270,13 +270,12 @@ def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
         if len(runs):
             places = slice(None) if len(runs) == len(starts) else expand(starts[runs], stops[runs])
             hidden[places] |= rows.version[places] < one.times.versions_at(rows.time_ns[places])
-    return hidden if hidden.any() else None
+    return hidden
 
 
 def without_deleted(masks: Sequence[DeletionMask], rows: Rows) -> Rows:
     """Return ``rows`` without the rows that tombstones delete, as described by ``DeletionMask`` objects."""
-    hidden = deleted_rows(masks, rows)
-    return rows if hidden is None else rows.take(np.flatnonzero(~hidden))
+    return rows.take(np.flatnonzero(~hidden)) if masks and (hidden := deleted_rows(masks, rows)).any() else rows
 
 
 def add_tombstones(known: Sequence[Tombstone], new: Sequence[Tombstone]) -> tuple[Tombstone, ...]:

@@ -174,10 +174,7 @@ class CatalogEntry:
         new = self._new  # read before ``_index``: building the index resets ``_new``
         if self._index is None:
             return np.fromiter(map(new.__contains__, keys), np.bool_, len(keys))
-        found = [
-            self._index.find(keys[start : start + INDEX_BATCH_SIZE]) for start in range(0, len(keys), INDEX_BATCH_SIZE)
-        ]
-        return np.concatenate([np.empty(0, np.int64), *found]) >= 0
+        return self._index.find(keys) >= 0
 
     def newest_key(self) -> bytes:
         """Return the key of the measurement's most recently added series. There must be at least one series."""

@@ -17,6 +17,8 @@ from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import is_summary_field
+from dsdbd.storage.blocks.block import Block, Runs
+from dsdbd.storage.blocks.tombstone import DeletionMask
 from dsdbd.storage.cold.selection import Selection, Selector, Wanted
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.small_measurements import cached_small_measurements, small_measurements
@@ -29,7 +31,7 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
-from dsdbd.storage.scan.live_content import live_series
+from dsdbd.storage.scan.live_content import LiveContent, live_content, live_series
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.shard.shard import Shard
@@ -190,9 +192,7 @@ class ColdShard:
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows."""
         wanted = Wanted(predicate, frozenset(), every_row=True)
-        (found,) = self._read(
-            measurement, wanted, lambda snapshot, rows: iter([_live_series(snapshot, rows, predicate)])
-        )
+        (found,) = self._read(measurement, wanted, partial(_live_series, predicate))
         return found
 
     def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
@@ -323,36 +323,28 @@ def _stored_summary(snapshot: Snapshot) -> MeasurementSummary:
     return MeasurementSummary(snapshot.types, tags, (Extent(sum(counts), min(firsts), max(lasts)),))
 
 
-def _all_rows(name: str, fields: Sequence[str] = ()) -> ScanRequest:
-    return ScanRequest(measurement=name, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=fields)
+def _with_deletions(snapshot: Snapshot, selection: Selection) -> Iterator[tuple[Block, Runs, Sequence[DeletionMask]]]:
+    for source in selection.sources:
+        lookup = source.lookup
+        if masks := selection.index.deletions(snapshot.tombstones, lookup.runs.series, lookup.min_ns, lookup.max_ns):
+            check_may_wait()
+        yield source.block, lookup.runs, masks
 
 
-def _live_series(snapshot: Snapshot, selection: Selection, predicate: TagPredicate) -> SeriesSet:
-    """Return the matching series of a selection that have a row which is not deleted."""
-    index = selection.index
-    check_may_scan(len(index))
-    numbers = index.select(predicate)
-    if snapshot.tombstones and (
-        masks := SelectedSeries(index, _all_rows(snapshot.name)).deletions(snapshot.tombstones)
-    ):
-        is_live = np.zeros(len(index), np.bool_)
-        for source in selection.sources:
-            runs = source.lookup.runs
-            of_runs = [replace(mask, series=mask.series[runs.series]) for mask in masks]
-            is_live[live_series(source.block, runs, of_runs)] = True
-        numbers = numbers[is_live[numbers]]
-    return index.subset(snapshot.name, numbers)
+def _live_series(predicate: TagPredicate, snapshot: Snapshot, selection: Selection) -> Iterator[SeriesSet]:
+    """Yield one set, with the matching series of a selection that have a row which is not deleted."""
+    check_may_scan(len(selection.index))
+    numbers = selection.index.select(predicate)
+    if snapshot.tombstones and selection.sources:
+        live = np.concatenate([live_series(*one) for one in _with_deletions(snapshot, selection)])
+        numbers = numbers[np.isin(numbers, live)]
+    yield selection.index.subset(snapshot.name, numbers)
 
 
 def _live_summary(snapshot: Snapshot, selection: Selection) -> Iterator[MeasurementSummary]:
     """Yield one summary, with the fields and tag keys of the selected rows that are not deleted."""
-    series = _live_series(snapshot, selection, EVERY_SERIES)
-    chosen = SelectedSeries(selection.index, _all_rows(snapshot.name, list(snapshot.types)))
-    masks, fields = chosen.deletions(snapshot.tombstones), {}
-    for key, kind in snapshot.types.items() if len(series) else ():
-        sources = [replace(one, deletions=masks) for one in selection.sources if one.block.fields.get(key) is kind]
-        is_in_all_rows = sum(key not in one.block.nullable_fields for one in sources) == len(selection.sources)
-        if is_in_all_rows or (sources and any(chosen.scan(sources, {key: kind}))):
-            fields[key] = kind
-    tags, extents = selection.index.tag_keys(series.numbers), _stored_summary(snapshot).extents
+    series, fields = LiveContent.union(
+        [live_content(*one) for one in _with_deletions(snapshot, selection)], snapshot.types
+    )
+    tags, extents = selection.index.tag_keys(series), _stored_summary(snapshot).extents
     yield MeasurementSummary(fields, tags, extents) if fields else EMPTY_SUMMARY

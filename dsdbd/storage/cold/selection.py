@@ -115,7 +115,7 @@ class Selector:
     def _add_rows(self, batches: Sequence[Rows]) -> None:
         for rows in in_portions([self._with_wanted_fields(rows) for rows in batches if len(rows)]):
             block = MemoryBlock.from_unsorted(rows)
-            self._found.sources.append(ScanSource(block, RunLookup(block.runs())))
+            self._found.sources.append(ScanSource.of(block))
             self._found.meter.add(_SOURCE_BYTES + block.size_bytes)
 
     def _add_segment(self, part: Part) -> None:

@@ -3,30 +3,21 @@
 from __future__ import annotations
 
 import bisect
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
 import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.row_ranges import coalesce
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.measurement.column_names import fields_in_file_order, in_file_order
+from dsdbd.storage.digest.deletions import ValueDeletions
+from dsdbd.storage.measurement.column_names import fields_in_file_order
 from dsdbd.storage.segment.shared_segment import SharedSegment
 
 _BUFFERED_VALUE_BYTES = 32
-
-
-class Deletes(Protocol):
-    """The tombstones that a merge applies."""
-
-    @property
-    def measurements(self) -> Collection[str]:
-        """The names of the measurements that have tombstones."""
-
-    def without_deleted(self, values: ValueTable, catalog: SeriesCatalog) -> ValueTable:
-        """Return ``values``, which must be sorted, without the deleted values."""
 
 
 class Notes(Protocol):
@@ -81,16 +72,16 @@ def merged_portions(
     new: Sequence[ValueTable],
     without: Sequence[int],
     catalog: SeriesCatalog,
-    deletes: Deletes,
+    tombstones: Mapping[str, MeasurementTombstones],
     portion_values: int,
-    notes: Notes | None = None,
+    notes: Notes,
 ) -> Iterator[ValueTable]:
     """Yield the values of ``files`` (oldest first) and the unsorted ``new`` values in file order, without duplicates.
 
     Deleted values and the files' fields in ``without`` are omitted. ``notes`` is saved before the iterator ends.
     Raises CorruptFile or OSError.
     """
-    added, note = concat_values(new), None if notes is None else notes.add_values
+    added, note = concat_values(new), notes.add_values
     stored = np.concatenate([np.empty(0, np.int64), *(file.fields for file in files)])
     fields = np.union1d(stored[~np.isin(stored, without)], np.flatnonzero(np.bincount(added.fields)))
     fields = fields_in_file_order(fields, catalog)
@@ -105,15 +96,9 @@ def merged_portions(
         counts += np.diff(file.bounds_of(fields))[:, 0]
     sources = [SharedSource(file) for file in files]
     portion_of = np.cumsum(counts) // portion_values
-    has_deletes = np.isin(fields, [field for name in deletes.measurements for field in catalog.fields.of(name)])
     for portion in np.unique(portion_of).tolist():
         first, last = portion_of.searchsorted([portion, portion + 1]).tolist()
         some, values = fields[first:last], added.slice(added_bounds[first], added_bounds[last])
         values = concat_values([*(part for source in sources for part in source.read_fields(some)), values])
-        if has_deletes[first:last].any():
-            values = in_file_order(deletes.without_deleted(values.in_order(None, note), catalog), some)
-        elif files:
-            values = values.in_order(some, note)
-        yield values
-    if notes is not None:
-        notes.save()
+        yield ValueDeletions(tombstones, catalog).live(values.in_order(some, note) if files else values)
+    notes.save()

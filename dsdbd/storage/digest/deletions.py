@@ -1,4 +1,4 @@
-"""Applies a fixed set of tombstones while rows are hashed, and identifies those on which a digest depends."""
+"""Applies a fixed set of tombstones to the values of many measurements, and finds those that affect a digest."""
 
 from __future__ import annotations
 
@@ -51,9 +51,8 @@ class ValueDeletions:
             series, places = np.unique(series_of(values.column[at]), return_inverse=True)
             rows = Rows(places, values.time_ns[at], values.version[at], {})
             times = int(rows.time_ns.min()), int(rows.time_ns.max())
-            deleted = deleted_rows(deletion_masks(self.tombstones[name], series, self._select_in(name), *times), rows)
-            if deleted is not None:
-                hidden[at] = deleted
+            masks = deletion_masks(self.tombstones[name], series, self._select_in(name), *times)
+            hidden[at] = deleted_rows(masks, rows)
         return values.take(~hidden) if hidden.any() else values
 
     def _with_tombstones(self, columns: Int64s) -> Iterator[tuple[str, slice]]:

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
 from dsdbd.model.columns import Bools, Column, Int64s, Points
 from dsdbd.model.digest import UInt64s, value_hashes
 from dsdbd.model.field_type import FieldType, field_of, possible_keys
-from dsdbd.model.predicate import matches
-from dsdbd.model.series import parse_key
 from dsdbd.storage.blocks.rows import Rows
-from dsdbd.storage.blocks.tombstone import DeletionMask, Tombstone, deleted_rows
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones, Tombstone, deleted_rows
+from dsdbd.storage.index.series_index import SeriesIndex
 
 
 class RowDiff:
@@ -90,38 +89,14 @@ class _Field:
         return found if self.column.valid is None else found & self.column.valid
 
 
-def deleted_points(
-    points: Points, versions: Int64s, series: Int64s, masks: Sequence[DeletionMask], tombstones: Iterable[Tombstone]
-) -> Bools:
-    """Return a mask of the remote rows that are deleted by local tombstones.
-
-    ``series`` holds the local series ID of each row, or -1 if unknown. Known series are checked against ``masks``,
-    which are indexed by series ID, and unknown series against ``tombstones``.
-    """
-    found: Bools = np.zeros(len(points), dtype=np.bool_)
-    known = np.flatnonzero(series >= 0)
-    if masks and len(known):
-        mask = deleted_rows(masks, Rows(series[known], points.time_ns[known], versions[known], {}))
-        if mask is not None:
-            found[known] = mask
-    unknown = np.flatnonzero(series < 0)
-    if len(unknown):
-        found[unknown] = _deleted_new(points, versions, unknown, tombstones)
-    return found
-
-
-def _deleted_new(points: Points, versions: Int64s, rows: Int64s, tombstones: Iterable[Tombstone]) -> Bools:
-    times, index = points.time_ns[rows], points.series_index[rows]
-    distinct, which = np.unique(index, return_inverse=True)
-    found: Bools = np.zeros(len(rows), dtype=np.bool_)
-    parsed = None
-    for one in tombstones:
-        mask = (versions[rows] < one.version) & (times >= one.min_ns) & (times <= one.max_ns)
-        if one.predicate is not None and mask.any():
-            parsed = parsed or [parse_key(points.series[place]) for place in distinct.tolist()]
-            mask &= np.array([matches(one.predicate, series) for series in parsed], dtype=np.bool_)[which]
-        found |= mask
-    return found
+def deleted_points(points: Points, versions: Int64s, tombstones: Sequence[Tombstone]) -> Bools:
+    """Return a mask of the rows from another replica or a backup that tombstones of their measurement delete."""
+    if not tombstones or not len(points):
+        return np.zeros(len(points), np.bool_)
+    indexed = tombstones if isinstance(tombstones, MeasurementTombstones) else MeasurementTombstones(tombstones)
+    index, times = SeriesIndex(), (int(points.time_ns.min()), int(points.time_ns.max()))
+    masks = index.deletions(indexed, index.numbers(points.series, may_cache=False), *times)
+    return deleted_rows(masks, Rows(points.series_index.astype(np.int64), points.time_ns, versions, {}))
 
 
 def time_bounds(points: Points, series: Int64s, count: int) -> tuple[Bools, Int64s, Int64s]:

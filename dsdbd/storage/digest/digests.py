@@ -15,7 +15,7 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks, without_deleted
 from dsdbd.storage.digest.deletions import Select, hiding
 from dsdbd.storage.digest.notes import DigestNotes
-from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, newest_version
+from dsdbd.storage.digest.versioned_rows import VersionedScan
 from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.reader import Segment
@@ -47,17 +47,16 @@ class Digester:
         return cells
 
 
-def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None, notes: DigestNotes) -> Grid | None:
-    """Return the checksums by which replicas compare a measurement, or None if the snapshot has no rows.
+def digest(scan: VersionedScan, ranges: TimeRanges, below: int | None, notes: DigestNotes) -> Grid | None:
+    """Return the checksums by which replicas compare a measurement, or None if the scan has no rows.
 
     The per-block digests and the overall digest are cached on the measurement. Raises CorruptFile or OSError.
     """
-    scan, measurement = snapshot.scan, snapshot.measurement
-    hashes = snapshot.hashes()
+    measurement, hashes = scan.measurement, scan.hashes()
     measurement.ranges = ranges
     cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
     newest, low, high = -(1 << 63), (1 << 63) - 1, -(1 << 63)
-    is_partial = not snapshot.is_whole
+    is_partial = False
     digester = Digester(hashes, ranges, below)
     select = functools.cache(measurement.index.select)
     for number, source in enumerate(scan.reader.sources):
@@ -65,12 +64,12 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None,
         if lookup.max_ns < scan.reader.min_ns or lookup.min_ns > scan.reader.max_ns:
             is_partial = True
             continue
-        block_newest = newest_version(source.block)
+        block_newest = source.block.newest_version()
         newest, low, high = max(newest, block_newest), min(low, lookup.min_ns), max(high, lookup.max_ns)
         inside = lookup.min_ns >= scan.reader.min_ns and lookup.max_ns <= scan.reader.max_ns
         is_partial |= not inside
         if inside and (below is None or block_newest < below):
-            cells += _block_cells(snapshot, number, select, ranges, notes)
+            cells += _block_cells(scan, number, select, ranges, notes)
         else:
             portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
             cells += digester.sums(map(scan.reader.rows, portions))
@@ -82,37 +81,33 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None,
             each = [rows.take(np.flatnonzero(rows.version < below)) for rows in each]
         cells += digester.sums([scan.fold(each)])
     grid = Grid.of(scan.series.measurement, cells) if cells.any() else None
-    if not is_partial and (below is None or newest < below):
-        measurement.digest = CachedDigest(snapshot.changed, ranges, newest, low, high, grid)
+    if scan.changed is not None and not is_partial and (below is None or newest < below):
+        measurement.digest = CachedDigest(scan.changed, ranges, (low, high, newest), grid)
     return grid
 
 
-def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
+def digest_since(scan: VersionedScan, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
     """Return the replica comparison digest of a measurement's recently written rows, or None if there are none.
 
     The rows are selected by version and coordinator, as in ``Rows.since``. Blocks that contain only older versions are
     not read. Raises CorruptFile or OSError.
     """
-    rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
-    cells = Digester(snapshot.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)
-    return Grid.of(snapshot.scan.series.measurement, cells) if cells.any() else None
+    rows = scan.read_all(None, scan.sources_since(since))
+    cells = Digester(scan.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)
+    return Grid.of(scan.series.measurement, cells) if cells.any() else None
 
 
 # --- per-block digests
 
 
-def _block_cells(
-    snapshot: MeasurementSnapshot, number: int, select: Select, ranges: TimeRanges, notes: DigestNotes
-) -> UInt64s:
+def _block_cells(scan: VersionedScan, number: int, select: Select, ranges: TimeRanges, notes: DigestNotes) -> UInt64s:
     """Return the row checksums (digest cells) of one segment or in-memory block.
 
     The result is cached for as long as the shard's time range and the tombstones are unchanged.
     """
-    scan, known_sums = snapshot.scan, snapshot.measurement.sums
+    known_sums = scan.measurement.sums
     source = scan.reader.sources[number]
-    deletes = hiding(
-        snapshot.tombstones, select, source.block.runs().series, source.lookup.min_ns, source.lookup.max_ns
-    )
+    deletes = hiding(scan.tombstones, select, source.block.runs().series, source.lookup.min_ns, source.lookup.max_ns)
     made_of = ranges, deletes
     found, segment = known_sums.get(source.block), _with_types(source.block, scan.reader.types)
     if found is None or found.made_of != made_of:
@@ -120,7 +115,7 @@ def _block_cells(
     if found is None:
         # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
         file_digest = b"" if deletes or segment is None else digest_of_file(segment.path)
-        cells = Digester(snapshot.hashes(), ranges, None).sums(scan.read_source(number))
+        cells = Digester(scan.hashes(), ranges, None).sums(scan.read_source(number))
         found = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
     known_sums[source.block] = found
     return found.grid.cells

@@ -9,15 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 import msgspec
-import numpy as np
-from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools
 from dsdbd.model.digest import UInt64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows, fold_for_storage, merge_equal_versions, sort_rows
-from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks, without_deleted
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones, without_deleted
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.scan.block_reader import BlockReader, Limits
 from dsdbd.storage.scan.run_selection import (
@@ -51,12 +48,27 @@ class VersionedScan(msgspec.Struct, frozen=True):
     """A scan of all series of a measurement that preserves row versions, for comparing and repairing replicas.
 
     Because all series are read, a series' position in the scan equals its ID. Every method may raise CorruptFile or
-    OSError.
+    OSError. ``changed`` is the measurement's change counter if the scan has all of its rows, and otherwise None.
     """
 
+    measurement: Measurement
+    changed: int | None
+    tombstones: MeasurementTombstones
     series: SeriesSet
     wanted: WantedSeries
     reader: BlockReader
+
+    def sources_since(self, version: int) -> list[int]:
+        """Return the indexes of the blocks that may contain rows whose version is at least ``version``.
+
+        Raises CorruptFile or OSError.
+        """
+        sources = self.reader.sources
+        return [number for number, source in enumerate(sources) if source.block.newest_version() >= version]
+
+    def hashes(self) -> UInt64s:
+        """Return the hash of each series, indexed by series ID."""
+        return self.measurement.index.hashes(len(self.series))
 
     def select(self, chosen: Bools | None = None, sources: Sequence[int] | None = None) -> list[RunSelection]:
         """Return the runs (row ranges of one series in one block) that overlap the scan's time range.
@@ -141,53 +153,3 @@ class VersionedScan(msgspec.Struct, frozen=True):
             rows = block.read_group(group, series)
             fields = {key: column for key, column in rows.fields.items() if self.reader.types.get(key) is column.type}
             yield without_deleted(source.deletions, Rows(rows.series, rows.time_ns, rows.version, fields))
-
-
-class MeasurementSnapshot(msgspec.Struct, frozen=True):
-    """A point-in-time view of the rows of a measurement.
-
-    Attributes:
-        changed: The measurement's change counter, read no later than the snapshot was taken.
-        scan: The reader for the rows.
-        tombstones: All tombstones of the measurement.
-        deletions: The masks of the tombstones that hide rows, indexed by series ID.
-        is_whole: Whether the snapshot includes every row that existed when it was taken.
-    """
-
-    measurement: Measurement
-    changed: int
-    scan: VersionedScan
-    tombstones: MeasurementTombstones
-    deletions: Sequence[DeletionMask] = ()
-    is_whole: bool = True
-
-    def with_deletions(self) -> MeasurementSnapshot:
-        """Return a copy of the snapshot that excludes the rows deleted by its tombstones."""
-        scan = self.scan
-        every = np.arange(len(scan.series), dtype=np.int64)
-        select, times = self.measurement.index.select, (scan.reader.min_ns, scan.reader.max_ns)
-        masks = deletion_masks(self.tombstones, every, select, *times)
-        if not masks:
-            return self
-        reader = replace(scan.reader, sources=[replace(one, deletions=masks) for one in scan.reader.sources])
-        return replace(self, scan=replace(scan, reader=reader), deletions=masks)
-
-    def sources_since(self, version: int) -> list[int]:
-        """Return the indexes of the blocks that may contain rows whose version is at least ``version``.
-
-        Raises CorruptFile or OSError.
-        """
-        sources = self.scan.reader.sources
-        return [number for number, source in enumerate(sources) if newest_version(source.block) >= version]
-
-    def hashes(self) -> UInt64s:
-        """Return the hash of each series, indexed by series ID."""
-        return self.measurement.index.hashes(len(self.scan.series))
-
-
-def newest_version(block: Block) -> int:
-    """Return an upper bound on the row versions in a block. Raises CorruptFile or OSError."""
-    if not isinstance(block, Segment):
-        versions = block.versions(np.zeros(1, dtype=np.int64), np.array([block.rows], dtype=np.int64))
-        return int(versions.max())
-    return block.newest_version()

@@ -21,6 +21,7 @@ from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import AllOf, TagPredicate, has_long_pattern
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
+from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
 from dsdbd.storage.index.columns import Keys, ParsedSeries, SeriesColumns, Tags
@@ -116,13 +117,14 @@ class SeriesIndex:
         return found
 
     def find(self, keys: Sequence[bytes]) -> Numbers:
-        """Return the IDs of up to ``INDEX_BATCH_SIZE`` series keys, with -1 for unknown series."""
-        numbers = np.fromiter(map(self._cache.get, keys, repeat(-1)), dtype=np.int64, count=len(keys))
-        missing = np.flatnonzero(numbers < 0)
-        if len(missing):
-            uncached = [keys[position] for position in missing.tolist()]
-            with self._adding:
-                numbers[missing] = self._find(uncached)[0]
+        """Return the ID of each series key, or -1 for an unknown series."""
+        numbers = np.empty(len(keys), dtype=np.int64)
+        for start in range(0, len(keys), INDEX_BATCH_SIZE):
+            part, found = keys[start : start + INDEX_BATCH_SIZE], numbers[start : start + INDEX_BATCH_SIZE]
+            found[:] = np.fromiter(map(self._cache.get, part, repeat(-1)), dtype=np.int64, count=len(part))
+            if len(missing := np.flatnonzero(found < 0)):
+                with self._adding:
+                    found[missing] = self._find([part[position] for position in missing.tolist()])[0]
         return numbers
 
     def _find(self, keys: list[bytes]) -> tuple[Numbers, Int64s, Bools]:
@@ -349,6 +351,14 @@ class SeriesIndex:
             numbers: Numbers = found[0].astype(np.int64)
             return numbers
         return np.sort(np.concatenate([np.empty(0, dtype=np.int64), *found]))
+
+    def deletions(
+        self, tombstones: MeasurementTombstones, numbers: Numbers, min_ns: int, max_ns: int
+    ) -> Sequence[DeletionMask]:
+        """Return the masks of the tombstones that affect some series in an inclusive time range."""
+        if not tombstones:
+            return ()
+        return deletion_masks(tombstones, numbers, self.select, min_ns, max_ns, self.subset("", numbers))
 
     def in_key_order(self, numbers: Numbers) -> Numbers:
         """Return the series IDs sorted by series key."""

@@ -5,6 +5,6 @@ An inventory (``table``) answers it with a few array operations. It only knows t
 series (``times``), so it tells which series certainly have points in a time range, and which ones require a scan.
 
 An inventory adds up the series tables of a shard's ``parts``. That of loaded shards is updated by its readers, never by
-writes (``live``, ``cache``), and a request for one ``measurement`` needs none. That of a cold shard is built from its
-files (``files``) and kept in its manifest (``stored``, ``note``).
+writes (``live``, ``cache``). That of a cold shard is built from its files (``files``) and kept in its manifest
+(``stored``, ``note``).
 """

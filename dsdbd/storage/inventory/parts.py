@@ -42,9 +42,7 @@ class SeriesTable(NamedTuple):
     @staticmethod
     def of_block(block: Segment | MemoryBlock, measurement: int, *, needs_version: bool = False) -> SeriesTable:
         """Return the table of an indexed block. With ``needs_version``, this may raise CorruptData or OSError."""
-        runs, newest = block.runs(), MAX_NS
-        if needs_version:
-            newest = block.newest_version() if isinstance(block, Segment) else int(block.version.max())
+        runs, newest = block.runs(), block.newest_version() if needs_version else MAX_NS
         measurements, versions = np.full(len(runs.series), measurement), np.full(len(runs.series), newest)
         return SeriesTable(measurements, runs.series, runs.lengths, runs.first_ns, runs.last_ns, versions)
 

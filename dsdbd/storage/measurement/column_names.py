@@ -13,8 +13,7 @@ import numpy as np
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import TYPES
 from dsdbd.storage.blocks.file_columns import FileColumns
-from dsdbd.storage.blocks.row_ranges import expand
-from dsdbd.storage.blocks.value_table import ValueTable, column_numbers, fields_of, series_of, type_codes
+from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of, type_codes
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.segment.shared_format import ColumnNames, ColumnTable
 
@@ -68,13 +67,6 @@ def fields_in_file_order(fields: Int64s, catalog: SeriesCatalog) -> Int64s:
     """Return the field IDs in the order that a shared segment file stores them: by measurement, key and type."""
     found = sorted((*catalog.fields.field(number)[:2], number % len(TYPES), number) for number in fields.tolist())
     return np.array([number for *_, number in found], np.int64)
-
-
-def in_file_order(values: ValueTable, fields: Int64s) -> ValueTable:
-    """Return the values of ``fields``, grouped in the given field order. ``values`` must be sorted."""
-    starts, stops = np.array(values.bounds(fields), np.int64).reshape(-1, 2).T
-    rows = expand(starts, stops)
-    return values if len(rows) == len(values) and (rows[1:] > rows[:-1]).all() else values.take(rows)
 
 
 def name_columns(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import weakref
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -16,13 +16,10 @@ from dsdbd.model.field_type import FieldType, type_conflict
 from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.index.series_index import SeriesIndex
-from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.path_names import escape_name, measurement_directory
-from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.live_content import LiveContent
-from dsdbd.storage.scan.run_selection import RunLookup
 from dsdbd.storage.segment.file_digest import BlockSums
 from dsdbd.storage.segment.reader import Segment
 
@@ -32,25 +29,14 @@ class CachedDigest(msgspec.Struct, frozen=True):
 
     Attributes:
         changed: The measurement's change counter when the digest was computed.
-        newest: An upper bound on the row versions.
-        min_ns: A lower bound on the timestamps.
-        max_ns: An upper bound on the timestamps.
+        bounds: A lower and an upper bound on the timestamps, and an upper bound on the row versions.
         grid: The digest grid, or None if there are no rows.
     """
 
     changed: int
     ranges: TimeRanges
-    newest: int
-    min_ns: int
-    max_ns: int
+    bounds: tuple[int, int, int]
     grid: Grid | None
-
-    def answers(self, changed: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:
-        """Return True if the cached digest is valid for the given change counter, time range and version limit."""
-        all_times = min_ns <= self.min_ns and self.max_ns <= max_ns
-        return (
-            self.changed == changed and self.ranges == ranges and all_times and (below is None or self.newest < below)
-        )
 
 
 class Measurement(msgspec.Struct):
@@ -148,16 +134,3 @@ class Measurement(msgspec.Struct):
         ranks = np.full(len(self.index), -1, dtype=np.int64)
         ranks[order] = np.arange(len(order), dtype=np.int64)
         return order, ranks
-
-    def sources(self, in_memory: Sequence[MemoryBlock]) -> list[ScanSource]:
-        """Return the measurement's segments and ``in_memory`` blocks as inputs for a scan, oldest first.
-
-        The series of the segments must already be indexed.
-        """
-        found = []
-        blocks: list[Segment | MemoryBlock] = [*self.segments, *in_memory]
-        for block in blocks:
-            if block.lookup is None:
-                block.lookup = RunLookup(block.runs())
-            found.append(ScanSource(block, block.lookup))
-        return found

@@ -123,6 +123,10 @@ class MemoryBlock:
         found: Int64s = gather(self.version, starts, stops)
         return found
 
+    def newest_version(self) -> int:
+        """Return the highest row version."""
+        return int(self.version.max())
+
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
         """Return the values of ``field``, which must exist in the block, for the row ranges."""
         return gather_column(self.columns[field], starts, stops)

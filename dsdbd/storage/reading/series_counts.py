@@ -6,15 +6,14 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 import numpy as np
 
-from dsdbd.model.columns import Bools
-from dsdbd.storage.blocks.value_table import fields_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
-from dsdbd.storage.shard.schema import ShardSchema
+from dsdbd.storage.shard.schema import ShardSchema, distinct_series, live_series
 from dsdbd.storage.shard.shard import Shard, ShardSizes
 
 _T = TypeVar("_T")
@@ -91,15 +90,10 @@ def count_series(shards: Iterable[Shard], other_measurements: Iterable[str] = ()
             by_catalog[schema.state.catalog].append(schema)
     names = set(other_measurements)
     series = 0
-    for catalog, some in by_catalog.items():
+    for some in by_catalog.values():
         here = set().union(*map(_measurements, some))
         names |= here
-        held = [schema.series_of_values() for schema in some]
-        others = set().union(*(with_tables for _, with_tables in held))
-        values = np.unique(np.concatenate([numbers for numbers, _ in held]))
-        apart = [catalog.fields.measurement(name) for name in others]
-        series += int(np.count_nonzero(~np.isin(fields_of(values), apart)))
-        series += sum(_distinct_series(len(catalog.entry(name)), name, some) for name in here & others)
+        series += distinct_series(some, partial(_count, some, here))
     return SeriesCounts(len(names), series)
 
 
@@ -112,24 +106,7 @@ def _measurements(schema: ShardSchema) -> Collection[str]:
     return schema.measurements()
 
 
-def _distinct_series(known: int, name: str, schemas: Sequence[ShardSchema]) -> int:
-    """Count the distinct series of a non-empty measurement. ``known`` is its series count in the catalog."""
-    if known <= 1:
-        return 1
-    found = []
-    for schema in schemas:
-        with schema.state.lock:
-            if (measurement := schema.state.find(name)) is not None:
-                found.append((schema, measurement))
-    if not any(one.deleted_from for _, one in found) and any(one.series.count == known for _, one in found):
-        return known
-    masks = [
-        schema.live_series(name)
-        if one.deleted_from and not schema.state.has_unnumbered_series(name)
-        else one.series.mask()
-        for schema, one in found
-    ]
-    union: Bools = np.zeros(max(map(len, masks), default=0), dtype=np.bool_)
-    for mask in masks:
-        union[: len(mask)] |= mask
-    return int(np.count_nonzero(union))
+def _count(schemas: Sequence[ShardSchema], with_rows: Collection[str], name: str) -> int:
+    if name not in with_rows or len(schemas[0].state.catalog.entry(name)) <= 1:
+        return int(name in with_rows)
+    return int(np.count_nonzero(live_series(schemas, name, may_index=False)))

@@ -5,36 +5,29 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
-import msgspec
 from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import ScanChunk, ScanRequest
-from dsdbd.storage.blocks.rows import Rows, concat_rows, join_fields
+from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
 from dsdbd.storage.index.series_index import SeriesIndex
-from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable, is_sparse
-from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.memory_block import MemoryBlock
-from dsdbd.storage.measurement.shared_rows import SharedRows, sorted_blocks
-from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
+from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
-from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries
+from dsdbd.storage.scan.run_selection import WantedSeries
 from dsdbd.storage.scan.scan import Scan, buffer_batches
 from dsdbd.storage.segment.corruption import CorruptFile
-from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.settings import StoreSettings
+from dsdbd.storage.shard.measurement_view import MeasurementView, pin_view
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system.memory import query_memory
 
 _MIN_SHARDS_FOR_COMBINED_SORT = 4
-_MAX_TABLE_ROWS_FOR_COMBINED_SORT = 1_024
-_MIN_SHARED_ROWS_TO_SELECT = 4_096
-"""The number of rows in a shared segment from which a scan looks up its series first, to read only their rows."""
 _UNSORTED_ROW_BYTES = 32
 _MAX_COMPILED_SCAN_VALUES = 600_000
 """The maximum number of values that a scan may read with the compiled fast path, which copies the data.
@@ -45,29 +38,6 @@ SHARD_COST = 400
 """The cost of finding a measurement's rows in one shard, expressed as an equivalent number of values read."""
 _SERIES_PER_VALUE = 2
 """The number of series that can be tested against a predicate for the cost of reading one value."""
-
-
-class _PinnedRows(msgspec.Struct):
-    """The rows that a scan will read from one shard. Its segments are pinned, so that they are not deleted.
-
-    Attributes:
-        types: The types of the fields to read.
-        loose: Unsorted rows, which are combined with the unsorted rows of other shards.
-        values: In-memory values that are not yet in a per-measurement table. Only the compiled scan reads them.
-        shared_blocks: The blocks among ``sources`` that were copied from shared segments for this scan.
-        joined_values: The number of copied values in ``loose``, not counting the first value of each row.
-    """
-
-    state: ShardState
-    measurement: Measurement
-    types: dict[str, FieldType]
-    segments: list[Segment]
-    sources: list[ScanSource]
-    loose: list[Rows]
-    tombstones: MeasurementTombstones
-    values: list[dict[int, bytes]]
-    shared_blocks: Sequence[MemoryBlock]
-    joined_values: int
 
 
 def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[ScanChunk]:
@@ -118,15 +88,13 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
             _unpin(pinned)
 
 
-def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bool) -> list[_PinnedRows]:
-    pinned: list[_PinnedRows] = []
-    loose_rows = 0
+def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bool) -> list[MeasurementView]:
+    pinned: list[MeasurementView] = []
+    loose_rows, among_many = 0, len(states) >= _MIN_SHARDS_FOR_COMBINED_SORT
     check_may_scan(len(states) * SHARD_COST)
     try:
         for state in states:
-            found = _pin_shard(
-                state, request, among_many=len(states) >= _MIN_SHARDS_FOR_COMBINED_SORT, with_backlog=with_backlog
-            )
+            found = pin_view(state, request.measurement, request, among_many=among_many, with_backlog=with_backlog)
             if found is not None:
                 pinned.append(found)
                 if found.loose or found.shared_blocks:
@@ -139,127 +107,13 @@ def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bo
     return pinned
 
 
-def _unpin(pinned: Sequence[_PinnedRows]) -> None:
+def _unpin(pinned: Sequence[MeasurementView]) -> None:
     for one in pinned:
         if one.segments:
             one.state.unpin(one.segments)
 
 
-def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, with_backlog: bool) -> _PinnedRows | None:
-    """Find the requested rows in a shard and pin its segments. Return None if the shard has no such rows."""
-    name = request.measurement
-    if not state.loaded:
-        check_may_read()
-        state.load()
-    is_sorted = False
-    while not state.dropped:
-        tombstones = state.tombstones.of(name)
-        shared, loose = _shared_rows(state, request) if state.shared else ((), [])
-        blocks: Sequence[MemoryBlock] = ()
-        joined = 0
-        if loose and _is_worth_sorting(state, request, len(shared), loose) and (blocks := sorted_blocks(loose)):
-            loose = []
-        elif len(loose) > 1 and len(loose) == len({key for rows in loose for key in rows.fields}):
-            loose = join_fields(loose)  # Fields that were written together are then sorted only once.
-            joined = sum(len(rows) * (len(rows.fields) - 1) for rows in loose)
-        with locked(state.lock):
-            measurement = state.find(name)
-            if measurement is None:
-                return None
-            if state.shared_rows_of(name) is not shared or state.tombstones.of(name) is not tombstones:
-                continue
-            numbered = not state.has_unnumbered_series(name)
-            # Sorted blocks are reused by later readers, but with many shards it is faster to sort all rows together.
-            join_small = among_many and not tombstones
-            tables, values = _in_memory(state, measurement, request, loose, join_small, with_backlog)
-            # Rows that arrived after the first sort started were not acknowledged before the scan, so skip them.
-            in_memory: list[MemoryBlock] = []
-            is_ready = numbered
-            for table in tables:
-                in_memory += table.snapshot()
-                is_ready = is_ready and (is_sorted or not table.has_new_rows)
-            if is_ready:
-                known = measurement.types
-                types = {key: known[key] for key in request.fields if key in known}
-                sources = measurement.sources(in_memory)
-                if blocks:
-                    sources[:0] = [ScanSource(block, RunLookup(block.runs())) for block in blocks]
-                if not (sources or loose or values) or (not types and request.only_with_values):
-                    return None
-                segments = list(measurement.segments)
-                if segments:
-                    state.pin(segments)
-                return _PinnedRows(
-                    state, measurement, types, segments, sources, loose, tombstones, values, blocks, joined
-                )
-        if not numbered:
-            check_may_read()
-            state.number_series(name)
-        if not is_sorted:
-            state.sort_new_rows(name, MAX_READER_MERGE_ROWS)
-            is_sorted = True
-    return None
-
-
-def _shared_rows(state: ShardState, request: ScanRequest) -> tuple[tuple[SharedRows, ...], list[Rows]]:
-    wanted = frozenset(request.fields) if request.only_with_values else None
-
-    def read(rows: SharedRows) -> list[Rows]:
-        if rows.min_ns > request.max_ns or rows.max_ns < request.min_ns:
-            return []
-        if request.predicate == EVERY_SERIES or rows.rows < _MIN_SHARED_ROWS_TO_SELECT:
-            return rows.rows_of(wanted)
-        index = state.catalog.entry(request.measurement).index
-        return rows.rows_of(wanted, index.select(request.predicate) if len(index) <= rows.rows else None)
-
-    shared, parts = state.read_shared(request.measurement, read)
-    return shared, [rows for part in parts for rows in part]
-
-
-def _is_worth_sorting(state: ShardState, request: ScanRequest, files: int, parts: Sequence[Rows]) -> bool:
-    """Return whether the rows from a shard's shared segments should be read as sorted blocks.
-
-    Otherwise, the scan sorts them value by value, together with the rows that their series have in dedicated segments.
-    """
-    measurement = state.made.get(request.measurement)
-    if measurement is not None and any(one.max_ns >= request.min_ns for one in tuple(measurement.segments)):
-        return True
-    return files > 1 and sum(map(len, parts)) >= _MIN_SHARED_ROWS_TO_SELECT * len(request.fields)
-
-
-def _in_memory(
-    state: ShardState,
-    measurement: Measurement,
-    request: ScanRequest,
-    loose: list[Rows],
-    join_small: bool,
-    with_backlog: bool,
-) -> tuple[list[HeadTable], list[dict[int, bytes]]]:
-    """Collect a measurement's unflushed rows for a scan, after ``ShardState.find`` and under the same lock.
-
-    Return the in-memory tables to read as sorted blocks, and the new values that are still in the store that all small
-    measurements share. All other in-memory rows are appended to ``loose``, to be sorted later.
-    """
-    name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
-    tables: list[HeadTable] = []
-    values: list[dict[int, bytes]] = []
-    for head in state.heads():
-        if with_backlog and (backlog := head.uncopied(name)):
-            values.append(backlog)
-        for table in head.existing_tables(name) if with_backlog else head.tables(name, measurement.series):
-            if table.min_ns > max_ns or table.max_ns < min_ns:
-                continue
-            # Rows with thousands of different fields are never sorted, because a query reads only a few of them.
-            if (join_small and table.rows <= _MAX_TABLE_ROWS_FOR_COMBINED_SORT) or is_sparse(
-                table.rows, len(measurement.types), table.values
-            ):
-                loose += table.all_rows()
-            else:
-                tables.append(table)
-    return tables, values
-
-
-def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[ScanChunk] | None:
+def _compiled_scan_batches(pinned: Sequence[MeasurementView], request: ScanRequest) -> list[ScanChunk] | None:
     """Scan the rows with the compiled fast path, or return None if the NumPy implementation is required."""
     if not pinned:
         return []
@@ -280,7 +134,7 @@ def _compiled_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) 
     return chosen.scan_small(sources, types, state.settings, loose, values, fields)
 
 
-def _general_scan_batches(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[ScanChunk]:
+def _general_scan_batches(pinned: Sequence[MeasurementView], request: ScanRequest) -> Iterator[ScanChunk]:
     if not pinned:
         return
     chosen = SelectedSeries(pinned[0].measurement.index, request)
@@ -305,7 +159,7 @@ def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanS
     check_may_scan(sum(map(len, loose)) * (1 + len(types)))
     held = {key for rows in loose for key in rows.fields}
     block = MemoryBlock.from_unsorted(concat_rows(loose, {key: types[key] for key in types if key in held}))
-    return [ScanSource(block, RunLookup(block.runs()))]
+    return [ScanSource.of(block)]
 
 
 class SelectedSeries:
@@ -365,9 +219,9 @@ class SelectedSeries:
             yield from Scan(self._series, wanted, reader, request.only_with_values, request.edge).pieces()
 
 
-def _by_types(pinned: Sequence[_PinnedRows]) -> list[tuple[dict[str, FieldType], list[_PinnedRows]]]:
+def _by_types(pinned: Sequence[MeasurementView]) -> list[tuple[dict[str, FieldType], list[MeasurementView]]]:
     """Group shards so that no field has conflicting types within a group."""
-    groups: list[tuple[dict[str, FieldType], list[_PinnedRows]]] = []
+    groups: list[tuple[dict[str, FieldType], list[MeasurementView]]] = []
     for one in pinned:
         for types, shards in groups:
             if types == one.types or all(types.get(key, kind) is kind for key, kind in one.types.items()):

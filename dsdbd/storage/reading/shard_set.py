@@ -15,7 +15,6 @@ from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
-from dsdbd.storage.inventory.measurement import have_points, live_series
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
@@ -27,7 +26,8 @@ from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
-from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.shard.schema import have_points, live_series
 
 _SHARD_ID, _STATE, _START, _END = map(attrgetter, ("shard_id", "state", "start_ns", "end_ns"))
 _CHANGES, _WRITES, _ID = map(attrgetter, ("changes", "write_changes", "id"))
@@ -312,7 +312,7 @@ class ShardSet:
         series = self.series(measurement, predicate)
         if not len(series) or self._is_within(min_ns, max_ns):
             return series
-        present = have_points(self._known.states, measurement, series.numbers, min_ns, max_ns)
+        present = have_points(self._known.schemas, measurement, series.numbers, min_ns, max_ns)
         index = self.spans[0].state.catalog.entry(measurement).index
         return None if present is None else index.subset(measurement, series.numbers[present])
 
@@ -497,14 +497,11 @@ class ShardSet:
                     return
         if not found or any(column.type is not fields[key] for rows in found for key, column in rows.fields.items()):
             return
-        if len(found) == 1:
-            self._store_block(entry, MemoryBlock.from_sorted(found[0]))
-        else:
-            self._store_block(entry, MemoryBlock.from_unsorted(concat_rows(found, fields)))
-
-    def _store_block(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
-        assert self._cache is not None, "a cache entry requires a cache"
-        self._cache.store_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
+        is_sorted = len(found) == 1
+        block = (
+            MemoryBlock.from_sorted(found[0]) if is_sorted else MemoryBlock.from_unsorted(concat_rows(found, fields))
+        )
+        self._cache.store_rows(entry, ScanSource.of(block), block.size_bytes)
 
 
 def _rows_of(batch: ScanChunk) -> Rows:

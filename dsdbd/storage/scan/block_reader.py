@@ -52,6 +52,13 @@ class ScanSource(msgspec.Struct, frozen=True):
     lookup: RunLookup
     deletions: Sequence[DeletionMask] = ()
 
+    @staticmethod
+    def of(block: Block) -> ScanSource:
+        """Return a source for all rows of a block, whose series must be indexed."""
+        if block.lookup is None:
+            block.lookup = RunLookup(block.runs())
+        return ScanSource(block, block.lookup)
+
 
 class BlockReader(msgspec.Struct, frozen=True, dict=True):
     """Reads rows from several blocks. Every method may raise CorruptFile or OSError.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -27,64 +27,45 @@ class LiveContent(NamedTuple):
     series: Int64s
     fields: Mapping[str, FieldType]
 
+    @staticmethod
+    def union(some: Sequence[LiveContent], types: Mapping[str, FieldType]) -> LiveContent:
+        """Return the content of several blocks, with only the fields in ``types``. Series may be repeated."""
+        held = {field for one in some for field in one.fields.items()}
+        series = np.concatenate([np.empty(0, np.int64), *(one.series for one in some)])
+        return LiveContent(series, dict(field for field in types.items() if field in held))
 
-def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
-    """Return the series and fields that still have values in a segment or in-memory block after deletes.
 
-    ``masks`` describes the deletes, and must have one entry per series in the block's order. Raises CorruptData or
-    OSError.
+def live_content(block: Block, runs: Runs, masks: Sequence[DeletionMask]) -> LiveContent:
+    """Return the series and fields that still have values in some ascending runs of a block.
+
+    ``masks`` must have one entry per run. A field is read only up to its first value that is not deleted. Raises
+    CorruptFile or OSError.
     """
-    series = live_series(block, block.runs(), masks) if masks else block.runs().series
+    series = live_series(block, runs, masks)
     if not len(series):
         return LiveContent(series, {})
-    empty = _empty_fields(block, masks)
+    empty, ends = set(block.nullable_fields), np.cumsum(runs.lengths)
+    for start in range(0, int(ends[-1]), _FIELD_CHECK_BATCH_ROWS):
+        if not empty:
+            break
+        positions = np.arange(start, min(start + _FIELD_CHECK_BATCH_ROWS, int(ends[-1])))
+        places = ends.searchsorted(positions, side="right")
+        rows = positions + runs.starts[places] + runs.lengths[places] - ends[places]
+        ranges = coalesce(rows, rows + 1)
+        if (visible := _visible(block, masks, places, ranges)).any():
+            valid = {key: block.column(key, *ranges).valid for key in empty}
+            empty = {key for key, mask in valid.items() if mask is not None and not mask[visible].any()}
     return LiveContent(series, {key: kind for key, kind in block.fields.items() if key not in empty})
 
 
-def sampled_content(
-    block: Block, tag_key_sets: Int32s, masks_of: Callable[[Int64s], Sequence[DeletionMask]]
-) -> LiveContent:
-    """Return a subset of ``live_content`` from a few rows, at a cost that only the deletes of their series affect.
-
-    ``tag_key_sets`` identifies the tag keys of each series in the block, and ``masks_of`` returns the deletes of the
-    given series IDs. Raises CorruptData or OSError.
-    """
-    runs = block.runs()
-    if not len(runs.series):
-        return LiveContent(runs.series, {})
+def sample_of(runs: Runs, tag_key_sets: Int32s) -> Runs:
+    """Return the first and the last row of a few runs as runs. ``tag_key_sets`` identifies the tag keys of each run."""
     spread = np.linspace(0, len(runs.series) - 1, _SAMPLED_SERIES).astype(np.int64)
     chosen = np.union1d(spread, np.unique(tag_key_sets, return_index=True)[1])
-    series, starts = runs.series[chosen], runs.starts[chosen]
-    rows = np.union1d(starts, starts + runs.lengths[chosen] - 1)
-    ranges, places = coalesce(rows, rows + 1), starts.searchsorted(rows, side="right") - 1
-    masks = masks_of(series)
-    hidden = deleted_rows(masks, Rows(places, block.times(*ranges), block.versions(*ranges), {})) if masks else None
-    visible: Bools = np.ones(len(rows), dtype=np.bool_) if hidden is None else ~hidden
-    if not visible.any():
-        return LiveContent(series[:0], {})
-    valid = {key: block.column(key, *ranges).valid for key in block.nullable_fields}
-    empty = {key for key, mask in valid.items() if mask is not None and not mask[visible].any()}
-    return LiveContent(series[places[visible]], {key: kind for key, kind in block.fields.items() if key not in empty})
-
-
-def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
-    """Return the nullable fields that have no value left after deletes.
-
-    A field is read only up to its first non-deleted value.
-    """
-    empty = set(block.nullable_fields)
-    for start in range(0, block.rows, _FIELD_CHECK_BATCH_ROWS):
-        if not empty:
-            break
-        rows = np.arange(start, min(start + _FIELD_CHECK_BATCH_ROWS, block.rows))
-        span = rows[:1], rows[-1:] + 1
-        runs = block.runs().starts.searchsorted(rows, side="right") - 1
-        hidden = deleted_rows(masks, Rows(runs, block.times(*span), block.versions(*span), {})) if masks else None
-        visible: Bools = np.ones(len(rows), dtype=np.bool_) if hidden is None else ~hidden
-        if visible.any():
-            valid = {key: block.column(key, *span).valid for key in empty}
-            empty = {key for key, mask in valid.items() if mask is not None and not mask[visible].any()}
-    return empty
+    rows = np.union1d(runs.starts[chosen], runs.starts[chosen] + runs.lengths[chosen] - 1)
+    at = runs.starts.searchsorted(rows, side="right") - 1
+    time_ns = np.where(rows == runs.starts[at], runs.first_ns[at], runs.last_ns[at])
+    return Runs(runs.series[at], rows, np.ones_like(rows), time_ns, time_ns)
 
 
 def live_series(block: Block, runs: Runs, masks: Sequence[DeletionMask]) -> Int64s:
@@ -105,17 +86,15 @@ def live_series(block: Block, runs: Runs, masks: Sequence[DeletionMask]) -> Int6
         done = int(ends[batch_start - 1]) if batch_start else 0
         end = max(batch_start + 1, int(np.searchsorted(ends, done + _DELETION_CHECK_BATCH_ROWS, side="right")))
         chosen = doubtful[batch_start:end]
-        live[chosen] = _have_rows(block, runs, masks, chosen)
+        starts, lengths = runs.starts[chosen], runs.lengths[chosen]
+        visible = _visible(block, masks, np.repeat(chosen, lengths), coalesce(starts, starts + lengths))
+        live[chosen] = np.logical_or.reduceat(visible, np.cumsum(lengths) - lengths)
         batch_start = end
     return runs.series[live]
 
 
-def _have_rows(block: Block, runs: Runs, masks: Sequence[DeletionMask], chosen: Int64s) -> Bools:
-    starts, lengths = runs.starts[chosen], runs.lengths[chosen]
-    ranges = coalesce(starts, starts + lengths)
-    rows = Rows(np.repeat(chosen, lengths), block.times(*ranges), block.versions(*ranges), {})
-    hidden = deleted_rows(masks, rows)
-    if hidden is None:
-        return np.ones(len(chosen), dtype=np.bool_)
-    visible: Bools = np.logical_or.reduceat(~hidden, np.cumsum(lengths) - lengths)
-    return visible
+def _visible(block: Block, masks: Sequence[DeletionMask], places: Int64s, ranges: tuple[Int64s, Int64s]) -> Bools:
+    """Return a mask of the rows in ``ranges`` that are not deleted. ``places`` has the run of each row."""
+    if not masks:
+        return np.ones(len(places), np.bool_)
+    return ~deleted_rows(masks, Rows(places, block.times(*ranges), block.versions(*ranges), {}))

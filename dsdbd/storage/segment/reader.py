@@ -65,7 +65,6 @@ class Segment:
         high: The last file number that the segment covers.
         tags: The tag keys that may occur in the segment's series.
         run_series: The series ID of each run, or None until the shard has indexed the result of ``read_tags``.
-        lookup: The ``RunLookup`` that scans share, or None before the first scan.
         pins: The number of readers that may still access the file. Guarded by the shard's lock.
         obsolete: Whether to delete the file once it is unpinned. Guarded by the shard's lock.
         modified_s: The file's modification time in Unix seconds.

@@ -63,7 +63,7 @@ class BulkDigests:
                 _active[state] = self._kept
             wanted = set(state.names()) if names is None else set(names).intersection(state.names())
             # The sums of a shared segment cover all of its measurements, so all tombstones are needed.
-            tombstones = {one.measurement: state.tombstones.of(one.measurement) for one in state.tombstones.all}
+            tombstones = state.tombstones.by_measurement
             if tombstones != self._kept.tombstones:
                 self._kept.tombstones, self._kept.sums = tombstones, WeakKeyDictionary()
             self._deletions, self._sums = ValueDeletions(tombstones, state.catalog), self._kept.sums

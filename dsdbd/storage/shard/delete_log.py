@@ -21,7 +21,8 @@ from dsdbd.errors import CorruptData, Overloaded
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.tombstone import Tombstone, by_measurement
 from dsdbd.storage.shard.discards import Discard, OverwriteNotes
-from dsdbd.storage.shard.replica import open_snapshot
+from dsdbd.storage.shard.measurement_view import open_view
+from dsdbd.storage.shard.replica import versioned_scan
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
@@ -73,7 +74,8 @@ def inspect_delete(shard: Shard, tombstones: Sequence[Tombstone], deadline_cpu_s
         state.load_tombstones()
         for name, new in by_measurement(tombstones).items():
             known, blocks = state.tombstones.of(name), _block_bounds(shard, name)
-            is_cheap = len(known) + len(new) <= _MAX_INSPECTED_TOMBSTONES and _is_indexed(state, name)
+            is_indexed = state.loaded and not state.has_unnumbered_series(name)
+            is_cheap = len(known) + len(new) <= _MAX_INSPECTED_TOMBSTONES and is_indexed
             for one in new:
                 if known.hides(one):
                     continue  # the rows may be gone already, for example because repair delivered the tombstone first
@@ -113,14 +115,14 @@ def read_removal(state: ShardState, tombstone: Tombstone, deadline_cpu_s: float 
     if time.thread_time() >= deadline_cpu_s:
         return None
     versions, values = [np.empty(0, np.int64)], 0
-    with open_snapshot(state, tombstone.measurement, tombstone.min_ns, tombstone.max_ns) as snapshot:
-        if snapshot is None:
+    with open_view(state, tombstone.measurement) as view:
+        if view is None:
             return Removal(tombstone, (), 0)
-        chosen = None
+        scan, chosen = versioned_scan(view, tombstone.min_ns, tombstone.max_ns), None
         if tombstone.predicate is not None:
-            selected = snapshot.measurement.index.select(tombstone.predicate)
-            chosen = np.isin(np.arange(len(snapshot.scan.series)), selected)
-        for rows in snapshot.scan.read_all(chosen, with_overwritten=True):
+            selected = view.measurement.index.select(tombstone.predicate)
+            chosen = np.isin(np.arange(len(scan.series)), selected)
+        for rows in scan.read_all(chosen, with_overwritten=True):
             if time.thread_time() >= deadline_cpu_s:
                 return None
             older = rows.version < tombstone.version
@@ -135,14 +137,6 @@ def _ranges(versions: Int64s) -> tuple[tuple[int, int], ...]:
     """Cover ascending versions with a few ranges, which leave out the longest pauses between writes."""
     cuts = np.sort(np.argsort(-np.diff(versions))[: _MAX_RANGES - 1]) + 1
     return tuple((int(part[0]), int(part[-1])) for part in np.split(versions, cuts) if len(part))
-
-
-def _is_indexed(state: ShardState, name: str) -> bool:
-    if not state.loaded:
-        return False
-    with state.lock:
-        measurement = state.find(name)
-        return measurement is None or all(one.run_series is not None for one in measurement.segments)
 
 
 def _block_bounds(shard: Shard, name: str) -> list[tuple[int, int, int]]:

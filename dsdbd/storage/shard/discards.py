@@ -134,13 +134,9 @@ class OverwriteNotes:
     def _were_deleted_first(self, name: str, rows: Rows, by: Int64s) -> Bools:
         """Return a mask of the rows that the record of a delete accounts for."""
         series, places = np.unique(rows.series, return_inverse=True)
-        with self._state.lock:
-            index = self._state.catalog.entry(name).index
-            masks = self._state.tombstones.masks(index, name, series, MIN_NS, MAX_NS)
+        masks = self._state.catalog.entry(name).index.deletions(self._state.tombstones.of(name), series, MIN_NS, MAX_NS)
         old, new = (deleted_rows(masks, Rows(places, rows.time_ns, one, {})) for one in (rows.version, by))
-        if old is None:
-            return np.zeros(len(by), np.bool_)
-        return old if new is None else old & ~new
+        return old & ~new
 
 
 def merged(records: Sequence[Discard]) -> list[Discard]:

@@ -21,7 +21,7 @@ from dsdbd.storage.index.series_index import hashes_of_columns
 from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.column_names import number_columns
-from dsdbd.storage.measurement.shared_rows import SharedRows
+from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS, SharedRows
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
@@ -186,7 +186,7 @@ class FileExchange:
                     return
                 # Update the tombstones before the move: a crash in between only leaves a stale file number, which
                 # startup drops.
-                state.tombstones.add_file(arrived)
+                state.tombstones.add_file((number, number), [arrived])
             state.directory.create()
             durable_files.make_dirs(known.directory)
             _sync(path)
@@ -210,7 +210,7 @@ class FileExchange:
             number = state.next_shared_number()
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]
-            state.tombstones.add_shared([rows for rows in found if rows is not None])
+            state.tombstones.add_file(SHARED_NUMBERS, [rows for rows in found if rows is not None])
             state.directory.create()
             directory = state.directory.path / SHARED_DIR
             durable_files.make_dirs(directory)

@@ -142,8 +142,7 @@ class SegmentMerger:
 
     def _has_deleted(self, name: str, series: Int64s) -> bool:
         index = self._state.catalog.entry(name).index
-        with self._state.lock:
-            return bool(self._state.tombstones.masks(index, name, series, MIN_NS, MAX_NS))
+        return bool(index.deletions(self._state.tombstones.of(name), series, MIN_NS, MAX_NS))
 
     def _until_dropped(self, throttle: Throttle) -> Throttle:
         return Throttle(throttle.rest, lambda: self._state.dropped or throttle.is_stopped())

@@ -9,29 +9,27 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import numpy as np
+from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.digest import Grid, TimeRanges, totals_of
 from dsdbd.storage.blocks.rows import Overwritten
-from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.blocks.tombstone import Tombstone, deletion_masks
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
 from dsdbd.storage.digest.digests import digest, digest_since, note_grids
 from dsdbd.storage.digest.export import ExportFilter, export_batches
 from dsdbd.storage.digest.notes import DigestNotes
 from dsdbd.storage.digest.row_filter import ALL_ROWS, RowFilter
-from dsdbd.storage.digest.versioned_rows import MeasurementSnapshot, VersionedScan, limits_for
-from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
-from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS
-from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
-from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
+from dsdbd.storage.digest.versioned_rows import VersionedScan, limits_for
+from dsdbd.storage.scan.block_reader import BlockReader
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
 from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_digest import FileSums
-from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
 from dsdbd.storage.shard.discards import Discard, OverwriteNotes, merged, stored_discards
 from dsdbd.storage.shard.file_exchange import PinnedFile, PinnedFiles
+from dsdbd.storage.shard.measurement_view import MeasurementView, open_view, read_view
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
@@ -56,78 +54,15 @@ def _with_grids(sums: dict[str, int], grids: dict[str, Grid]) -> Sums:
     return Sums(sums | {name: int(np.add.reduce(grid.sums)) for name, grid in grids.items()}, grids)
 
 
-@contextlib.contextmanager
-def open_snapshot(
-    state: ShardState, name: str, min_ns: int, max_ns: int, below: int | None = None
-) -> Iterator[MeasurementSnapshot | None]:
-    """Yield a snapshot of a measurement's rows in an inclusive time range, or None if it has no rows.
-
-    The snapshot is readable until the ``with`` block exits. If ``below`` is set, rows with that version or higher may
-    be omitted to avoid sorting them. If a read raises CorruptFile, the caller should quarantine the block and open a
-    new snapshot. Raises OSError.
-    """
-    state.load()
-    segments: list[Segment] = []
-    try:
-        snapshot, segments = _pin(state, name, min_ns, max_ns, below)
-        # Matching tombstones to series can be slow, so do it outside the lock that writes wait for.
-        yield None if snapshot is None else snapshot.with_deletions()
-    except FileNotFoundError:
-        state.quarantine_missing()  # so that the next attempt succeeds
-        raise
-    finally:
-        state.unpin(segments)
-
-
-def _pin(
-    state: ShardState, name: str, min_ns: int, max_ns: int, below: int | None
-) -> tuple[MeasurementSnapshot | None, list[Segment]]:
-    is_sorted, changed, seen = False, 0, None
-    while not state.dropped:
-        shared, blocks = state.shared_blocks(name)
-        with state.lock:
-            measurement = state.find(name)
-            if measurement is None:
-                break
-            if state.shared_rows_of(name) is not shared:
-                continue
-            if measurement is not seen:
-                # Rows that arrive after this point may or may not be in the snapshot.
-                seen, changed = measurement, state.last_change(measurement)
-            tables = state.head_tables(name)
-            numbered = all(segment.run_series is not None for segment in measurement.segments)
-            is_whole = not any(table.has_new_rows for table in tables)
-            is_sorted = is_sorted or is_whole
-            if numbered and is_sorted:
-                sources = measurement.sources([*blocks, *(block for table in tables for block in table.snapshot())])
-                if not sources:
-                    break
-                rows = _all_rows(measurement, name, sources, min_ns, max_ns)
-                segments = list(measurement.segments)
-                state.pin(segments)
-                tombstones = state.tombstones.of(name)
-                return MeasurementSnapshot(measurement, changed, rows, tombstones, is_whole=is_whole), segments
-        if not numbered:
-            state.number_series(name)
-        if not is_sorted:
-            state.sort_new_rows(name, MAX_READER_MERGE_ROWS, below)
-            is_sorted = True
-    return None, []
-
-
-def _all_rows(
-    measurement: Measurement, name: str, sources: list[ScanSource], min_ns: int, max_ns: int
-) -> VersionedScan:
-    every = np.arange(len(measurement.index), dtype=np.int64)
-    limits = limits_for(len(measurement.types))
-    reader = BlockReader(sources, dict(measurement.types), min_ns, max_ns, limits=limits)
-    return VersionedScan(measurement.index.subset(name, every), WantedSeries(every, len(every)), reader)
-
-
-def find_series(measurement: Measurement, keys: Sequence[bytes]) -> Int64s:
-    """Return the ID of each series key, or -1 for an unknown series."""
-    steps = [measurement.index.find(keys[at : at + INDEX_BATCH_SIZE]) for at in range(0, len(keys), INDEX_BATCH_SIZE)]
-    return np.concatenate([np.empty(0, dtype=np.int64), *steps])
+def versioned_scan(view: MeasurementView, min_ns: int, max_ns: int) -> VersionedScan:
+    """Return a scan of a view's rows in an inclusive time range, without the deleted rows."""
+    measurement, index = view.measurement, view.measurement.index
+    every = np.arange(len(index), dtype=np.int64)
+    masks = deletion_masks(view.tombstones, every, index.select, min_ns, max_ns)
+    sources = [replace(one, deletions=masks) for one in view.sources]
+    reader = BlockReader(sources, view.types, min_ns, max_ns, limits_for(len(view.types)))
+    series = index.subset(measurement.name, every)
+    return VersionedScan(measurement, view.changed, view.tombstones, series, WantedSeries(every, len(every)), reader)
 
 
 class Replica:
@@ -230,15 +165,7 @@ class Replica:
         return grids | self._separately(apart, rows)
 
     def _separately(self, names: Collection[str], rows: RowFilter) -> dict[str, Grid]:
-        grids = {}
-        for name in names:
-            if rows.since is None:
-                grid = self._digest(name, rows.min_ns, rows.max_ns, rows.below)
-            else:
-                grid = self._digest_since(name, rows.min_ns, rows.max_ns, rows.since, rows.coordinator)
-            if grid is not None:
-                grids[name] = grid
-        return grids
+        return {name: grid for name in names if (grid := self._digest(name, rows)) is not None}
 
     def measurements(self) -> list[str]:
         """Return the names of all measurements that may have rows in the shard."""
@@ -247,53 +174,25 @@ class Replica:
         with state.lock:
             return state.names()
 
-    def _digest(self, name: str, min_ns: int, max_ns: int, below: int | None) -> Grid | None:
-        cached, changed = self._cached_digest(name)
-        if cached is not None and cached.answers(changed, self._ranges, min_ns, max_ns, below):
-            return cached.grid
-        notes = DigestNotes(self.shard.manifest)
-        return self._from_snapshot(name, min_ns, max_ns, lambda rows: digest(rows, self._ranges, below, notes), below)
-
-    def _digest_since(self, name: str, min_ns: int, max_ns: int, since: int, coordinator: int) -> Grid | None:
-        cached, changed = self._cached_digest(name)
-        if cached is not None and cached.changed == changed and cached.newest < since:
-            return None
-        return self._from_snapshot(
-            name, min_ns, max_ns, lambda snapshot: digest_since(snapshot, self._ranges, since, coordinator)
-        )
-
-    def _cached_digest(self, name: str) -> tuple[CachedDigest | None, int]:
-        """Return a measurement's cached digest, if any, and its current change counter."""
+    def _digest(self, name: str, rows: RowFilter) -> Grid | None:
         state = self.shard.state
         with state.lock:
-            measurement = state.find(name)
-            return (None, 0) if measurement is None else (measurement.digest, state.last_change(measurement))
+            found = state.find(name)
+            cached = (
+                found.digest if found and found.digest and found.digest.changed == state.last_change(found) else None
+            )
+        if cached is not None and cached.ranges == self._ranges and rows.takes_all(*cached.bounds):
+            return cached.grid
+        if cached is not None and rows.takes_none(*cached.bounds):
+            return None
 
-    def _from_snapshot(
-        self,
-        name: str,
-        min_ns: int,
-        max_ns: int,
-        work: Callable[[MeasurementSnapshot], Grid | None],
-        below: int | None = None,
-    ) -> Grid | None:
-        """Run ``work`` on a measurement snapshot, quarantining corrupt files and retrying without them.
+        def read(view: MeasurementView) -> Grid | None:
+            scan = versioned_scan(view, rows.min_ns, rows.max_ns)
+            if rows.since is None:
+                return digest(scan, self._ranges, rows.below, DigestNotes(self.shard.manifest))
+            return digest_since(scan, self._ranges, rows.since, rows.coordinator)
 
-        If ``below`` is set, the snapshot may omit rows with that version or higher.
-        """
-        state = self.shard.state
-        while not state.dropped:
-            with open_snapshot(state, name, min_ns, max_ns, below) as snapshot:
-                if snapshot is None:
-                    return None
-                try:
-                    return work(snapshot)
-                except CorruptFile as error:
-                    state.quarantine(error)
-                except FileNotFoundError:
-                    if not state.dropped:
-                        raise
-        return None
+        return read_view(state, name, read, rows.below if rows.since is None else None)
 
     # --- rows
 
@@ -320,15 +219,15 @@ class Replica:
         if low > high:
             return
         state = self.shard.state
-        with open_snapshot(state, measurement, low, high) as snapshot:
-            if snapshot is None:
+        with open_view(state, measurement) as view:
+            if view is None:
                 return
             try:
-                hashes = snapshot.hashes()
-                sources = None if since is None else snapshot.sources_since(since)
-                read = snapshot.scan.read_all(chosen.series(hashes), sources, with_overwritten=with_overwritten)
+                scan = versioned_scan(view, low, high)
+                hashes, sources = scan.hashes(), None if since is None else scan.sources_since(since)
+                read = scan.read_all(chosen.series(hashes), sources, with_overwritten=with_overwritten)
                 found = (chosen.rows(rows, hashes) for rows in read)
-                yield from export_batches(measurement, snapshot.measurement.index.keys, found)
+                yield from export_batches(measurement, view.measurement.index.keys, found)
             except CorruptFile as error:
                 state.quarantine(error)
                 raise ShardUnavailable(
@@ -344,9 +243,9 @@ class Replica:
             if len(manifest.parts.name) == len(manifest.names):
                 return
         for name in sorted(self._in_bulk(None, BulkDigests.overlapping)):
-            with open_snapshot(self.shard.state, name, min_ns, MAX_NS) as snapshot:
-                if snapshot is not None:
-                    snapshot.scan.find_overwritten(partial(found, name))
+            with open_view(self.shard.state, name) as view:
+                if view is not None:
+                    versioned_scan(view, min_ns, MAX_NS).find_overwritten(partial(found, name))
 
     def overwrites(self) -> list[Discard]:
         """Return ``stored_discards`` and all overwrites that are not in them yet. Raises CorruptData or OSError."""
@@ -384,28 +283,20 @@ class Replica:
         assert versions is not None, "rows from another replica must have versions"
         if not len(points):
             return None
-        low, high = int(points.time_ns.min()), int(points.time_ns.max())
         state = self.shard.state
-        while not state.dropped:
-            with open_snapshot(state, points.measurement, low, high) as snapshot:
-                try:
-                    rows = np.flatnonzero(self._are_missing(points, versions, snapshot))
-                except CorruptFile as error:
-                    state.quarantine(error)
-                    continue
-            if not len(rows):
-                return None
-            return points if len(rows) == len(points) else points.select(rows)
-        raise ShardUnavailable(f"cannot compare rows with shard {self.shard.shard_id}: the shard was removed")
+        is_missing = read_view(state, points.measurement, partial(self._are_missing, points, versions))
+        if state.dropped:
+            raise ShardUnavailable(f"cannot compare rows with shard {self.shard.shard_id}: the shard was removed")
+        is_left = ~deleted_points(points, versions, state.tombstones.of(points.measurement))
+        rows = np.flatnonzero(is_left if is_missing is None else is_left & is_missing)
+        if not len(rows):
+            return None
+        return points if len(rows) == len(points) else points.select(rows)
 
-    def _are_missing(self, points: Points, versions: Int64s, snapshot: MeasurementSnapshot | None) -> Bools:
-        tombstones = [tombstone for tombstone in self.tombstones() if tombstone.measurement == points.measurement]
-        if snapshot is None:
-            series: Int64s = np.full(len(points), -1, dtype=np.int64)
-            return ~deleted_points(points, versions, series, (), tombstones)
-        scan = snapshot.scan
-        numbers = find_series(snapshot.measurement, points.series)
-        # A series that was added after the snapshot has no rows in it.
+    def _are_missing(self, points: Points, versions: Int64s, view: MeasurementView) -> Bools:
+        scan = versioned_scan(view, int(points.time_ns.min()), int(points.time_ns.max()))
+        numbers = view.measurement.index.find(points.series)
+        # A series that was added after the view has no rows in it.
         numbers[numbers >= len(scan.series)] = -1
         series = numbers[points.series_index]
         diff = RowDiff(points, versions, series)
@@ -413,7 +304,7 @@ class Replica:
         if chosen.any():
             for window in scan.windows(scan.reader.narrow(scan.select(chosen), first, last)):
                 diff.add_local(scan.fold([scan.reader.rows(runs) for runs in window]))
-        return diff.missing() & ~deleted_points(points, versions, series, snapshot.deletions, tombstones)
+        return diff.missing()
 
     def tombstones(self) -> tuple[Tombstone, ...]:
         """Return the shard's tombstones without local file numbers, for comparison with replicas. Raises OSError."""

@@ -3,33 +3,33 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
 
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Extent, MeasurementSummary
-from dsdbd.storage.blocks.block import Block
-from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
-from dsdbd.storage.blocks.value_table import column_numbers, fields_of, series_of
+from dsdbd.storage.blocks.value_table import column_numbers, field_bounds, fields_of, series_of
 from dsdbd.storage.measurement.head_table import MAX_READER_MERGE_ROWS, HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY, SharedRows, summary_of_shared
-from dsdbd.storage.nonblocking import check_may_read, locked
-from dsdbd.storage.scan.live_content import LiveContent, live_content, sampled_content
-from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.segment.corruption import CorruptFile
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
+from dsdbd.storage.scan.live_content import LiveContent, live_content, sample_of
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.shard.measurement_view import MeasurementView, read_view
 from dsdbd.storage.shard.series_version import SeriesVersion
 from dsdbd.storage.shard.state import ShardState
 
 _Part = HeadTable | Segment | SharedRows | Extent
 _SIZE = attrgetter("rows", "min_ns", "max_ns")
 _ids = itertools.count(1)
+_SHARD_COST = 1_000
+"""The cost of inspecting one shard, expressed as the number of values that can be scanned in the same time."""
+_Runs = tuple[Int64s, Int64s, Int64s]
+"""The series ID, first timestamp and last timestamp of each run."""
 
 
 class ShardSchema:
@@ -63,25 +63,10 @@ class ShardSchema:
         self._names = changes, names
         return names
 
-    def series_of_values(self) -> tuple[Int64s, set[str]]:
-        """Return the series of the shard's small measurements, and the names of all other measurements.
-
-        Small measurements are those stored only in the tables and files that all measurements share. Each series is a
-        (measurement ID, series ID) pair packed by ``column_numbers``.
-        """
-        state, fields = self.state, self.state.catalog.fields
-        with state.lock:
-            columns, others = state.columns(), state.with_tables()
-        series = np.unique(column_numbers(fields.measurements_of(fields_of(columns)), series_of(columns)))
-        numbers = [fields.measurement(name) for name in others]
-        return series[~np.isin(fields_of(series), numbers)] if numbers else series, others
-
-    def count_series(self) -> int:
-        """Return the total number of series in all measurements of the shard."""
-        series, others = self.series_of_values()
+    def stored_series(self, name: str) -> int:
+        """Return the number of a measurement's indexed series, including deleted ones."""
         with self.state.lock:
-            found = [self.state.find(name) for name in others]
-        return len(series) + sum(one.series.count for one in found if one is not None)
+            return found.series.count if (found := self.state.find(name)) else 0
 
     def summary(self, name: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, estimated row count and time range.
@@ -107,14 +92,14 @@ class ShardSchema:
             is_cached = any(known is state.tombstones.of(name) for known, _ in measurement.live.values())
         check_may_read()
         # A few rows usually show that the deletes have removed no field or tag key.
-        for examine in (self._live_content,) if is_cached else (_sampled_content, self._live_content):
-            series, fields = self._contents(name, examine)
-            found = MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
+        for is_sample in (False,) if is_cached else (True, False):
+            series, fields = self.live_contents(name, is_sample=is_sample)
+            found = MeasurementSummary(fields, measurement.index.tag_keys(series), _extents(parts))
             with state.lock:
                 self._with_values[name] = removals, found
                 if self._has_all_names(measurement):
                     break
-        return found if series.any() else EMPTY_SUMMARY
+        return found if len(series) else EMPTY_SUMMARY
 
     def _has_all_names(self, measurement: Measurement) -> bool:
         """Return True if all fields and tag keys of a measurement are known to have values. Requires the lock."""
@@ -139,57 +124,9 @@ class ShardSchema:
 
     # --- series with rows that are not deleted
 
-    def live_series(self, name: str) -> Bools:
-        """Return a mask of the series IDs that have a non-deleted row. IDs beyond the mask's length have none."""
-        return self.live_contents(name)[0]
-
-    def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
-        """Return a mask of the series IDs that have a non-deleted row, and the fields that have a non-deleted value."""
-        return self._contents(name, self._live_content)
-
-    def _contents(
-        self, name: str, examine: Callable[[Measurement, Block, MeasurementTombstones], LiveContent]
-    ) -> tuple[Bools, Mapping[str, FieldType]]:
-        state = self.state
-        while not state.dropped:
-            state.number_series(name)
-            with state.lock:
-                measurement = state.find(name)
-            if measurement is None:
-                break
-            if not measurement.deleted_from:
-                return measurement.series.mask(), dict(measurement.types)
-            state.sort_new_rows(name, MAX_READER_MERGE_ROWS)
-            shared, of_shared = state.shared_blocks(name)
-            with state.lock:
-                segments = list(measurement.segments)
-                numbered = all(segment.run_series is not None for segment in segments)
-                if state.find(name) is not measurement or state.shared_rows_of(name) is not shared or not numbered:
-                    continue
-                blocks: list[Block] = [*of_shared, *segments]
-                for table in state.head_tables(name):
-                    blocks += table.snapshot()
-                tombstones = state.tombstones.of(name)
-                state.pin(segments)
-            try:
-                contents = [examine(measurement, block, tombstones) for block in blocks]
-            except CorruptFile as error:
-                state.quarantine(error)
-                continue
-            except FileNotFoundError:
-                if state.dropped:
-                    break
-                raise
-            finally:
-                state.unpin(segments)
-            with state.lock:
-                live: Bools = np.zeros(len(measurement.index), dtype=np.bool_)
-                types = dict(measurement.types)
-            for content in contents:
-                live[content.series] = True
-            with_values = {field for content in contents for field in content.fields.items()}
-            return live, dict(field for field in types.items() if field in with_values)
-        return np.zeros(0, dtype=np.bool_), {}
+    def live_contents(self, name: str, *, is_sample: bool = False) -> LiveContent:
+        """Return the series and the fields that have a value which is not deleted, in all rows or in a few."""
+        return read_view(self.state, name, partial(_live_content, is_sample)) or LiveContent.union([], {})
 
     def _has_rows(self, measurement: Measurement | None) -> bool:
         if measurement is None:
@@ -198,29 +135,22 @@ class ShardSchema:
             return bool(measurement.segments or measurement.series.count)
         return bool(self.summary(measurement.name).fields)
 
-    def _live_content(self, measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
-        """Return the series and fields of a block that still have values; cached until the tombstones change."""
-        with self.state.lock:
-            cached = measurement.live.get(block)
-        if cached is not None and cached[0] == tombstones:
-            return cached[1]
-        content = live_content(block, _masks(measurement, block, tombstones, block.runs().series))
-        with self.state.lock:
-            measurement.live[block] = tombstones, content
-        return content
 
-
-def _sampled_content(measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
-    tag_key_sets, _ = measurement.index.tag_key_sets(block.runs().series)
-    return sampled_content(block, tag_key_sets, partial(_masks, measurement, block, tombstones))
-
-
-def _masks(
-    measurement: Measurement, block: Block, tombstones: MeasurementTombstones, numbers: Int64s
-) -> Sequence[DeletionMask]:
-    index, runs = measurement.index, block.runs()
-    times = int(runs.first_ns.min(initial=MAX_NS)), int(runs.last_ns.max(initial=MIN_NS))
-    return deletion_masks(tombstones, numbers, index.select, *times, index.subset(measurement.name, numbers))
+def _live_content(is_sample: bool, view: MeasurementView) -> LiveContent:
+    index, found = view.measurement.index, []
+    for source in view.sources:
+        with view.state.lock:
+            known = view.measurement.live.get(source.block)
+        if known is None or known[0] != view.tombstones:
+            lookup = source.lookup
+            runs = sample_of(lookup.runs, index.tag_key_sets(lookup.runs.series)[0]) if is_sample else lookup.runs
+            masks = index.deletions(view.tombstones, runs.series, lookup.min_ns, lookup.max_ns)
+            known = view.tombstones, live_content(source.block, runs, masks)
+            if not is_sample:
+                with view.state.lock:
+                    view.measurement.live[source.block] = known
+        found.append(known[1])
+    return LiveContent.union(found, view.types)
 
 
 def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
@@ -228,3 +158,103 @@ def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
         return ()
     rows, lows, highs = zip(*map(_SIZE, parts), strict=True)
     return (Extent(sum(rows), min(lows), max(highs)),)
+
+
+# --- the series of loaded shards that share a catalog
+
+
+def live_series(shards: Sequence[ShardSchema], name: str, *, may_index: bool = True) -> Bools:
+    """Return a mask of the series IDs that have points. Raises OSError or WouldBlock.
+
+    Without ``may_index``, the files whose series are not indexed yet are ignored, as are the deletes in their shards.
+    """
+    for shard in shards if may_index else ():
+        if not shard.state.is_numbered and shard.state.has_unnumbered_series(name):
+            check_may_read()
+            shard.state.number_series(name)
+    # Only a concurrent write can add further series.
+    live: Bools = np.zeros(len(shards[0].state.catalog.find(name) or ()), np.bool_)
+    for shard in reversed(shards):
+        if live.all():
+            break
+        check_may_scan(_SHARD_COST + len(live))
+        with locked((state := shard.state).lock):
+            own = state.find(name) if name in state.made or state.has_deletes(name) else None
+            found = [] if own or state.has_deletes(name) else [runs[0] for runs in _among_values(state, name)]
+        if own and own.deleted_from and (may_index or not state.has_unnumbered_series(name)):
+            check_may_read()
+            found = [shard.live_contents(name).series]
+        elif own and not state.dropped:
+            mask = own.series.mask()[: len(live)]
+            live[: len(mask)] |= mask
+        for numbers in found:
+            live[numbers[numbers < len(live)]] = True
+    return live
+
+
+def distinct_series(shards: Sequence[ShardSchema], count: Callable[[str], int]) -> int:
+    """Count the series of all measurements. ``count`` counts those of one that has its own parts, or deletes."""
+    fields, series, others = shards[0].state.catalog.fields, np.empty(0, np.int64), set[str]()
+    for shard in shards:
+        with shard.state.lock:
+            columns, others = shard.state.columns(), others | shard.state.with_tables()
+        series = np.union1d(series, column_numbers(fields.measurements_of(fields_of(columns)), series_of(columns)))
+    is_small = ~np.isin(fields_of(series), list(map(fields.measurement, others)))
+    return int(np.count_nonzero(is_small)) + sum(map(count, others))
+
+
+def have_points(shards: Sequence[ShardSchema], name: str, numbers: Int64s, min_ns: int, max_ns: int) -> Bools | None:
+    """Return a mask of the series with a point in an inclusive time range, or None if a scan is required.
+
+    Raises OSError or WouldBlock.
+    """
+    entry = shards[0].state.catalog.entry(name)
+    present: Bools = np.zeros(len(entry), np.bool_)
+    undecided = present.copy()
+    for shard in reversed(shards):
+        runs = _runs(shard.state, name)
+        if runs is None:
+            undecided[:] = True
+        elif runs:
+            check_may_scan(_SHARD_COST + sum(len(part[0]) for part in runs))
+            series, first_ns, last_ns = map(np.concatenate, zip(*runs, strict=True))
+            # A concurrent write may have added series.
+            overlaps = (first_ns <= max_ns) & (last_ns >= min_ns) & (series < len(present))
+            encloses = (first_ns < min_ns) & (last_ns > max_ns)
+            present[series[overlaps & ~encloses]] = True
+            undecided[series[overlaps & encloses]] = True
+            if present[numbers].all():
+                break
+    return None if (undecided & ~present)[numbers].any() else present[numbers]
+
+
+def _runs(state: ShardState, name: str) -> list[_Runs] | None:
+    """Return the runs of a measurement, or None if some rows may be deleted or their series are not indexed yet."""
+    with locked(state.lock):
+        tables = [head.dense[name] for head in state.heads() if name in head.dense]
+    for table in tables:
+        table.sort_new_rows(state.lock, state.add_head_bytes, MAX_READER_MERGE_ROWS)
+    if state.has_unnumbered_series(name):
+        check_may_read()
+        state.number_series(name)
+    with locked(state.lock):
+        if state.has_deletes(name) or state.has_unnumbered_series(name):
+            return None
+        blocks = [block for head in state.heads() if name in head.dense for block in head.dense[name].snapshot()]
+        segments = state.made[name].segments if name in state.made else ()
+        found = [(one.series, one.first_ns, one.last_ns) for one in (block.runs() for block in (*segments, *blocks))]
+        return found + _among_values(state, name)
+
+
+def _among_values(state: ShardState, name: str) -> list[_Runs]:
+    """Return a measurement's runs in the parts that it shares with others. Requires the shard's lock."""
+    fields, found = state.fields.numbers_of(name), []
+    for file in state.shared:
+        slices, bounds = filter(None, map(file.columns_of, fields)), file.bounds
+        found += [(series_of(file.columns[at]), bounds.first_ns[at], bounds.last_ns[at]) for at in slices]
+    for head in state.heads():
+        columns, first_ns, last_ns = head.values.column_times()
+        for start, stop in field_bounds(columns, fields):
+            # Make copies, because the next reader updates the timestamps in place.
+            found.append((series_of(columns[start:stop]), first_ns[start:stop].copy(), last_ns[start:stop].copy()))
+    return found

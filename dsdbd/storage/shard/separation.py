@@ -220,7 +220,7 @@ class Separator:
         state = self._state
 
         def portions() -> Iterator[ValueTable]:
-            limit, deletes = state.settings.portion_values, state.tombstones
+            limit, deletes = state.settings.portion_values, state.tombstones.by_measurement
             for values in merged_portions(files, [], moved, state.catalog, deletes, limit, OverwriteNotes(state)):
                 yield values
                 self._rest(values)

@@ -40,7 +40,7 @@ from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.merge import SegmentMerger
-from dsdbd.storage.shard.schema import ShardSchema
+from dsdbd.storage.shard.schema import ShardSchema, distinct_series
 from dsdbd.storage.shard.separation import Separator
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
@@ -501,6 +501,11 @@ class Shard:
             return state.changes - self._newer_changes
 
     @property
+    def prefers_whole_digests(self) -> bool:
+        """Whether the digests of a part of the time range cost much more than those of all times, which are stored."""
+        return not self.state.loaded
+
+    @property
     def damages(self) -> int:
         """The number of corrupt files found. It is incremented before any reader continues without the file."""
         return self.state.damages
@@ -525,7 +530,7 @@ class Shard:
         with state.lock:
             files, measurements = [file.size_bytes for file in state.files()], len(state.names())
             has_deleted = any(measurement.deleted_from for measurement in state.made.values())
-        series = known[1].series if known is not None and not count_series else schema.count_series()
+        series = known[1].series if known and not count_series else distinct_series([schema], schema.stored_series)
         sizes = ShardSizes(len(files), sum(files), measurements, series, has_deleted)
         self._sizes = now if count_series else None, sizes
         return sizes

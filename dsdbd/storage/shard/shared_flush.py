@@ -173,7 +173,7 @@ class SharedFlusher:
                 new,
                 without,
                 state.catalog,
-                state.tombstones,
+                state.tombstones.by_measurement,
                 state.settings.portion_values,
                 OverwriteNotes(state),
             )

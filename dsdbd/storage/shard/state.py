@@ -751,7 +751,7 @@ class ShardState:
         """Prepare the given series IDs for writing a segment: sort them by key and find the deletes that apply."""
         with self.lock:
             order, ranks = measurement.key_order(numbers)
-            masks = self.tombstones.masks(measurement.index, name, order, MIN_NS, MAX_NS)
+            masks = measurement.index.deletions(self.tombstones.of(name), order, MIN_NS, MAX_NS)
             return SegmentSeries(order, ranks, measurement.index.subset(name, order), masks)
 
     # --- deleted rows

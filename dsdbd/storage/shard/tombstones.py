@@ -12,24 +12,17 @@ from msgspec.structs import replace
 
 from dsdbd.errors import Overloaded
 from dsdbd.limits import MAX_SHARD_TOMBSTONES
-from dsdbd.model.columns import Bools, Int64s, Points
-from dsdbd.storage.blocks.rows import Rows
+from dsdbd.model.columns import Points
 from dsdbd.storage.blocks.tombstone import (
     NO_TOMBSTONES,
-    DeletionMask,
     MeasurementTombstones,
     Tombstone,
     add_tombstones,
     after_merge,
     after_restart,
     by_measurement,
-    deleted_rows,
-    deletion_masks,
     without_expired,
 )
-from dsdbd.storage.blocks.value_table import ValueTable, series_of
-from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS, SharedRows
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
@@ -54,10 +47,11 @@ class FileRows(NamedTuple):
 
 
 class ShardTombstones:
-    """The tombstones of one shard. Every method except ``masks`` requires the shard's ``files_lock``.
+    """The tombstones of one shard. Every change requires the shard's ``files_lock``.
 
     Attributes:
         all: All tombstones. The tuple is replaced only after the new state is durable.
+        by_measurement: The same tombstones by measurement name.
         erased: For each measurement, the highest version of a tombstone that covers all series and timestamps.
         newest_erased: The highest version in ``erased``.
         merge_output: The measurement and file numbers of the running compaction's output.
@@ -65,7 +59,7 @@ class ShardTombstones:
 
     def __init__(self, directory: ShardDirectory, shard_id: int) -> None:
         self.all: tuple[Tombstone, ...] = ()
-        self._by_measurement: dict[str, MeasurementTombstones] = {}
+        self.by_measurement: dict[str, MeasurementTombstones] = {}
         self._without_files: tuple[Tombstone, ...] | None = None
         self.erased: dict[str, int] = {}
         self.newest_erased = MIN_NS
@@ -78,7 +72,7 @@ class ShardTombstones:
     @property
     def measurements(self) -> KeysView[str]:
         """The names of the measurements that have tombstones."""
-        return self._by_measurement.keys()
+        return self.by_measurement.keys()
 
     def load(self, segments: Iterable[Segment], is_shared: Callable[[str], bool]) -> None:
         """Load the tombstone file and reconcile it with the shard's segments. Raises OSError.
@@ -147,27 +141,13 @@ class ShardTombstones:
         else:
             self._set(after)
 
-    def add_file(self, segment: Segment) -> None:
-        """Before importing a segment, add it to the affected files of each overlapping tombstone.
+    def add_file(self, numbers: tuple[int, int], parts: Sequence[Segment | SharedRows]) -> None:
+        """Before importing a file, add it to the affected files of each tombstone that overlaps one of its parts.
 
         A tombstone is kept until none of its files can contain deleted rows. Raises OSError.
         """
         after = tuple(
-            replace(tombstone, files=tombstone.files | {(segment.low, segment.high)})
-            if _overlap(tombstone, segment)
-            else tombstone
-            for tombstone in self.all
-        )
-        if after != self.all:
-            self._store(after)
-
-    def add_shared(self, shared: Sequence[SharedRows]) -> None:
-        """Before importing a multi-measurement segment, add it to the affected files of each overlapping tombstone.
-
-        A tombstone is kept until none of its files can contain deleted rows. Raises OSError.
-        """
-        after = tuple(
-            replace(one, files=one.files | {SHARED_NUMBERS}) if any(_overlap(one, rows) for rows in shared) else one
+            replace(one, files=one.files | {numbers}) if any(_overlap(one, rows) for rows in parts) else one
             for one in self.all
         )
         if after != self.all:
@@ -204,7 +184,7 @@ class ShardTombstones:
         with a version below the horizon is in memory or can still arrive.
         """
         kept: list[Tombstone] = []
-        for name, known in self._by_measurement.items():
+        for name, known in self.by_measurement.items():
             if name in limits:
                 horizon, files = limits[name]
                 kept += without_expired(
@@ -212,7 +192,7 @@ class ShardTombstones:
                 )
             else:
                 kept += known
-        if kept == list(chain(*self._by_measurement.values())):
+        if kept == list(chain(*self.by_measurement.values())):
             return False
         self._store(tuple(kept))
         return True
@@ -225,10 +205,10 @@ class ShardTombstones:
     def _set(self, tombstones: tuple[Tombstone, ...]) -> None:
         self.all = tombstones
         self._without_files = None
-        before, self._by_measurement = self._by_measurement, by_measurement(tombstones)
-        for name, some in self._by_measurement.items():
+        before, self.by_measurement = self.by_measurement, by_measurement(tombstones)
+        for name, some in self.by_measurement.items():
             if (known := before.get(name)) == some:
-                self._by_measurement[name] = known  # reuse the object to keep its cached deleted ranges
+                self.by_measurement[name] = known  # reuse the object to keep its cached deleted ranges
         self._note_erased({}, tombstones)
 
     def _extend(self, tombstones: tuple[Tombstone, ...], added: Mapping[str, MeasurementTombstones]) -> None:
@@ -236,7 +216,7 @@ class ShardTombstones:
         extended = {name: self.of(name).extended(some) for name, some in added.items()}
         self.all = tombstones
         self._without_files = None
-        self._by_measurement = self._by_measurement | extended
+        self.by_measurement = self.by_measurement | extended
         self._note_erased(dict(self.erased), chain(*added.values()))
 
     def _note_erased(self, erased: dict[str, int], tombstones: Iterable[Tombstone]) -> None:
@@ -267,7 +247,7 @@ class ShardTombstones:
 
     def of(self, measurement: str) -> MeasurementTombstones:
         """Return the tombstones of one measurement, which may be empty."""
-        return self._by_measurement.get(measurement, NO_TOMBSTONES)
+        return self.by_measurement.get(measurement, NO_TOMBSTONES)
 
     def without_files(self) -> tuple[Tombstone, ...]:
         """Return all tombstones without local file numbers, which is the form that replicas compare."""
@@ -275,32 +255,6 @@ class ShardTombstones:
         if found is None:
             found = self._without_files = tuple(replace(tombstone, files=frozenset()) for tombstone in self.all)
         return found
-
-    def masks(
-        self, index: SeriesIndex, measurement: str, numbers: Int64s, min_ns: int, max_ns: int
-    ) -> Sequence[DeletionMask]:
-        """Return the deleted time ranges and affected series for the given series and inclusive time range.
-
-        The caller must hold the shard's lock, which protects the series index.
-        """
-        tombstones = self.of(measurement)
-        if not tombstones:
-            return ()
-        return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns, index.subset(measurement, numbers))
-
-    def without_deleted(self, values: ValueTable, catalog: SeriesCatalog) -> ValueTable:
-        """Return ``values``, which must be sorted, without the values deleted by tombstones."""
-        hidden: Bools = np.zeros(len(values), np.bool_)
-        for name, tombstones in self._by_measurement.items():
-            for start, stop in values.bounds(catalog.fields.of(name)):
-                columns, places = np.unique(values.column[start:stop], return_inverse=True)
-                select = catalog.entry(name).index.select
-                masks = deletion_masks(tombstones, series_of(columns), select, MIN_NS, MAX_NS)
-                rows = Rows(places, values.time_ns[start:stop], values.version[start:stop], {})
-                deleted = deleted_rows(masks, rows)
-                if deleted is not None:
-                    hidden[start:stop] = deleted
-        return values.take(~hidden) if hidden.any() else values
 
 
 def _overlap(tombstone: Tombstone, segment: Segment | SharedRows | FileRows) -> bool:

@@ -120,8 +120,8 @@ def test_last_reads_only_the_newest_shards(cluster, monkeypatch, host, value, sh
     node.rows("CREATE DATABASE d WITH SHARD DURATION 1d")
     lines = [f"m,host=new v={day} {START + day * DAY}" for day in range(20)]
     write(node, [*lines, f"m,host=older v=15 {START + 15 * DAY}", f"m,host=oldest v=0 {START}"], "d")
-    pin, only_shared = shard_scan._pin_shard, ShardSchema.only_shared
-    monkeypatch.setattr(shard_scan, "_pin_shard", lambda one, *a, **k: touched.add(one) or pin(one, *a, **k))
+    pin, only_shared = shard_scan.pin_view, ShardSchema.only_shared
+    monkeypatch.setattr(shard_scan, "pin_view", lambda one, *a, **k: touched.add(one) or pin(one, *a, **k))
     monkeypatch.setattr(ShardSchema, "only_shared", lambda one, name: touched.add(one.state) or only_shared(one, name))
     assert node.rows(f"SELECT last(v) FROM m WHERE host = '{host}' GROUP BY host", db="d")[0][1] == value
     assert 0 < len(touched) <= shards

@@ -92,4 +92,4 @@ def test_summary_and_tombstones_follow_each_delete(tmp_path: Path, seed: int) ->
             assert set(shard.tombstones()) == set(add_tombstones((), added))
             summary, (live, fields) = shard.schema.summary("m"), shard.schema.live_contents("m")
             assert summary.fields == fields
-            assert summary.tags == shard.state.made["m"].index.tag_keys(np.flatnonzero(live))
+            assert summary.tags == shard.state.made["m"].index.tag_keys(live)

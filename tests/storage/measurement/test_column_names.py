@@ -17,7 +17,7 @@ from dsdbd.model.columns import ARROW_TYPES, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.measurement.column_names import fields_in_file_order, in_file_order, name_columns, number_columns
+from dsdbd.storage.measurement.column_names import fields_in_file_order, name_columns, number_columns
 from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.segment import shared_segment
 from dsdbd.storage.segment.column_cache import ColumnCache
@@ -71,7 +71,8 @@ def found_in(table: ValueTable, catalog: SeriesCatalog) -> list[tuple]:
 def portions_of(table: ValueTable, catalog: SeriesCatalog, fields_each: int = 99) -> list[ValueTable]:
     """Split the values into tables of ``fields_each`` fields, in file order."""
     fields = fields_in_file_order(np.unique(table.fields), catalog)
-    return [in_file_order(table, fields[first : first + fields_each]) for first in range(0, len(fields), fields_each)]
+    portions = (fields[first : first + fields_each] for first in range(0, len(fields), fields_each))
+    return [table.take(np.isin(table.fields, some)).in_order(some) for some in portions]
 
 
 @settings(deadline=None, max_examples=examples(60))
