@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.sized_cache import SizedCache
-from dsdbd.storage.blocks.row_ranges import gather
-from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.inventory.times import Deletes
 from dsdbd.storage.manifest.contents import Manifest
 from dsdbd.storage.measurement.column_names import number_columns
 from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
@@ -69,8 +66,8 @@ def small_measurements(shard: Shard, wanted: int, cache: SizedCache) -> SmallMea
         return None
     values = JoinedValues(catalog, table)
     changed = values.changed
-    if view.tombstones:
-        values = JoinedValues(catalog, _without_deleted(table, values, view.tombstones))
+    if deletes := Deletes(view.tombstones, values.names):
+        values = JoinedValues(catalog, table.take(~values.are_deleted(deletes, table.version)))
     found = SmallMeasurements(names - changed, values)
     cache.put((SmallMeasurements, shard.shard_id), found, values.size_bytes + 2 * catalog.meter.size_bytes, view.token)
     return found
@@ -109,19 +106,3 @@ def _read(
                     return None
                 query_memory.reserve((size_bytes + catalog.meter.size_bytes) // 2)
     return concat_values(tables).in_order()
-
-
-def _without_deleted(table: ValueTable, joined: JoinedValues, tombstones: Sequence[Tombstone]) -> ValueTable:
-    """Remove the deleted values. Tombstones that differ only in their measurement are evaluated together."""
-    groups: dict[tuple[TagPredicate | None, int, int, int], list[str]] = {}
-    for one in tombstones:
-        if one.measurement in joined:
-            groups.setdefault((one.predicate, one.min_ns, one.max_ns, one.version), []).append(one.measurement)
-    positions, is_left = np.arange(len(table)), np.ones(len(table), np.bool_)
-    for (predicate, min_ns, max_ns, version), names in groups.items():
-        starts, stops = joined.ranges(names, predicate)
-        if len(starts):
-            at = gather(positions, starts, stops)
-            time_ns = table.time_ns[at]
-            is_left[at[(time_ns >= min_ns) & (time_ns <= max_ns) & (table.version[at] < version)]] = False
-    return table.take(is_left)

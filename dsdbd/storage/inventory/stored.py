@@ -113,8 +113,10 @@ def _unpack(note: InventoryNote, names: Sequence[str], tombstones: Sequence[Tomb
     query_memory.reserve(_ROW_BYTES * note.count)
     measurements, tags, bounds = note.measurements.array(), NoteTags(note), note.times.array().reshape(2, note.count)
     deletes, times = Deletes(tombstones, names), SeriesTimes(bounds)
-    deleted_from = deletes.affected(measurements, tags)
-    if len(deleted_from):
+    is_affected = np.zeros(len(names), np.bool_)
+    for rows, *_ in deletes.selecting(measurements, lambda predicate, at: tags.matches(predicate)[at]):
+        is_affected[measurements[rows]] = True
+    if len(deleted_from := np.flatnonzero(is_affected)):
         runs = RunBounds(np.arange(note.count), bounds[0], bounds[1], note.newest.array())
         times = SeriesTimes.empty(note.count)
         times.add(runs, deletes.apply(runs, measurements, tags))

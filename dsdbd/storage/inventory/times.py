@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.predicate import TagPredicate
+from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.inventory.tags import TagTable
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+
+Matches = Callable[[TagPredicate, Int64s], Bools]
+"""Evaluates a predicate for the series of some runs."""
 
 
 class RunBounds(NamedTuple):
@@ -31,7 +35,7 @@ class Presence(NamedTuple):
 
 
 class Deletes:
-    """The tombstones of one shard. Those that differ only in their measurement are evaluated together."""
+    """Applies tombstones to series tables. Those that differ only in their measurement are evaluated together."""
 
     def __init__(self, tombstones: Iterable[Tombstone], names: Sequence[str]) -> None:
         self._groups: dict[TagPredicate | None, dict[tuple[int, int, int], list[int]]] = {}
@@ -46,28 +50,30 @@ class Deletes:
     def __bool__(self) -> bool:
         return bool(self._groups)
 
-    def affected(self, measurements: Int32s, tags: TagTable) -> Int64s:
-        """Return the measurements that have a series which one of their tombstones selects."""
-        found: Bools = np.zeros(self._measurement_count, np.bool_)
+    def selecting(self, measurements: Int32s | Int64s, matches: Matches) -> Iterator[tuple[Int64s, int, int, int]]:
+        """Yield the runs whose series each delete selects, with its inclusive time range and its version."""
+        if not self._groups:
+            return
+        order = np.argsort(measurements, kind="stable")
+        bounds = measurements[order].searchsorted(np.arange(self._measurement_count + 1))
         for predicate, ranges in self._groups.items():
-            has_series = marks(measurements if predicate is None else measurements[tags.matches(predicate)], len(found))
-            found |= has_series & marks(np.concatenate(list(ranges.values())), len(found))
-        return np.flatnonzero(found)
+            every = np.unique(np.concatenate(list(ranges.values())))
+            runs = order[expand(bounds[every], bounds[every + 1])]
+            if predicate is not None and len(runs):
+                runs = runs[matches(predicate, runs)]
+            owners = measurements[runs]
+            for delete, numbers in ranges.items() if len(runs) else ():
+                own = np.array(numbers, owners.dtype)
+                yield runs[expand(owners.searchsorted(own), owners.searchsorted(own, "right"))], *delete
 
     def apply(self, runs: RunBounds, measurements: Int32s, tags: TagTable) -> tuple[Bools, Bools, Bools]:
         """Return masks of the runs that are deleted entirely, and of those whose first or last row may be deleted."""
         whole, first, last = np.zeros((3, len(runs.rows)), np.bool_)
-        for predicate, ranges in self._groups.items():
-            matching = (
-                np.arange(len(whole)) if predicate is None else np.flatnonzero(tags.matches(predicate)[runs.rows])
-            )
-            of_matching = measurements[runs.rows[matching]]
-            for (min_ns, max_ns, version), numbers in ranges.items() if len(matching) else ():
-                at = matching[marks(np.array(numbers), self._measurement_count).take(of_matching)]
-                first_ns, last_ns = runs.first_ns[at], runs.last_ns[at]
-                has_first, has_last = _within(first_ns, min_ns, max_ns), _within(last_ns, min_ns, max_ns)
-                whole[at[has_first & has_last & (runs.newest[at] < version)]] = True
-                first[at[has_first]] = last[at[has_last]] = True
+        selected = self.selecting(measurements[runs.rows], lambda predicate, at: tags.matches(predicate)[runs.rows[at]])
+        for at, min_ns, max_ns, version in selected:
+            has_first, has_last = _within(runs.first_ns[at], min_ns, max_ns), _within(runs.last_ns[at], min_ns, max_ns)
+            whole[at[has_first & has_last & (runs.newest[at] < version)]] = True
+            first[at[has_first]] = last[at[has_last]] = True
         return whole, first, last
 
 

@@ -11,17 +11,18 @@ from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
-import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk
-from dsdbd.storage.blocks.row_ranges import gather
+from dsdbd.model.words import column_of
+from dsdbd.storage.blocks.row_ranges import expand, gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.joined_series import JoinedSeries
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.inventory.times import Deletes
 
 _NUMERIC_TYPES = (FieldType.FLOAT, FieldType.INTEGER)
 VALUE_BYTES = 16
@@ -108,7 +109,7 @@ class JoinedValues:
             start, stop = int(bounds[0]), int(bounds[-1])
             series = np.repeat(self._series[low:high], np.diff(bounds))
             versions = np.broadcast_to(np.int64(0), stop - start)
-            column = self._column(self._words[start:stop], TYPES[int(self._types[place])])
+            column = column_of(TYPES[int(self._types[place])], self._words[start:stop], self._texts)
             found.append(Rows(series, self._time_ns[start:stop], versions, {self._keys[place]: column}))
         return found
 
@@ -154,12 +155,16 @@ class JoinedValues:
         chosen[[code for name in measurements if (code := self._codes.get(name)) is not None]] = True
         return chosen
 
-    def ranges(self, measurements: Sequence[str], predicate: TagPredicate | None) -> tuple[Int64s, Int64s]:
-        """Return the half-open ranges of ``table`` that hold the matching series of some measurements."""
-        runs = np.flatnonzero(self._chosen(measurements)[self._name_of_run])
-        if predicate is not None:
-            runs = runs[self.series.matching(predicate)[self.series.of_run[runs]]]
-        return self._bounds[runs], self._bounds[runs + 1]
+    def are_deleted(self, deletes: Deletes, versions: Int64s) -> Bools:
+        """Return a mask of the deleted values, given the version of each. ``deletes`` must refer to ``names``."""
+        found: Bools = np.zeros(len(self), np.bool_)
+        for runs, min_ns, max_ns, version in deletes.selecting(self._name_of_run, self._matches):
+            at = expand(self._bounds[runs], self._bounds[runs + 1])
+            found[at] |= (self._time_ns[at] >= min_ns) & (self._time_ns[at] <= max_ns) & (versions[at] < version)
+        return found
+
+    def _matches(self, predicate: TagPredicate, runs: Int64s) -> Bools:
+        return self.series.matching(predicate)[self.series.of_run[runs]]
 
     def scan(self, request: MultiScanRequest) -> ScanChunk | None:
         """Return the requested rows of many measurements, grouped by series, or None if there are none."""
@@ -174,7 +179,7 @@ class JoinedValues:
             fields = has_key & np.array(of_key)[self._types] & chosen[self._name_of]
             runs = np.flatnonzero(np.repeat(fields, np.diff(self._field_runs)))
             if request.predicate != EVERY_SERIES:
-                runs = runs[self.series.matching(request.predicate)[self.series.of_run[runs]]]
+                runs = runs[self._matches(request.predicate, runs)]
             parts.append(self._cut(runs, request, kind, key))
         parts = [part for part in parts if len(part.runs)]
         if not parts:
@@ -240,20 +245,13 @@ class JoinedValues:
         field = self._field_runs.searchsorted(part.runs, side="right") - 1
         stored = np.unique(self._types[field])
         if len(stored) == 1:
-            column = self._column(words, TYPES[int(stored[0])])
+            column = column_of(TYPES[int(stored[0])], words, self._texts)
             return column if column.type is part.kind else Column(part.kind, column.values.astype(_dtype(part.kind)))
         is_float = np.repeat(TYPES.index(FieldType.FLOAT) == self._types[field], lengths)
         if part.kind is FieldType.FLOAT:
             return Column(part.kind, np.where(is_float, words.view(np.float64), words.astype(np.float64)))
         whole = np.where(is_float, words.view(np.float64), 0.0).astype(np.int64)
         return Column(part.kind, np.where(is_float, whole, words))
-
-    def _column(self, words: Int64s, kind: FieldType) -> Column:
-        if kind is FieldType.FLOAT:
-            return Column(kind, words.view(np.float64))
-        if kind is FieldType.BOOLEAN:
-            return Column(kind, words.astype(np.bool_))
-        return Column(kind, self._texts.take(pa.array(words)) if kind is FieldType.STRING else words)
 
 
 class _Part(NamedTuple):

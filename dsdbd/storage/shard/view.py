@@ -43,11 +43,11 @@ class ShardView(NamedTuple):
     tombstones: tuple[Tombstone, ...]
 
     @staticmethod
-    def of(shard: Shard) -> ShardView:
+    def of(shard: Shard, *, with_files: bool = True) -> ShardView:
         """Return the current view, without waiting for a flush."""
         token, state = rows_token(shard), shard.state
         with state.lock:
-            heads, files = state.heads(), state.files() if state.loaded else ()
+            heads, files = state.heads(), state.files() if with_files and state.loaded else ()
             dense = [(name, rows) for head in heads for name, table in head.dense.items() if (rows := table.all_rows())]
             values = [part for head in heads for part in head.values.parts()]
             return ShardView(token, state, state.other_changes, files, dense, values, state.tombstones.all)
@@ -58,7 +58,7 @@ class ShardView(NamedTuple):
         with shard.state.files_lock:
             shard.state.load_tombstones()
             manifest = shard.manifest.current()
-            return ShardView.of(shard)._replace(files=()), manifest
+            return ShardView.of(shard, with_files=False), manifest
 
     def unflushed_measurements(self) -> frozenset[str]:
         """Return the measurements that have rows in memory."""

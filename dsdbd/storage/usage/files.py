@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from dsdbd.errors import CorruptData
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.inventory.parts import FileReader, FileSeries, SeriesTable
 from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.inventory.times import Deletes
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
 from dsdbd.storage.usage.runs import file_amounts, remaining_lengths
@@ -49,13 +49,12 @@ class _FileCounter:
 
     def add(self, table: SeriesTable, series: FileSeries, size_bytes: int) -> None:
         names, is_shared = series.names, series.keys is not None
-        tombstones = {at: self._tombstones[name] for at, name in enumerate(names) if name in self._tombstones}
-        matches = functools.lru_cache(maxsize=8)(series.tags.matches)  # A delete often applies to all measurements.
-        left = remaining_lengths(table, tombstones, lambda _, predicate, some: matches(predicate)[some])
+        deletes = Deletes((one for name in names for one in self._tombstones.get(name, ())), names)
+        left = remaining_lengths(table, deletes, lambda predicate, at: series.tags.matches(predicate)[table.series[at]])
         self.builder.add_amounts(names, file_amounts(table, left, size_bytes, is_shared=is_shared))
         if not is_shared:
             self._add_later(names[0], series.tags.where(left > 0))
-        elif tombstones or series is not self._last_sketched:
+        elif deletes or series is not self._last_sketched:
             self._last_sketched, is_live = series, marks(table.series[left > 0], series.tags.count)
             self.builder.add_series(names, series.measurements[is_live], series.tags.where(is_live))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -15,6 +16,7 @@ from dsdbd.storage.blocks.tombstone import by_measurement
 from dsdbd.storage.blocks.value_table import fields_of, series_of
 from dsdbd.storage.inventory.parts import SeriesTable
 from dsdbd.storage.inventory.tags import TagTable, marks
+from dsdbd.storage.inventory.times import Deletes
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.view import ShardView
@@ -129,13 +131,17 @@ class _Counter:
     def _mark(self, runs: SeriesTable) -> Int64s:
         """Mark the series that have rows, and return the length of each run without its deleted rows."""
         present = np.flatnonzero(marks(runs.measurement, len(self.names))).tolist() if self._tombstones else []
-        tombstones = {at: self._tombstones[at] for at in present if at in self._tombstones}
-        left = remaining_lengths(runs, tombstones, self._matches)
+        deletes = Deletes((one for at in present for one in self._tombstones.get(at, ())), self.names)
+        left = remaining_lengths(runs, deletes, partial(self._matches, runs))
         self.is_live[runs.series[left > 0]] = True
         return left
 
-    def _matches(self, number: int, predicate: TagPredicate, series: Int64s) -> Bools:
-        return np.isin(series - self.starts[number], self._catalog.entry(self.names[number]).index.select(predicate))
+    def _matches(self, runs: SeriesTable, predicate: TagPredicate, at: Int64s) -> Bools:
+        is_selected: Bools = np.zeros(len(self.is_live), np.bool_)
+        for number in np.unique(runs.measurement[at]).tolist():
+            ids = self._catalog.entry(self.names[number]).index.select(predicate)
+            is_selected[self.starts[number] + ids[ids < self.counts[number]]] = True
+        return is_selected[runs.series[at]]
 
     def tags_of(self, series: Int64s) -> Iterator[tuple[Int64s, TagTable]]:
         """Yield the measurements and tags of ascending series, in batches."""

@@ -2,39 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-
 import numpy as np
 
-from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.predicate import TagPredicate
-from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.model.columns import Int64s
 from dsdbd.storage.inventory.parts import SeriesTable
+from dsdbd.storage.inventory.times import Deletes, Matches
 from dsdbd.storage.usage.amounts import Amounts
 
 _ROUNDING = 1e-15
 
 
-def remaining_lengths(
-    runs: SeriesTable,
-    tombstones: Mapping[int, Iterable[Tombstone]],
-    matches: Callable[[int, TagPredicate, Int64s], Bools],
-) -> Int64s:
-    """Return the lengths without the deleted rows, assuming that the rows of a run are evenly spaced.
-
-    ``tombstones`` are keyed by measurement. ``matches`` evaluates a predicate for some series of a measurement.
-    """
-    if not tombstones:
-        return runs.lengths
-    order, found = np.argsort(runs.measurement, kind="stable"), []
-    bounds = runs.measurement[order].searchsorted([[number, number + 1] for number in tombstones]).tolist()
-    for (number, some), (start, end) in zip(tombstones.items(), bounds, strict=True):
-        own = order[start:end]
-        selected: dict[TagPredicate | None, Int64s] = {None: own}
-        for one in some if len(own) else ():
-            if one.predicate is not None and one.predicate not in selected:
-                selected[one.predicate] = own[matches(number, one.predicate, runs.series[own])]
-            found.append(_deleted(runs, selected[one.predicate], one))
+def remaining_lengths(runs: SeriesTable, deletes: Deletes, matches: Matches) -> Int64s:
+    """Return the lengths without the deleted rows, assuming that the rows of a run are evenly spaced."""
+    found = [_deleted(runs, *one) for one in deletes.selecting(runs.measurement, matches)]
     if not found:
         return runs.lengths
     # Deletes can overlap, so count the union of their row ranges.
@@ -47,14 +27,14 @@ def remaining_lengths(
     return left
 
 
-def _deleted(runs: SeriesTable, at: Int64s, one: Tombstone) -> Int64s:
+def _deleted(runs: SeriesTable, at: Int64s, min_ns: int, max_ns: int, version: int) -> Int64s:
     """Return those of the runs ``at`` that a tombstone overlaps, with the start and the end of the deleted rows."""
-    at = at[(runs.newest[at] < one.version) & (runs.first_ns[at] <= one.max_ns) & (runs.last_ns[at] >= one.min_ns)]
+    at = at[(runs.newest[at] < version) & (runs.first_ns[at] <= max_ns) & (runs.last_ns[at] >= min_ns)]
     first_ns, last_ns, lengths = runs.first_ns[at], runs.last_ns[at], runs.lengths[at]
     rows_per_ns = (lengths - 1) / np.maximum(last_ns - first_ns, 1)
     before, after = (
         np.maximum(np.ceil(kept_ns * rows_per_ns * (1 - _ROUNDING)), kept_ns > 0).astype(np.int64)
-        for kept_ns in (np.maximum(first_ns, one.min_ns) - first_ns, last_ns - np.minimum(last_ns, one.max_ns))
+        for kept_ns in (np.maximum(first_ns, min_ns) - first_ns, last_ns - np.minimum(last_ns, max_ns))
     )
     return np.stack([at, before, np.maximum(before, lengths - after)])
 
