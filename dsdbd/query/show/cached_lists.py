@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
@@ -20,7 +21,9 @@ class ReaderGroup(NamedTuple):
     readers: list[StoredReader]
     tokens: list[Token]
 
-    def cached(self, cache: SizedCache | None, question: str, find: Callable[[], tuple[_T, int]]) -> _T:
+    def cached(
+        self, cache: SizedCache | None, question: str, find: Callable[[], tuple[_T, int]], most_bytes: float = math.inf
+    ) -> _T:
         """Return the answer to a question. ``find`` returns it with its size in bytes. It must not be modified."""
         if cache is None or not self.tokens:
             return find()[0]
@@ -28,7 +31,7 @@ class ReaderGroup(NamedTuple):
         found: _T | None = cache.get(key, self.tokens)
         if found is None:
             found, size_bytes = find()
-            if (size_bytes := size_bytes + len(question)) * _LISTS_PER_CACHE <= cache.max_bytes:
+            if (size_bytes := size_bytes + len(question)) <= min(most_bytes, cache.max_bytes // _LISTS_PER_CACHE):
                 cache.put(key, found, size_bytes + _TOKEN_BYTES * len(self.tokens), self.tokens)
         return found
 

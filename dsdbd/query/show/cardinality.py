@@ -15,6 +15,7 @@ from dsdbd.influxql import ast_show as show
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.scan import SeriesSet
+from dsdbd.query.show.conditions import tag_texts
 from dsdbd.query.tables.series_rows import SeriesRows
 
 Cardinality = show.ShowCardinality | show.ShowTagValuesCardinality
@@ -74,7 +75,7 @@ def grouped_counts(
     for name, series in sets.items():
         group, firsts = _groups(series, keys)
         counts = _counts(statement, series, group, len(firsts), accepts)
-        values = [_tag_values(series, key, firsts) for key in keys]
+        values = [tag_texts(series, key).take(firsts).cast(pa.large_string()) for key in keys]
         table = pa.table([*values, pa.array(counts)], names=[*names, "count"])
         if isinstance(statement, show.ShowMeasurementCardinality):
             tables.append(table)
@@ -123,14 +124,6 @@ def _groups(series: SeriesSet, keys: Sequence[str]) -> tuple[Int64s, Int64s]:
             joined = group * (len(column.values) + 1) + (column.codes.astype(np.int64) + 1)
             _, firsts, group = np.unique(joined, return_index=True, return_inverse=True)
     return group, firsts
-
-
-def _tag_values(series: SeriesSet, key: str, rows: Int64s) -> Any:
-    """Return a tag's value for the series at indices ``rows``, with "" for series that do not have the tag."""
-    column = series.tags.get(key)
-    if column is None:
-        return pa.array([""], pa.large_string()).take(pa.array(np.zeros(len(rows), dtype=np.int64)))
-    return pc.fill_null(column.to_arrow().take(pa.array(rows)), "").cast(pa.large_string())
 
 
 def _counts(

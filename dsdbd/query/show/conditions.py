@@ -170,8 +170,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, series_of: SeriesOf) -> Bools:
         case ast.BinaryExpr("OR", lhs, rhs):
             return _mask(lhs, every, series_of) | _mask(rhs, every, series_of)
         case ast.BinaryExpr("=" | "!=" as op, ast.VarRef(left), ast.VarRef(right)) if left != "_name":
-            left_texts = _tag_values(every, left)
-            same: Bools = np.asarray(pc.equal(left_texts, _tag_values(every, right))) & np.asarray(
+            left_texts = tag_texts(every, left)
+            same: Bools = np.asarray(pc.equal(left_texts, tag_texts(every, right))) & np.asarray(
                 pc.not_equal(left_texts, "")
             )
             return same if op == "=" else ~same
@@ -181,7 +181,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, series_of: SeriesOf) -> Bools:
     return matches
 
 
-def _tag_values(series: SeriesSet, key: str) -> Any:
+def tag_texts(series: SeriesSet, key: str) -> Any:
+    """Return each series' value of a tag as an Arrow array, with "" for a series without the tag."""
     column = series.tags.get(key)
     if column is None:
         return TagColumn(np.full(len(series), -1, dtype=np.int32), ("",)).to_arrow().fill_null("")

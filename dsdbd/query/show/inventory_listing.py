@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Literal, NamedTuple
@@ -13,8 +14,9 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.plan.conditions import references
 from dsdbd.query.show.conditions import fact_predicates
-from dsdbd.query.show.distinct_rows import DistinctRows, first_series, first_values, projected, table_of
+from dsdbd.query.show.distinct_rows import DistinctRows, first_series, first_values, projected
 from dsdbd.query.show.partial_listing import NameListing, SeriesListing, Strings
 from dsdbd.storage import Inventory
 from dsdbd.storage.inventory.table import StoredFields
@@ -35,9 +37,14 @@ class Extract(NamedTuple):
         unsure: The measurements that must be read one by one.
     """
 
-    entries: list[tuple[_Entry, list[str]]]
+    entries: Sequence[tuple[_Entry, Sequence[str]]]
     tables: dict[str, TagTable]
-    unsure: list[str]
+    unsure: Sequence[str]
+
+    def size_bytes(self) -> int:
+        """Return the approximate memory use. The names themselves belong to the shard."""
+        lists = self.unsure, *(names for _, names in self.entries)
+        return sum(map(sys.getsizeof, lists)) + sum(table.size_bytes() for table in self.tables.values())
 
 
 class Question(NamedTuple):
@@ -54,6 +61,11 @@ class Question(NamedTuple):
     predicates: Callable[[Sequence[str]], dict[TagPredicate, Sequence[str]]]
     accepts: Callable[[str], bool]
     limit: int
+
+    def needs_tag(self, key: str) -> bool:
+        """Return True if a list of tag values lists or tests a tag."""
+        tested = () if self.condition is None else references(self.condition)
+        return self.accepts(key) or any(ref.name == key for ref in tested)
 
     def extract(self, inventory: Inventory, names: Sequence[str], times_ns: tuple[int, int] | None) -> Extract:
         """Answer the question for the given measurements, and for an inclusive time range or all times."""
@@ -110,7 +122,8 @@ def _may_have_other_fields(inventory: Inventory) -> Bools:
 class Extracts:
     """Combines the extracts of all shards, and divides them by measurement only once."""
 
-    def __init__(self) -> None:
+    def __init__(self, listing: NameListing | SeriesListing) -> None:
+        self._listing = listing
         self._entries: dict[_Entry, set[str]] = defaultdict(set)
         self._tables: dict[str, DistinctRows] = defaultdict(DistinctRows)
 
@@ -119,15 +132,11 @@ class Extracts:
         for entry, names in extract.entries:
             self._entries[entry].update(names)
         for key, table in extract.tables.items():
-            self._tables[key].add(table)
+            (self._listing.rows if isinstance(self._listing, SeriesListing) else self._tables[key]).add(table)
 
-    def add_to(self, listing: NameListing | SeriesListing) -> None:
-        """Add the combined extracts to the listing of their statement."""
-        if isinstance(listing, SeriesListing):
-            for rows in self._tables.values():
-                rows.add(table_of(listing.take_sets()))  # The listing would index all series to merge them.
-                for series in rows.series():
-                    listing.add(series.measurement, series)
+    def finish(self) -> None:
+        """Add the combined extracts to the listing."""
+        if isinstance(self._listing, SeriesListing):
             return
         found: dict[str, dict[str, Strings]] = {name: {} for name in self._entries.get(None, ())}
         for entry, names in self._entries.items():
@@ -138,4 +147,4 @@ class Extracts:
             # SHOW SERIES has one table for all measurements, so any of them can hold the keys.
             for name, texts in rows.values(key, _MAX_LIST) if key else [(rows.any_measurement(), rows.series_keys())]:
                 found[name][key] = texts
-        listing.add_all(found)
+        self._listing.add_all(found)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import chain
-from types import MappingProxyType
 from typing import Any, TypeAlias
 
 import msgspec
@@ -17,7 +16,7 @@ from dsdbd.errors import CorruptData, RequestError
 from dsdbd.limits import MAX_WILDCARD_TAGS
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
-from dsdbd.storage.index.series_index import SeriesIndex
+from dsdbd.query.show.distinct_rows import DistinctRows, table_of
 from dsdbd.system.memory import query_memory
 
 _MAX_PLAIN_LIST = 4_096
@@ -34,7 +33,6 @@ _EncodedStrings: TypeAlias = list[str] | bytes
 Strings: TypeAlias = Any
 """A collection of strings: a list if it is small (to avoid Arrow overhead), otherwise a ``large_string`` array."""
 Groups: TypeAlias = Mapping[str, Strings]
-_NO_GROUPS: Groups = MappingProxyType({})
 
 
 class NameListing:
@@ -66,10 +64,6 @@ class NameListing:
                 size_bytes += _STRING_BYTES * len(texts) if type(texts) is list else texts.nbytes
         self._size_bytes = size_bytes
         query_memory.reserve(size_bytes)
-
-    def add_names(self, names: Iterable[str]) -> None:
-        """Add measurement names to the SHOW result, without any tags, fields or series."""
-        self._first = dict.fromkeys(names, _NO_GROUPS) | self._first
 
     def merge(self, other: NameListing | bytes) -> None:
         """Merge another partial SHOW result, which may be encoded. Raises CorruptData if the encoding is invalid."""
@@ -133,7 +127,8 @@ class SeriesListing:
 
     def __init__(self) -> None:
         self._sets: dict[str, SeriesSet] = {}
-        self._merged_indexes: dict[str, SeriesIndex] = {}
+        self.rows = DistinctRows()
+        """Further series, which are not yet divided by measurement."""
 
     def add(self, name: str, series: SeriesSet) -> None:
         """Add distinct series of a measurement. Raises RequestError if they have too many tag keys."""
@@ -144,41 +139,37 @@ class SeriesListing:
                 f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
             )
         tags = {key: series.tags[key] for key in used}
-        series = msgspec.structs.replace(series, all_keys=(), tags=tags, groupings=None)
-        first = self._sets.get(name)
-        if first is None:
-            self._sets[name] = series
-            return
-        index = self._merged_indexes.get(name)
-        if index is None:
-            index = self._merged_indexes[name] = SeriesIndex()
-            _add_series(index, first)
-        _add_series(index, series)
-        self._sets[name] = index.subset(name, np.arange(len(index), dtype=np.int64))
+        if name in self._sets:  # The series of another shard or node begin.
+            self._move_to_rows()
+        self._sets[name] = msgspec.structs.replace(series, all_keys=(), tags=tags, groupings=None)
 
-    def counts(self) -> dict[str, int]:
-        """Return the number of series in each measurement, sorted by measurement name."""
-        return {name: len(series) for name, series in sorted(self._sets.items())}
+    def _move_to_rows(self) -> None:
+        self.rows.add(table_of(self._sets))
+        self._sets = {}
 
-    def take_sets(self) -> dict[str, SeriesSet]:
-        """Remove and return the series set of each measurement."""
-        sets, self._sets, self._merged_indexes = self._sets, {}, {}
-        return sets
+    def finish(self) -> None:
+        """Merge the series, so that later requests can share the result. Raises the same error as ``add``."""
+        if self.rows:
+            for name in self.sets():
+                self.add(name, self._sets.pop(name))
 
     def sets(self) -> dict[str, SeriesSet]:
         """Return the series set of each measurement, sorted by measurement name."""
+        if self.rows:
+            self._move_to_rows()
+            self._sets, self.rows = {one.measurement: one for one in self.rows.series()}, DistinctRows()
         return dict(sorted(self._sets.items()))
 
     def size_bytes(self) -> int:
         """Return the approximate memory use of this partial SHOW result in bytes."""
-        columns = [column for one in self._sets.values() for column in one.tags.values()]
+        columns = [column for one in self.sets().values() for column in one.tags.values()]
         tag_bytes = sum(column.codes.nbytes + _STRING_BYTES * len(column.values) for column in columns)
         return tag_bytes + sum(_SET_BYTES + one.numbers.nbytes for one in self._sets.values())
 
     def encode(self) -> bytes:
         """Encode this partial SHOW result as MessagePack with embedded Arrow streams."""
         content: dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]] = {}
-        for name, series in self._sets.items():
+        for name, series in self.sets().items():
             tags = {
                 key: (_encode_strings(StringDictionary.of(column.values).array), _stream(pa.array(column.codes)))
                 for key, column in series.tags.items()
@@ -189,7 +180,7 @@ class SeriesListing:
     def merge(self, other: SeriesListing | bytes) -> None:
         """Merge another partial SHOW result, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, SeriesListing):
-            for name, series in other._sets.items():
+            for name, series in other.sets().items():
                 self.add(name, series)
             return
         content = _decoded(other, dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]])
@@ -227,11 +218,6 @@ def as_list(texts: Strings) -> list[str]:
     """Return the strings as a Python list."""
     found: list[str] = texts if isinstance(texts, list) else texts.to_pylist()
     return found
-
-
-def _add_series(index: SeriesIndex, series: SeriesSet) -> None:
-    if len(series):
-        index.numbers_of_columns(series.measurement, series.tags)
 
 
 def _check_codes(column: TagColumn, count: int) -> None:

@@ -14,7 +14,7 @@ from dsdbd.storage import StoredReader
 
 def series_in_time(reader: StoredReader, times_ns: tuple[int, int], name: str, predicate: TagPredicate) -> SeriesSet:
     """Return the series of a measurement that match the predicate and have a point in an inclusive time range."""
-    stored, (low, high) = reader.summary(name).fields, times_ns
+    stored, (low, high) = reader.summary(name).fields if reader.may_have_summaries([name]) else {}, times_ns
     if not may_have_summaries(stored) and (series := reader.series_between(name, predicate, low, high)) is not None:
         return series
     newest = Edge(1, newest=True)  # The newest point of each series is enough.

@@ -6,6 +6,7 @@ on the statement and the shards. Cardinalities are always exact.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from itertools import chain
@@ -29,7 +30,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
 from dsdbd.query.show.bucket_series import bucket_series, depends_on_bounds, native_measurements
-from dsdbd.query.show.cached_lists import reader_groups
+from dsdbd.query.show.cached_lists import ReaderGroup, reader_groups
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
     SeriesOf,
@@ -40,9 +41,7 @@ from dsdbd.query.show.conditions import (
     series_predicates,
     series_to_count,
 )
-from dsdbd.query.show.distinct_rows import DistinctRows, table_of
-from dsdbd.query.show.inventory_listing import Kind, Question
-from dsdbd.query.show.inventory_reader import InventoryReader
+from dsdbd.query.show.inventory_listing import Extract, Extracts, Kind, Question
 from dsdbd.query.show.partial_listing import (
     Groups,
     NameListing,
@@ -56,12 +55,19 @@ from dsdbd.query.show.series_in_time import series_in_time
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import small_array
-from dsdbd.storage import StoredReader
+from dsdbd.storage import InventoryRequest, StoredReader
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 
 Listing = NameListing | SeriesListing
 _MEASUREMENT_COST = 30
 """The cost of listing one measurement, expressed as the number of values that can be scanned in the same time."""
+_MIN_FILTERED_MEASUREMENTS = 64
+"""The number of measurements from which an inventory evaluates a condition faster than their indexes, at any size."""
+_MAX_WITHOUT_INVENTORY = {"measurements": math.inf, "fields": 15, "tag keys": 15}
+"""The number of measurements up to which their names or summaries are the fastest source of an unfiltered list."""
+_NAME_COST = 5
+"""The cost of matching a name, expressed as the number of values that can be scanned in the same time."""
+_MAX_CACHED_EXTRACT_BYTES = 128 << 10
 _MAX_SMALL_ARRAY = 256
 """The maximum length of an Arrow array to sort as Python strings, which is faster for short arrays."""
 _SMALL_LISTING_BYTES = 256 << 10
@@ -92,19 +98,25 @@ def show_partial(
         list(comparisons(condition))
     accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
     span = MIN_TIME_NS if times.min_ns is None else times.min_ns, MAX_TIME_NS if times.max_ns is None else times.max_ns
-    lister = _Lister(statement, condition, None if times.is_unbounded else span, accepts, cancelled)
+    lister = _Lister(statement, condition, None if times.is_unbounded else span, accepts, cancelled, {})
     readers = [within for reader in readers if (within := reader.between(*span)) is not None]
     tokens = (None if cache is None else reader.series_token(*span) for reader in readers)
     # The time range is not part of the question, because it covers every shard that has a token.
     question = repr(replace(statement, condition=condition) if hasattr(statement, "condition") else statement)
-    parts = [one.cached(cache, question, partial(lister.list, one.readers)) for one in reader_groups(readers, tokens)]
+    parts = [
+        one.cached(cache, question, partial(lister.list, one, cache, question))
+        for one in reader_groups(readers, tokens)
+    ]
     if depends_on_bounds(statement, condition, lists_bounds=isinstance(statement, _TAG_VALUES) and accepts(BOUND_TAG)):
         derived = _new_listing(statement)
         for reader in readers:
             if names := native_measurements(_sources(statement), reader):
                 lister.add_measurements(derived, reader, names, partial(bucket_series, reader, span, cache, cancelled))
         parts += [derived] if derived.size_bytes() else []
-    return _merged(statement, parts)
+    listing = _merged(statement, parts)
+    if isinstance(listing, SeriesListing):
+        listing.finish()
+    return listing
 
 
 class _Lister(NamedTuple):
@@ -115,25 +127,54 @@ class _Lister(NamedTuple):
     times_ns: tuple[int, int] | None
     accepts: Callable[[str], bool]
     cancelled: Callable[[], bool]
+    is_selected: dict[str, bool]
+    """Whether the statement selects each measurement. A name is matched only once for all shards."""
 
-    def list(self, readers: Sequence[StoredReader]) -> tuple[Listing, int]:
-        """Return the listing of some shards, and its size in bytes."""
-        statement, condition, times_ns = self[:3]
-        listing, sources = _new_listing(statement), _sources(statement)
-        is_filtered = condition is not None or times_ns is not None
-        if isinstance(listing, NameListing) and isinstance(statement, _MEASUREMENTS) and not is_filtered:
+    def list(self, group: ReaderGroup, cache: SizedCache | None, text: str) -> tuple[Listing, int]:
+        """Return the listing of some shards, and its size in bytes. ``text`` identifies the statement in the cache."""
+        listing, question = _new_listing(self.statement), _question(self.statement, self.condition, self.accepts)
+        extracts = Extracts(listing)
+        if len(group.readers) > 1:
             check_may_wait()
-            stored = set(chain.from_iterable(one.measurements() for one in readers))
-            listing.add_names(select_measurements(sources, stored))
-            return listing, listing.size_bytes()
-        inventories = InventoryReader(sources, _question(statement, condition, self.accepts), times_ns, self.cancelled)
-        for reader in readers:
-            series_of = reader.series if times_ns is None else partial(series_in_time, reader, times_ns)
-            self.add_measurements(listing, reader, inventories.read(reader), series_of)
-        inventories.found.add_to(listing)
-        if isinstance(listing, NameListing):
-            listing.finish()
+        for at, reader in enumerate(group.readers):
+            # After a change in one shard of the history, only the inventory of that shard is read again.
+            own = ReaderGroup([reader], group.tokens[at : at + 1] if len(group.readers) > 1 else [])
+            found = own.cached(
+                cache, f"extracts {text}", partial(self._extracts, reader, question), _MAX_CACHED_EXTRACT_BYTES
+            )
+            for extract in found:
+                extracts.add(extract)
+            if unsure := sorted({name for extract in found for name in extract.unsure}):
+                series_of = reader.series if self.times_ns is None else partial(series_in_time, reader, self.times_ns)
+                self.add_measurements(listing, reader, unsure, series_of)
+        extracts.finish()
+        listing.finish()
         return listing, listing.size_bytes()
+
+    def _extracts(self, reader: StoredReader, question: Question | None) -> tuple[Sequence[Extract], int]:
+        """Return what is known without reading measurements one by one, and its size in bytes."""
+        sources, is_filtered = _sources(self.statement), self.condition is not None or self.times_ns is not None
+        lists_names = question is not None and question.kind == "measurements" and not is_filtered
+        exact = [one.name for one in sources if isinstance(one, ast.Measurement) and one.regex is None]
+        is_exact = exact and len(exact) == len(sources) and not lists_names
+        names = sorted(set(exact)) if is_exact else self._select(sources, reader.measurements())
+        found = [Extract([(None, names)], {}, ()) if lists_names else Extract([], {}, names)]
+        if question and names and (is_filtered or len(names) > _MAX_WITHOUT_INVENTORY.get(question.kind, 0)):
+            tag_keys = question.needs_tag if question.kind == "tag values" else None
+            prefers_index = not is_filtered or len(names) < _MIN_FILTERED_MEASUREMENTS
+            inventories = reader.inventories(InventoryRequest(names, self.cancelled, tag_keys, prefers_index))
+            if inventories is not None:
+                check_may_wait()
+                found = [question.extract(one, names, self.times_ns) for one in inventories if not self.cancelled()]
+        if self.cancelled():
+            raise QueryCancelled("query interrupted")
+        return found, sum(one.size_bytes() for one in found)
+
+    def _select(self, sources: Sequence[ast.Source], names: Sequence[str]) -> Sequence[str]:
+        check_may_scan(_NAME_COST * len(names))
+        if sources and (new := set(names).difference(self.is_selected)):
+            self.is_selected.update(dict.fromkeys(new, False) | dict.fromkeys(select_measurements(sources, new), True))
+        return [*filter(self.is_selected.get, names)] if sources else names
 
     def add_measurements(
         self, listing: Listing, reader: StoredReader, names: Sequence[str], series_of: SeriesOf
@@ -170,21 +211,14 @@ def _sources(statement: show.SchemaStatement) -> Sequence[ast.Source]:
     return statement.sources
 
 
-def _merged(statement: show.SchemaStatement, parts: Sequence[Listing]) -> Listing:
-    """Merge the listings of one node, without modifying them."""
-    if len(parts) == 1:
+def _merged(statement: show.SchemaStatement, parts: Sequence[Any]) -> Listing:
+    """Merge listings, which may be encoded, without modifying them."""
+    if len(parts) == 1 and isinstance(parts[0], Listing):
         return parts[0]
-    listing: Any = _new_listing(statement)
-    rows = DistinctRows()  # A listing would index all series to merge them.
+    listing = _new_listing(statement)
     for part in parts:
-        if isinstance(part, SeriesListing):
-            rows.add(table_of(part.sets()))
-        else:
-            listing.merge(part)
-    for series in rows.series() if rows else ():
-        listing.add(series.measurement, series)
-    merged: Listing = listing
-    return merged
+        listing.merge(part)
+    return listing
 
 
 def _question(
@@ -229,13 +263,7 @@ def show_finish(
 
     Marker fields are listed only if ``with_markers`` is set.
     """
-    listing: Any
-    if len(parts) == 1 and not isinstance(parts[0], bytes):
-        listing = parts[0]
-    else:
-        listing = _new_listing(statement)
-        for part in parts:
-            listing.merge(part)
+    listing = _merged(statement, parts)
     if isinstance(statement, _FIELD_KEYS) and isinstance(listing, NameListing) and not with_markers:
         listing = _without_markers(listing)
     return _rows(statement, listing)
@@ -268,7 +296,7 @@ def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesR
     elif isinstance(listing, NameListing):
         yield from _name_counts(statement, listing)
     elif is_estimate(statement):
-        yield from count_rows("", None, sum(listing.counts().values()), estimate=True)
+        yield from count_rows("", None, sum(map(len, listing.sets().values())), estimate=True)
     else:
         key, op = getattr(statement, "key", None), getattr(statement, "op", "")
         accepts = _key_filter(op, key) if key is not None else bool

@@ -227,7 +227,14 @@ class ShardSet:
             if last is None or last[0] != key:
                 last = self._known.last_summary = key, self._summary(measurement, (), self.spans)
             return last[1]
-        tables, spans = self._parts(measurement)
+        return self._cached_summary(measurement, *self._parts(measurement))
+
+    def _is_cached(self) -> bool:
+        return self._cache is not None and self._cache.values.has_table_of(self.spans[0])
+
+    def _cached_summary(
+        self, measurement: str, tables: Sequence[JoinedValues], spans: Sequence[ShardSpan]
+    ) -> MeasurementSummary:
         entry = self._entry(measurement) if len(spans) >= _MIN_SHARDS_TO_CACHE else None
         if entry is None:
             return self._summary(measurement, tables, spans)
@@ -271,6 +278,10 @@ class ShardSet:
             tables, others = self._join_all()
             if len(tables) == 1 and not others:
                 only = tables[0]
+        elif self._found is None and len(self.spans) >= _MIN_SHARDS_TO_CACHE and not self._is_cached():
+            # A list of keys reads no values, so it must not wait for those of all measurements.
+            yield from ((name, self._cached_summary(name, (), self.spans)) for name in measurements)
+            return
         for name in measurements:
             if only is None or name in only.apart or name in only.values.changed or name not in only.values:
                 yield name, self.summary(name)

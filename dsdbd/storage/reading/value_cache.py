@@ -119,6 +119,10 @@ class ValueCache:
             found, missing = self._known(spans)
             return (found, missing) if len(missing) < min_shards or not missing else self._join(found, missing)
 
+    def has_table_of(self, span: ShardSpan) -> bool:
+        """Return True if the cache has values from the catalog of a shard."""
+        return any(table.values.catalog is span.state.catalog for table in self._tables)
+
     def find_soon(
         self, spans: Sequence[ShardSpan], min_shards: int
     ) -> tuple[list[JoinedShards], list[ShardSpan], bool]:

@@ -257,6 +257,6 @@ def test_counting_reads_tags_only() -> None:
     index.numbers([b"m"])
     for _ in range(3):
         found.add("m", index.subset("m", np.zeros(1, dtype=np.int64)))
-    assert found.counts() == {"m": 1}
+    assert {name: len(one) for name, one in found.sets().items()} == {"m": 1}
     found.merge(found.encode())
-    assert found.counts() == {"m": 1}
+    assert {name: len(one) for name, one in found.sets().items()} == {"m": 1}
