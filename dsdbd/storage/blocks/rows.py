@@ -15,7 +15,6 @@ from msgspec import structs
 
 from dsdbd.model.columns import Bools, Column, Int64s, concat_columns
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.versions import NODES
 from dsdbd.storage.blocks.row_ranges import slice_column
 from dsdbd.system.memory import query_memory
 
@@ -52,16 +51,6 @@ class Rows(msgspec.Struct, frozen=True):
         fields = {key: slice_column(column, start, stop) for key, column in self.fields.items()}
         return Rows(self.series[start:stop], self.time_ns[start:stop], self.version[start:stop], fields)
 
-    def since(self, version: int, coordinator: int = 0) -> Rows:
-        """Return the rows whose version (write timestamp) is at least ``version``.
-
-        If ``coordinator`` is nonzero, return only the rows that were written through the node with that ID.
-        """
-        chosen: Bools = self.version >= version
-        if coordinator:
-            chosen &= self.version & (NODES - 1) == coordinator & (NODES - 1)
-        return self if chosen.all() else self.take(np.flatnonzero(chosen))
-
 
 class Overwritten(NamedTuple):
     """Rows, without their fields, that have each lost a number of ``values`` to the newer version ``by``."""
@@ -87,6 +76,12 @@ def column_bytes(column: Column) -> int:
     """Return the size in bytes of a column's values and validity mask."""
     size: int = column.values.nbytes
     return size + (0 if column.valid is None else column.valid.nbytes)
+
+
+def held_types(types: Mapping[str, FieldType], fields: Iterable[Iterable[str]]) -> dict[str, FieldType]:
+    """Return the types of the fields that occur in any of the given collections of field keys."""
+    held = set[str]().union(*fields)
+    return {key: kind for key, kind in types.items() if key in held}
 
 
 def concat_rows(parts: Sequence[Rows], types: Mapping[str, FieldType]) -> Rows:

@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate, required_values
 from dsdbd.model.scan import TagColumn
@@ -59,10 +59,23 @@ def _value_count(predicate: TagPredicate, tags: Mapping[str, TagColumn]) -> int:
 
 def take_series(column: TagColumn, chosen: Int64s) -> TagColumn:
     """Return a tag column for some series, without the values of the other series."""
-    used, codes = np.unique(column.codes[chosen], return_inverse=True)
-    absent = int(used[0] < 0)
-    values = StringDictionary.of(column.values).take(used[absent:])
-    return TagColumn((codes - absent).astype(np.int32), StringDictionary(values))
+    codes, used = used_values(column.codes[chosen], len(column.values))
+    return TagColumn(codes, StringDictionary(StringDictionary.of(column.values).take(used)))
+
+
+def used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:
+    """Renumber a tag's dictionary codes to cover only the values in use.
+
+    Return the new codes and the old code of each value. ``count`` is the size of the original dictionary. Code -1
+    (null) is preserved.
+    """
+    used: Bools = np.zeros(count + 1, dtype=np.bool_)
+    used[codes] = True
+    used[-1] = False
+    kept = np.flatnonzero(used)
+    place = np.full(count + 1, -1, dtype=np.int32)
+    place[kept] = np.arange(len(kept), dtype=np.int32)
+    return place[codes], kept
 
 
 def _is_among(column: TagColumn, values: set[str]) -> Bools:

@@ -78,18 +78,13 @@ def has_disk_space_to_purge(directory: Path, size_bytes: int) -> bool:
     return space_of(directory).free > size_bytes + MIN_RAFT_FREE_BYTES
 
 
-def all_rows(rows: Rows) -> Rows:
-    """Return ``rows`` unchanged. This is the default row filter of a compaction."""
-    return rows
-
-
 def merge_segments(
     segments: Sequence[Segment],
     ranks: Int64s,
     series: SeriesSet,
     path: Path,
     throttle: Throttle = UNTHROTTLED,
-    filter_rows: Callable[[Rows], Rows] = all_rows,
+    filter_rows: Callable[[Rows], Rows] = lambda rows: rows,
     layout: SegmentLayout = DEFAULT_LAYOUT,
     *,
     on_overwrite: OnOverwrite | None = None,
@@ -216,8 +211,7 @@ def _merged_rows(
         bound = min((key for key, _ in open_ends), default=None)
         blocks = [block for source in sources if (block := source.take(bound)) is not None]
         if blocks:
-            held = {key for block in blocks for key in block.fields}
-            yield merge_blocks(blocks, {key: types[key] for key in types if key in held}, None, on_overwrite)
+            yield merge_blocks(blocks, types, None, on_overwrite)
         elif bound is None:
             return
         else:

@@ -11,90 +11,58 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.digest import CELLS, Grid, TimeRanges, UInt64s, add_to_cells, row_sums
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Block
-from dsdbd.storage.blocks.rows import Rows
-from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks, without_deleted
+from dsdbd.storage.blocks.rows import Rows, fold_for_storage
+from dsdbd.storage.blocks.tombstone import MeasurementTombstones, without_deleted
 from dsdbd.storage.digest.deletions import Select, hiding
 from dsdbd.storage.digest.notes import DigestNotes
+from dsdbd.storage.digest.row_filter import RowFilter
 from dsdbd.storage.digest.versioned_rows import VersionedScan
 from dsdbd.storage.measurement.measurement import CachedDigest, Measurement
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.reader import Segment
 
 
-class Digester:
-    """Computes a measurement's digest for comparing replicas: row hashes summed by time interval and series bucket.
-
-    If ``below`` is set, only rows with a lower version are included.
-    """
-
-    def __init__(self, hashes: UInt64s, ranges: TimeRanges, below: int | None) -> None:
-        self._hashes = hashes
-        self._ranges = ranges
-        self._below = below
-
-    def sums(self, batches: Iterable[Rows]) -> UInt64s:
-        """Return the checksums of the rows for each time interval and series bucket, as uint64[CELLS].
-
-        The row batches must not contain duplicate values.
-        """
-        cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
-        for rows in batches:
-            series = self._hashes[rows.series]
-            sums = row_sums(series, rows.time_ns, rows.version, rows.fields)
-            if self._below is not None:
-                sums *= rows.version < self._below
-            add_to_cells(cells, self._ranges.cells(series, rows.time_ns), sums)
-        return cells
-
-
-def digest(scan: VersionedScan, ranges: TimeRanges, below: int | None, notes: DigestNotes) -> Grid | None:
-    """Return the checksums by which replicas compare a measurement, or None if the scan has no rows.
-
-    The per-block digests and the overall digest are cached on the measurement. Raises CorruptFile or OSError.
-    """
-    measurement, hashes = scan.measurement, scan.hashes()
-    measurement.ranges = ranges
+def cell_sums(hashes: UInt64s, ranges: TimeRanges, batches: Iterable[Rows]) -> UInt64s:
+    """Sum the hashes of all values by time interval and series bucket, as uint64[CELLS], given each series' hash."""
     cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
-    newest, low, high = -(1 << 63), (1 << 63) - 1, -(1 << 63)
-    is_partial = False
-    digester = Digester(hashes, ranges, below)
+    for rows in batches:
+        series = hashes[rows.series]
+        sums = row_sums(series, rows.time_ns, rows.version, rows.fields)
+        add_to_cells(cells, ranges.cells(series, rows.time_ns), sums)
+    return cells
+
+
+def digest(scan: VersionedScan, ranges: TimeRanges, rows: RowFilter, notes: DigestNotes) -> Grid | None:
+    """Return the checksums by which replicas compare a measurement, or None if no row is selected.
+
+    The scan must have the time range of ``rows``. The per-block digests and the overall digest are cached on the
+    measurement. Raises CorruptFile or OSError.
+    """
+    measurement, sums = scan.measurement, functools.partial(cell_sums, scan.hashes(), ranges)
+    if rows.since is not None:
+        cells = sums(map(rows.by_version, scan.read_all(None, scan.sources_since(rows.since))))
+        return Grid.of(measurement.name, cells) if cells.any() else None
+    measurement.ranges = ranges
+    cells, whole = np.zeros(CELLS, dtype=np.uint64), []
     select = functools.cache(measurement.index.select)
     for number, source in enumerate(scan.reader.sources):
-        lookup = source.lookup
-        if lookup.max_ns < scan.reader.min_ns or lookup.min_ns > scan.reader.max_ns:
-            is_partial = True
+        if source.lookup.max_ns < rows.min_ns or source.lookup.min_ns > rows.max_ns:
             continue
-        block_newest = source.block.newest_version()
-        newest, low, high = max(newest, block_newest), min(low, lookup.min_ns), max(high, lookup.max_ns)
-        inside = lookup.min_ns >= scan.reader.min_ns and lookup.max_ns <= scan.reader.max_ns
-        is_partial |= not inside
-        if inside and (below is None or block_newest < below):
+        bounds = source.lookup.min_ns, source.lookup.max_ns, source.block.newest_version()
+        if rows.takes_all(*bounds):
             cells += _block_cells(scan, number, select, ranges, notes)
+            whole.append(bounds)
         else:
-            portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
-            cells += digester.sums(map(scan.reader.rows, portions))
+            cells += sums(map(rows.by_version, scan.read_all(None, [number])))
     for window in scan.windows(scan.overlapping()):
         # Each value was counted once per block that contains it. Replace the duplicates with the highest version.
-        each = [scan.reader.rows(part) for part in window]
-        cells -= digester.sums(each)
-        if below is not None:
-            each = [rows.take(np.flatnonzero(rows.version < below)) for rows in each]
-        cells += digester.sums([scan.fold(each)])
-    grid = Grid.of(scan.series.measurement, cells) if cells.any() else None
-    if scan.changed is not None and not is_partial and (below is None or newest < below):
-        measurement.digest = CachedDigest(scan.changed, ranges, (low, high, newest), grid)
+        every = rows.by_version(scan.reader.sorted_rows(window))
+        cells += sums([fold_for_storage(every)]) - sums([every])
+    grid = Grid.of(measurement.name, cells) if cells.any() else None
+    if scan.changed is not None and len(whole) == len(scan.reader.sources):
+        lows, highs, versions = zip(*whole, strict=True)
+        measurement.digest = CachedDigest(scan.changed, ranges, (min(lows), max(highs), max(versions)), grid)
     return grid
-
-
-def digest_since(scan: VersionedScan, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
-    """Return the replica comparison digest of a measurement's recently written rows, or None if there are none.
-
-    The rows are selected by version and coordinator, as in ``Rows.since``. Blocks that contain only older versions are
-    not read. Raises CorruptFile or OSError.
-    """
-    rows = scan.read_all(None, scan.sources_since(since))
-    cells = Digester(scan.hashes(), ranges, None).sums(batch.since(since, coordinator) for batch in rows)
-    return Grid.of(scan.series.measurement, cells) if cells.any() else None
 
 
 # --- per-block digests
@@ -115,7 +83,7 @@ def _block_cells(scan: VersionedScan, number: int, select: Select, ranges: TimeR
     if found is None:
         # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
         file_digest = b"" if deletes or segment is None else digest_of_file(segment.path)
-        cells = Digester(scan.hashes(), ranges, None).sums(scan.read_source(number))
+        cells = cell_sums(scan.hashes(), ranges, scan.read_source(number))
         found = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
     known_sums[source.block] = found
     return found.grid.cells
@@ -143,9 +111,9 @@ def segment_sum(
     sums = measurement.sums.get(segment)
     if sums is None or sums.made_of != (ranges, deletes):
         file_digest = b"" if deletes else digest_of_file(segment.path)
-        masks, runs = deletion_masks(tombstones, series, index.select, *times), np.arange(len(series))
-        groups = (without_deleted(masks, segment.read_group(group, runs)) for group in range(segment.row_groups))
-        cells = Digester(index.hashes(int(series.max()) + 1)[series], ranges, None).sums(groups)
+        masks = index.deletions(tombstones, series, *times)
+        groups = (without_deleted(masks, rows) for rows in segment.read_groups())
+        cells = cell_sums(index.hashes(int(series.max()) + 1)[series], ranges, groups)
         sums = BlockSums((ranges, deletes), Grid.of(segment.measurement, cells), file_digest)
         measurement.sums[segment] = sums
     total: UInt64s = np.add.reduce(sums.grid.sums, keepdims=True)
@@ -178,7 +146,7 @@ def sums_of_new_file(
     if sums is not None:
         return sums._replace(file_digest=digest_of_file(segment.path))
     hashes = measurement.index.hashes(int(numbers.max()) + 1)[numbers]
-    cells = Digester(hashes, ranges, None).sums([rows])
+    cells = cell_sums(hashes, ranges, [rows])
     return BlockSums((ranges, ()), Grid.of(segment.measurement, cells), digest_of_file(segment.path))
 
 

@@ -8,11 +8,13 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Bools, Points, non_empty_columns
-from dsdbd.model.digest import CELLS, SERIES_BUCKETS, TimeRanges, UInt64s, series_buckets
+from dsdbd.model.columns import Points, non_empty_columns
+from dsdbd.model.digest import CELLS, SERIES_BUCKETS, TimeRanges, series_buckets
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import KeyColumn
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
+from dsdbd.storage.digest.row_filter import RowFilter
+from dsdbd.storage.digest.versioned_rows import VersionedScan
 from dsdbd.storage.measurement.head_table import types_of
 
 EXPORT_BATCH_BYTES = 1 << 20
@@ -20,63 +22,18 @@ _ROW_BYTES = 20
 """Bytes per exported row for the series, timestamp and version."""
 
 
-class ExportFilter:
-    """Selects the rows to export to another replica. A criterion that is None does not restrict the rows.
-
-    Args:
-        cells: The digest grid cells to export.
-        below: Export only rows with a lower version.
-        since: Export only rows with at least this version.
-        coordinator: If nonzero and ``since`` is set, export only rows written through this coordinator.
-    """
-
-    def __init__(
-        self,
-        ranges: TimeRanges,
-        cells: Sequence[int] | None,
-        below: int | None,
-        since: int | None = None,
-        coordinator: int = 0,
-    ) -> None:
-        self._ranges = ranges
-        self._below = below
-        self._since = since
-        self._coordinator = coordinator
-        self._cells: Bools | None = None
-        self._spans = [(-(1 << 63), (1 << 63) - 1)]
-        if cells is not None:
-            self._cells = np.zeros(CELLS, dtype=np.bool_)
-            self._cells[list(cells)] = True
-            self._spans = [ranges.span_ns(cell) for cell in cells]
-
-    @property
-    def min_ns(self) -> int:
-        """A lower bound on the timestamps of the selected rows."""
-        return min((low for low, _ in self._spans), default=0)
-
-    @property
-    def max_ns(self) -> int:
-        """An upper bound on the timestamps of the selected rows; less than ``min_ns`` if the selection is empty."""
-        return max((high for _, high in self._spans), default=-1)
-
-    def series(self, hashes: UInt64s) -> Bools | None:
-        """Return a mask of the series that may have rows to export, given the series hashes, or None for all series."""
-        if self._cells is None:
-            return None
-        some: Bools = np.logical_or.reduce(self._cells.reshape(-1, SERIES_BUCKETS), axis=0)
-        return some[series_buckets(hashes)]
-
-    def rows(self, rows: Rows, hashes: UInt64s) -> Rows:
-        """Return the rows that pass the filter. ``hashes`` holds the hash of each series, indexed by ID."""
-        if self._since is not None:
-            rows = rows.since(self._since, self._coordinator)
-        if self._below is not None:
-            chosen: Bools = np.less(rows.version, self._below)
-            rows = rows if chosen.all() else rows.take(np.flatnonzero(chosen))
-        if self._cells is not None and len(rows):
-            chosen = self._cells[self._ranges.cells(hashes[rows.series], rows.time_ns)]
-            rows = rows if chosen.all() else rows.take(np.flatnonzero(chosen))
-        return rows
+def exported_rows(
+    scan: VersionedScan, ranges: TimeRanges, cells: Sequence[int] | None, rows: RowFilter, *, with_overwritten: bool
+) -> Iterator[Rows]:
+    """Yield the rows of a scan that have selected versions and lie in the digest grid ``cells`` (None for all)."""
+    hashes, series, is_wanted = scan.hashes(), None, np.zeros(CELLS, dtype=np.bool_)
+    if cells is not None:
+        is_wanted[list(cells)] = True
+        series = np.logical_or.reduce(is_wanted.reshape(-1, SERIES_BUCKETS), axis=0)[series_buckets(hashes)]
+    sources = None if rows.since is None else scan.sources_since(rows.since)
+    for found in map(rows.by_version, scan.read_all(series, sources, with_overwritten=with_overwritten)):
+        chosen = None if cells is None else is_wanted[ranges.cells(hashes[found.series], found.time_ns)]
+        yield found if chosen is None or chosen.all() else found.take(np.flatnonzero(chosen))
 
 
 def export_batches(measurement: str, keys: KeyColumn, found: Iterable[Rows]) -> Iterator[Points]:

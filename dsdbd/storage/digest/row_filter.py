@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+import numpy as np
+
+from dsdbd.model.columns import Bools
 from dsdbd.model.versions import NODES
+from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
@@ -34,6 +38,15 @@ class RowFilter(NamedTuple):
     def takes_none(self, min_ns: int, max_ns: int, newest: int) -> bool:
         """Return True if no row within a time range and up to a version is selected."""
         return max_ns < self.min_ns or self.max_ns < min_ns or (self.since is not None and newest < self.since)
+
+    def by_version(self, rows: Rows) -> Rows:
+        """Return the rows whose version and coordinator are selected."""
+        chosen: Bools = np.ones(len(rows), np.bool_) if self.below is None else rows.version < self.below
+        if self.since is not None:
+            chosen &= rows.version >= self.since
+            if self.coordinator:
+                chosen &= rows.version & (NODES - 1) == self.coordinator & (NODES - 1)
+        return rows if chosen.all() else rows.take(np.flatnonzero(chosen))
 
     def candidates(self, values: ValueTable) -> ValueTable:
         """Return the values with selected times and versions, including those that are overwritten."""

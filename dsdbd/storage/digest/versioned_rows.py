@@ -9,22 +9,24 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 import msgspec
+import numpy as np
 
 from dsdbd.model.columns import Bools
 from dsdbd.model.digest import UInt64s
 from dsdbd.model.scan import SeriesSet
-from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows, fold_for_storage, merge_equal_versions, sort_rows
+from dsdbd.storage.blocks.rows import OnOverwrite, Rows, fold_for_storage, merge_equal_versions
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones, without_deleted
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.scan.block_reader import BlockReader, Limits
 from dsdbd.storage.scan.run_selection import (
+    MAX_NS,
+    MIN_NS,
     RunSelection,
     WantedSeries,
     overlapping_series,
-    overlapping_times,
+    overlaps,
     select_runs,
     series_groups,
-    split_selection,
 )
 from dsdbd.storage.segment.reader import Segment
 
@@ -100,7 +102,10 @@ class VersionedScan(msgspec.Struct, frozen=True):
         parts = self.select()
         if len(parts) < 2:
             return []
-        low, high = overlapping_times(parts, len(self.series))
+        low, high = np.full(len(self.series), MAX_NS), np.full(len(self.series), MIN_NS)
+        for part, first, last in overlaps(parts, len(self.series)):
+            np.minimum.at(low, part.position[first <= last], first[first <= last])
+            np.maximum.at(high, part.position[first <= last], last[first <= last])
         mixed = low <= high
         if not mixed.any():
             return []
@@ -114,42 +119,25 @@ class VersionedScan(msgspec.Struct, frozen=True):
         overlapping = overlapping_series(parts, len(self.series))
         if overlapping is not None:
             for window in self.windows([part.where(overlapping[part.position]) for part in parts]):
-                rows = self._sorted([self.reader.rows(part) for part in window])
+                rows = self.reader.sorted_rows(window)
                 yield merge_equal_versions(rows) if with_overwritten else fold_for_storage(rows)
             parts = [part for part in (one.where(~overlapping[one.position]) for one in parts) if len(part)]
         for part in parts:
-            for portion in self.portions(part):
+            for portion in self.reader.portions(part):
                 yield self.reader.rows(portion)
-
-    def portions(self, part: RunSelection) -> list[RunSelection]:
-        """Split the row ranges selected from one segment or in-memory block into batches that fit in a single read."""
-        return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
-
-    def fold(self, rows: Sequence[Rows]) -> Rows:
-        """Merge and deduplicate rows from several blocks, given oldest first, into their stored form."""
-        return fold_for_storage(self._sorted(rows))
 
     def find_overwritten(self, on_overwrite: OnOverwrite) -> None:
         """Report the overwritten values that the blocks still hold."""
         for window in self.windows(self.overlapping()):
-            fold_for_storage(self._sorted([self.reader.rows(part) for part in window]), on_overwrite)
-
-    def _sorted(self, rows: Sequence[Rows]) -> Rows:
-        present = {key for one in rows for key in one.fields}
-        types = {key: self.reader.types[key] for key in self.reader.types if key in present}
-        return sort_rows(concat_rows(rows, types))
+            fold_for_storage(self.reader.sorted_rows(window), on_overwrite)
 
     def read_source(self, number: int) -> Iterator[Rows]:
         """Yield the non-deleted rows of one block. Segments are read without filling the column cache."""
         source = self.reader.sources[number]
         block = source.block
         if not isinstance(block, Segment):
-            for part in self.select(None, [number]):
-                for portion in self.portions(part):
-                    yield self.reader.rows(portion)
+            yield from self.read_all(None, [number])
             return
-        series = block.runs().series
-        for group in range(block.row_groups):
-            rows = block.read_group(group, series)
+        for rows in block.read_groups(block.runs().series):
             fields = {key: column for key, column in rows.fields.items() if self.reader.types.get(key) is column.type}
             yield without_deleted(source.deletions, Rows(rows.series, rows.time_ns, rows.version, fields))

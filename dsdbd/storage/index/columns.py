@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, overload
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -11,7 +11,6 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.scan import KeyColumn, TagColumn, TagColumns
-from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, GrowingArray
 from dsdbd.storage.index.key_order import TableRows, can_order, key_order
@@ -205,25 +204,6 @@ class Keys(KeyColumn):
             texts = [verbatim.get(number, key) for number, key in zip(numbers.tolist(), replaced, strict=True)]
             keys = pa.array(texts, pa.large_binary()).cast(pa.large_string())
         return keys
-
-
-class ParsedSeries(Sequence[Series]):
-    """A sequence of ``Series`` objects, indexed by series ID and parsed from the keys on access."""
-
-    def __init__(self, keys: Keys) -> None:
-        self._keys = keys
-
-    def __len__(self) -> int:
-        return len(self._keys)
-
-    @overload
-    def __getitem__(self, index: int) -> Series: ...
-    @overload
-    def __getitem__(self, index: slice) -> list[Series]: ...
-    def __getitem__(self, index: int | slice) -> Series | list[Series]:
-        if isinstance(index, slice):
-            return [parse_key(key) for key in self._keys[index]]
-        return parse_key(self._keys[index])
 
 
 class Tags(TagColumns):

@@ -9,7 +9,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdbd.model.columns import Int32s, Int64s
+from dsdbd.model.columns import Int64s
+from dsdbd.storage.blocks.tag_filter import used_values
 from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import key_parts, large_string_scalar
 
@@ -44,8 +45,11 @@ def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
     size = _PACKED_RANK_LIMIT
     for place in range(max((len(group.table.names) for group in groups), default=0)):
         there = [group for group in groups if place < len(group.table.names)]
-        if len(groups) == 1:
-            ranks, rank_count = _ranks_of_one(groups[0], place, count)
+        table = there[0].table
+        if len(groups) == 1 and count * 2 > len(table.dictionaries[place]):
+            whole = table.dictionaries[place].ranks(last=place == len(table.names) - 1)
+            ranks, rank_count = np.empty(count, dtype=np.int64), len(whole)
+            ranks[there[0].positions] = whole[table.codes[place].view()[there[0].rows]]
         else:
             ranks, rank_count = _ranks_of_many(there, place, count)
         if rank_count <= 1:
@@ -61,33 +65,15 @@ def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
     return np.argsort(sort_keys[0], kind="stable") if len(sort_keys) == 1 else np.lexsort(sort_keys[::-1])
 
 
-def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int]:
-    """Rank series that have the same tag keys by one tag's value. Return the ranks and the number of ranks."""
-    dictionary = group.table.dictionaries[place]
-    codes = group.table.codes[place].view()[group.rows]
-    last = place == len(group.table.names) - 1
-    ranks: Int64s = np.empty(count, dtype=np.int64)
-    if count * 2 > len(dictionary):
-        whole = dictionary.ranks(last=last)
-        ranks[group.positions] = whole[codes]
-        return ranks, len(whole)
-    used, dense = _used(codes, len(dictionary))
-    order = np.asarray(pc.sort_indices(key_parts(dictionary, dictionary.texts().take(used), last=last)))
-    by_code = np.empty(len(order), dtype=np.int64)
-    by_code[order] = np.arange(len(order))
-    ranks[group.positions] = by_code[dense]
-    return ranks, len(used)
-
-
 def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple[Int64s, int]:
-    """Rank series with differing tag keys by the tag at index ``place`` of their key, to sort them by key.
+    """Rank series by the tag at index ``place`` of their key, to sort them by key.
 
     Series that have no tag at that index get rank 0.
     """
     texts, denses = [], []
     for group in groups:
         dictionary = group.table.dictionaries[place]
-        used, dense = _used(group.table.codes[place].view()[group.rows], len(dictionary))
+        dense, used = used_values(group.table.codes[place].view()[group.rows], len(dictionary))
         last = place == len(group.table.names) - 1
         values = key_parts(dictionary, dictionary.texts().take(used), last=last)
         literal = group.table.literals[place] if place else group.table.literals[0][len(group.table.prefix) :]
@@ -105,13 +91,3 @@ def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple
         ranks[group.positions] = rank_of[base + dense]
         base += len(text)
     return ranks, int(ranks.max(initial=0)) + 1
-
-
-def _used(codes: Int32s, size: int) -> tuple[Int64s, Int64s]:
-    """Return the sorted distinct dictionary codes of a tag column and, for each input code, its index among them."""
-    marks = np.zeros(size, dtype=np.bool_)
-    marks[codes] = True
-    used = np.flatnonzero(marks)
-    places = np.empty(size, dtype=np.int64)
-    places[used] = np.arange(len(used))
-    return used, places[codes]

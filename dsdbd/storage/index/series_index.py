@@ -21,10 +21,11 @@ from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import AllOf, TagPredicate, has_long_pattern
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
+from dsdbd.storage.blocks.tag_filter import used_values
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
-from dsdbd.storage.index.columns import Keys, ParsedSeries, SeriesColumns, Tags
+from dsdbd.storage.index.columns import Keys, SeriesColumns, Tags
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
 from dsdbd.storage.index.known_keys import EncodedKeys
@@ -69,7 +70,6 @@ class SeriesIndex:
         self._selections: tuple[int, LimitedDict[tuple[str, TagPredicate], SeriesSet] | None] = 0, None
         self._adding = threading.RLock()
         self.keys = Keys(self._columns)
-        self.series: Sequence[Series] = ParsedSeries(self.keys)
 
     def __len__(self) -> int:
         return len(self._columns)
@@ -220,13 +220,9 @@ class SeriesIndex:
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
         """Re-encode a dictionary-encoded tag column with this index's dictionary, adding only the values in use."""
-        used: Bools = np.zeros(len(values), dtype=np.bool_)
-        used[codes] = True
-        mapping = np.full(len(values), -1, dtype=np.int32)
-        places = np.flatnonzero(used)
-        chosen = values if len(places) == len(values) else values.take(pa.array(places))
-        mapping[places] = self._columns.dictionaries[name].add_all(chosen)
-        return mapping[codes]
+        places, used = used_values(codes, len(values))
+        chosen = values if len(used) == len(values) else values.take(pa.array(used))
+        return self._columns.dictionaries[name].add_all(chosen)[places]
 
     def numbers_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Numbers:
         """Return the IDs of the series described by equal-length tag columns, adding the series that are new."""

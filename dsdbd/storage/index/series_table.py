@@ -121,14 +121,10 @@ def join_keys(prefix: str, before: Sequence[str], columns: Sequence[tuple[Any, I
         if len(values) <= count:
             texts = escaped(values) if has_escapes else values
             tokens = pc.binary_join_element_wise(large_string_scalar(literal), texts, large_string_scalar(""))
-            parts.append(tokens.take(_positions(codes)))
+            parts.append(tokens.take(pa.array(codes)))
         else:
-            texts = values.take(_positions(codes))
+            texts = values.take(pa.array(codes))
             parts += [large_string_scalar(literal), escaped(texts) if has_escapes else texts]
     if not parts:
         return pc.if_else(np.ones(count, dtype=np.bool_), large_string_scalar(prefix), large_string_scalar(""))
     return pc.binary_join_element_wise(*parts, large_string_scalar(""))
-
-
-def _positions(codes: Int32s) -> Any:
-    return pa.array(codes)

@@ -25,7 +25,6 @@ from dsdbd.storage.inventory.times import Deletes, Presence, RunBounds, SeriesTi
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.nonblocking import WouldBlock, check_may_scan, check_may_wait, locked, must_not_block
 from dsdbd.storage.segment.reader import Segment
-from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.state import ShardState
 
 _RUNS_PER_STEP = 1 << 15
@@ -236,19 +235,14 @@ class LiveInventory:
                 added = self._advance(ShardCursor(state), state)
             unread = []
             for file in added.shared:
+                overlaps = ((file.bounds.first_ns <= max_ns) & (file.bounds.last_ns >= min_ns)).any()
                 try:
-                    for values in _values_around(file, min_ns, max_ns):
+                    for values in file.read_groups(keep=True) if overlaps else ():
                         add(state.catalog, Additions([within(values)], [], [], {}, added.tombstones))
                 except (CorruptData, FileNotFoundError):
                     unread.append(file)  # Its series remain doubtful, and scanning them handles the error.
             add(state.catalog, added._replace(values=list(map(within, added.values)), shared=unread))
         return Presence(certain, doubtful & ~certain)
-
-
-def _values_around(file: SharedSegment, min_ns: int, max_ns: int) -> Iterator[ValueTable]:
-    """Yield the values of a file by row group, unless it has none in the time range."""
-    if ((file.bounds.first_ns <= max_ns) & (file.bounds.last_ns >= min_ns)).any():
-        yield from itertools.starmap(file.read, itertools.pairwise(file.group_starts().tolist()))
 
 
 def _table_of(block: Segment | MemoryBlock, measurement: int, *, needs_version: bool) -> SeriesTable:

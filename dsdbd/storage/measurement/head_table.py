@@ -363,17 +363,3 @@ def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
             return start
         tier *= _MERGE_FAN_IN
     return None
-
-
-def segment_rows(
-    blocks: Sequence[MemoryBlock],
-    types: Mapping[str, FieldType],
-    ranks: Int64s,
-    on_overwrite: OnOverwrite | None = None,
-) -> Rows:
-    """Merge in-memory blocks into rows sorted by series key, ready to be written as a segment.
-
-    In the result, each series ID is replaced by the series' position in key order.
-    """
-    held = {key for block in blocks for key in block.fields}
-    return merge_blocks(blocks, {key: types[key] for key in types if key in held}, ranks, on_overwrite)

@@ -17,6 +17,7 @@ from dsdbd.storage.blocks.rows import (
     column_bytes,
     concat_fields,
     fold_for_storage,
+    held_types,
     series_starts,
     sort_rows,
 )
@@ -193,7 +194,10 @@ def merge_blocks(
     order, starts, run_keys = merge_order(keys, runs, blocks)
     lengths = np.diff(np.append(starts, len(order)))
     parts = [(block.rows, block.columns) for block in blocks]
-    columns = {key: column.take(order) for key, column in concat_fields(parts, types)}
+    columns = {
+        key: column.take(order)
+        for key, column in concat_fields(parts, held_types(types, [block.fields for block in blocks]))
+    }
     times = np.concatenate([block.time_ns for block in blocks])[order]
     versions = np.concatenate([block.version for block in blocks])[order]
     return fold_for_storage(Rows(np.repeat(run_keys, lengths), times, versions, columns), on_overwrite)

@@ -12,7 +12,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import ScanChunk, ScanRequest
-from dsdbd.storage.blocks.rows import Rows, concat_rows
+from dsdbd.storage.blocks.rows import Rows, concat_rows, held_types
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, affected_series, deletion_masks
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.memory_block import MemoryBlock
@@ -157,8 +157,7 @@ def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanS
     if not loose:
         return []
     check_may_scan(sum(map(len, loose)) * (1 + len(types)))
-    held = {key for rows in loose for key in rows.fields}
-    block = MemoryBlock.from_unsorted(concat_rows(loose, {key: types[key] for key in types if key in held}))
+    block = MemoryBlock.from_unsorted(concat_rows(loose, held_types(types, [rows.fields for rows in loose])))
     return [ScanSource.of(block)]
 
 

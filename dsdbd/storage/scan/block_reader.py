@@ -13,9 +13,9 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
-from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.rows import Rows, concat_rows, held_types, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
-from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection
+from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection, split_selection
 
 DEFAULT_BATCH_ROWS = 327_680
 """The default number of rows per scan batch, which equals twenty row groups.
@@ -203,7 +203,16 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
                 yield window
             low = high + 1
 
+    def portions(self, part: RunSelection) -> list[RunSelection]:
+        """Split the row ranges selected from one block into batches that are small enough for a single read."""
+        return split_selection(part, self.piece_rows, self.sources[part.source].block.portions)
+
     # --- reading
+
+    def sorted_rows(self, parts: Sequence[RunSelection]) -> Rows:
+        """Read rows from several blocks, oldest first, and sort them. Overwritten values are included."""
+        found = [self.rows(part) for part in parts]
+        return sort_rows(concat_rows(found, held_types(self.types, [rows.fields for rows in found])))
 
     def rows(self, part: RunSelection) -> Rows:
         """Read the selected rows with their versions, excluding deleted rows."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 import numpy as np
@@ -186,37 +186,22 @@ def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | No
         times = sorted((int(part.first_ns[0]), int(part.last_ns[0])) for part in parts)
         apart = all(one[1] < other[0] for one, other in itertools.pairwise(times))
         return None if apart else np.ones(1, dtype=np.bool_)
-    earliest = np.full(series, MAX_NS, dtype=np.int64)
-    latest = np.full(series, MIN_NS, dtype=np.int64)
     found = np.zeros(series, dtype=np.bool_)
-    for part in parts:
-        at = part.position
-        low, high = earliest[at], latest[at]
-        # Before a series' first run, its bounds form an empty range.
-        found[at] |= (part.first_ns <= high) & (part.last_ns >= low)
-        earliest[at] = np.minimum(low, part.first_ns)
-        latest[at] = np.maximum(high, part.last_ns)
+    for part, first, last in overlaps(parts, series):
+        found[part.position] |= first <= last
     return found if found.any() else None
 
 
-def overlapping_times(parts: Sequence[RunSelection], series: int) -> tuple[Int64s, Int64s]:
-    """Return, per series, an inclusive time range outside which its rows from different blocks do not overlap.
+def overlaps(parts: Sequence[RunSelection], series: int) -> Iterator[tuple[RunSelection, Int64s, Int64s]]:
+    """Yield each part with the inclusive time range in which each of its runs overlaps the earlier parts.
 
-    For a series without overlap, the start of the range is greater than its end.
+    For a run without overlap, the start of the range is greater than its end.
     """
-    earliest = np.full(series, MAX_NS, dtype=np.int64)
-    latest = np.full(series, MIN_NS, dtype=np.int64)
-    low, high = earliest.copy(), latest.copy()
+    earliest, latest = np.full(series, MAX_NS, dtype=np.int64), np.full(series, MIN_NS, dtype=np.int64)
     for part in parts:
-        at = part.position
-        # The overlap between this run and the earlier runs, which is empty if first > last.
-        first, last = np.maximum(part.first_ns, earliest[at]), np.minimum(part.last_ns, latest[at])
-        meets = first <= last
-        low[at[meets]] = np.minimum(low[at[meets]], first[meets])
-        high[at[meets]] = np.maximum(high[at[meets]], last[meets])
-        earliest[at] = np.minimum(earliest[at], part.first_ns)
-        latest[at] = np.maximum(latest[at], part.last_ns)
-    return low, high
+        low, high = earliest[part.position], latest[part.position]
+        yield part, np.maximum(part.first_ns, low), np.minimum(part.last_ns, high)
+        earliest[part.position], latest[part.position] = np.minimum(low, part.first_ns), np.maximum(high, part.last_ns)
 
 
 def in_time_order(parts: Sequence[RunSelection]) -> list[RunSelection]:

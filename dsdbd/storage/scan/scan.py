@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Edge, ScanChunk, SeriesSet
-from dsdbd.storage.blocks.rows import concat_fields, concat_rows, merge_versions, series_starts, sort_rows
+from dsdbd.storage.blocks.rows import concat_fields, held_types, merge_versions, series_starts
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.block_reader import DEFAULT_BATCH_ROWS, BlockReader
 from dsdbd.storage.scan.run_selection import (
@@ -26,9 +26,9 @@ from dsdbd.storage.scan.run_selection import (
     in_series_order,
     in_time_order,
     overlapping_series,
+    overlaps,
     select_runs,
     series_groups,
-    split_selection,
     time_groups,
 )
 
@@ -108,13 +108,11 @@ class Scan(msgspec.Struct, frozen=True):
         """
         size = len(self.series)
         found: Bools = np.zeros(size, dtype=np.bool_)
-        earliest, latest = np.full(size, MAX_NS, dtype=np.int64), np.full(size, MIN_NS, dtype=np.int64)
         before: list[RunSelection] = []
-        for part in sorted(parts, key=lambda part: int(part.first_ns.min())):
-            at = part.position
+        for part, first, last in overlaps(sorted(parts, key=lambda part: int(part.first_ns.min())), size):
             low, high = np.full(size, MAX_NS, dtype=np.int64), np.full(size, MIN_NS, dtype=np.int64)
-            low[at], high[at] = np.maximum(part.first_ns, earliest[at]), np.minimum(part.last_ns, latest[at])
-            pieces = self._split(part)
+            low[part.position], high[part.position] = first, last
+            pieces = self.reader.portions(part)
             shared = self.reader.narrow([*before, *pieces], low, high)
             if sum(one.rows() for one in shared) > self.reader.piece_rows:
                 found |= low <= high
@@ -125,12 +123,7 @@ class Scan(msgspec.Struct, frozen=True):
                 times, position = times[order], position[order]
                 found[position[1:][(times[1:] == times[:-1]) & (position[1:] == position[:-1])]] = True
             before += pieces
-            earliest[at], latest[at] = np.minimum(part.first_ns, earliest[at]), np.maximum(part.last_ns, latest[at])
         return found
-
-    def _split(self, part: RunSelection) -> list[RunSelection]:
-        """Split the row ranges selected from one block into batches that are small enough for a single read."""
-        return split_selection(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def _repeated(self, part: RunSelection) -> Bools:
         """Return a mask of the selected row ranges (one per series) that contain a duplicate timestamp."""
@@ -187,7 +180,7 @@ class Scan(msgspec.Struct, frozen=True):
         rows = 0
         for part in parts:
             if apart or len(parts) == 1 or part.rows() >= min(self.reader.limits.join_rows, limit):
-                for portion in self._split(part):
+                for portion in self.reader.portions(part):
                     yield from self._read_part(portion)
                 continue
             joined.append(part)
@@ -215,8 +208,7 @@ class Scan(msgspec.Struct, frozen=True):
         order, position, starts = (None, _SINGLE_RUN, _SINGLE_RUN) if one_series else in_series_order(parts)
         times = np.concatenate([times for times, _ in read])
         by_part = [(len(times), columns) for times, columns in read]
-        present = {key for _, columns in read for key in columns}
-        columns = dict(concat_fields(by_part, {key: kind for key, kind in self.reader.types.items() if key in present}))
+        columns = dict(concat_fields(by_part, held_types(self.reader.types, [columns for _, columns in read])))
         if order is not None:
             times = times[order]
             columns = {key: column.take(order) for key, column in columns.items()}
@@ -225,16 +217,9 @@ class Scan(msgspec.Struct, frozen=True):
     def _merged(self, parts: Sequence[RunSelection], limit: int) -> Iterator[ScanChunk]:
         """Yield batches for the series that require a row-by-row merge."""
         for window in self.reader.windows(parts, limit):
-            yield from self._merge_window(window)
-
-    def _merge_window(self, parts: Sequence[RunSelection]) -> Iterator[ScanChunk]:
-        found = [self.reader.rows(part) for part in parts]
-        present = {key for rows in found for key in rows.fields}
-        rows = concat_rows(found, {key: self.reader.types[key] for key in self.reader.types if key in present})
-        if len(rows):
-            rows = merge_versions(sort_rows(rows))
-            starts = series_starts(rows.series)
-            yield from self._make_batch(rows.series[starts], starts, rows.time_ns, rows.fields)
+            if len(rows := merge_versions(self.reader.sorted_rows(window))):
+                starts = series_starts(rows.series)
+                yield from self._make_batch(rows.series[starts], starts, rows.time_ns, rows.fields)
 
     def _make_batch(
         self, position: Int64s, starts: Int64s, times: Int64s, columns: Mapping[str, Column]

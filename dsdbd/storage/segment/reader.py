@@ -351,6 +351,11 @@ class Segment:
             times, versions, *values = (columns[name].take(rows[inside] - bounds[group]) for name in names)
             yield Rows(series[inside], times.values, versions.values, dict(zip(fields, values, strict=True)))
 
+    def read_groups(self, run_series: Int64s | None = None) -> Iterator[Rows]:
+        """Yield all row groups (see ``read_group``). By default, the series are numbered by their position."""
+        series = np.arange(len(self.run_starts), dtype=np.int64) if run_series is None else run_series
+        return (self.read_group(group, series) for group in range(self.row_groups))
+
     def read_group(self, group: int, run_series: Int64s) -> Rows:
         """Read all rows of a row group, bypassing the cache. Raises CorruptData or OSError.
 

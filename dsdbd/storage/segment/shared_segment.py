@@ -384,10 +384,10 @@ class SharedSegment:
         is_all = int((bounds[:, 1] - bounds[:, 0]).sum()) == high - low
         return found if is_all else found.take(expand(*(bounds - low).T))
 
-    def verify(self) -> None:
-        """Check the file for corruption by decoding every row group, one at a time."""
+    def read_groups(self, *, keep: bool) -> Iterator[ValueTable]:
+        """Yield the values of each row group, caching them if ``keep`` is True."""
         for start, stop in itertools.pairwise(self.group_starts().tolist()):
-            self.read(start, stop, keep=False)
+            yield self.read(start, stop, keep=keep)
 
     def _column_of(self, start: int, stop: int) -> Int64s:
         """Return the packed (field, series) ID of each value in a row range."""

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 from collections.abc import Iterator
 from pathlib import Path
-
-import numpy as np
 
 from dsdbd.model.field_type import TYPES
 from dsdbd.storage.blocks.file_columns import FileColumns
@@ -21,17 +18,14 @@ def verify_segment(path: Path) -> Iterator[int]:
     """Decode each row group of a segment, yielding its share of the file's bytes. Raises CorruptData or OSError."""
     with contextlib.closing(Segment(path, 0, 0)) as segment:
         segment.read_tags()
-        numbers = np.arange(len(segment.run_starts), dtype=np.int64)
-        for group in range(segment.row_groups):
-            yield segment.size_bytes * len(segment.read_group(group, numbers)) // segment.rows
+        yield from (segment.size_bytes * len(rows) // segment.rows for rows in segment.read_groups())
 
 
 def verify_shared(path: Path) -> Iterator[int]:
     """Do the same as ``verify_segment`` for a shared segment."""
     with contextlib.closing(SharedSegment(path, 0, 0)) as file:
         file.number_columns(_by_position)
-        for start, stop in itertools.pairwise(file.group_starts().tolist()):
-            yield file.size_bytes * len(file.read(start, stop, keep=False)) // max(1, file.values)
+        yield from (file.size_bytes * len(values) // max(1, file.values) for values in file.read_groups(keep=False))
 
 
 def _by_position(table: ColumnTable) -> FileColumns:

@@ -12,11 +12,12 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s, non_empty_columns
+from dsdbd.model.columns import ARROW_TYPES, Column, Int64s, non_empty_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.rows import Rows, concat_rows, series_starts
+from dsdbd.storage.blocks.tag_filter import used_values
 from dsdbd.storage.segment.encodings import (
     NUMERIC_BATCH_ROWS,
     choose_encoding,
@@ -282,7 +283,7 @@ class _TagDictionary:
     """
 
     def __init__(self, tag: TagColumn) -> None:
-        self._codes, kept = _used_values(tag.codes, len(tag.values))
+        self._codes, kept = used_values(tag.codes, len(tag.values))
         self.is_partial = bool((self._codes < 0).any())
         self._values = StringDictionary.of(tag.values).take(kept)
         self._few = self._values.to_pylist() if len(kept) <= _MAX_LISTED_TAG_VALUES else None
@@ -302,7 +303,7 @@ class _TagDictionary:
 
         The dictionary contains only the values of those series.
         """
-        places, kept = _used_values(self._codes[series], len(self._values))
+        places, kept = used_values(self._codes[series], len(self._values))
         if lengths is not None:
             places = np.repeat(places, lengths)
         indices = pa.array(places, mask=places < 0) if self.is_partial else _wrapped(places, pa.int32())
@@ -317,21 +318,6 @@ class _TagDictionary:
 
 def _wrapped(values: npt.NDArray[Any], arrow_type: Any) -> Any:
     return pa.Array.from_buffers(arrow_type, len(values), [None, pa.py_buffer(values)])
-
-
-def _used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:
-    """Renumber a tag's dictionary codes to cover only the values in use.
-
-    Return the new codes and the old code of each value. ``count`` is the size of the original dictionary. Code -1
-    (null) is preserved.
-    """
-    used: npt.NDArray[np.bool_] = np.zeros(count + 1, dtype=np.bool_)
-    used[codes] = True
-    used[-1] = False
-    kept = np.flatnonzero(used)
-    place = np.full(count + 1, -1, dtype=np.int32)
-    place[kept] = np.arange(len(kept), dtype=np.int32)
-    return place[codes], kept
 
 
 def _flat(values: Int64s) -> Int64s:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 from collections.abc import Collection, Iterable, Iterator
 from weakref import WeakKeyDictionary, ref
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.digest import Grid, TimeRanges, UInt64s
 from dsdbd.storage.blocks.tombstone import NO_TOMBSTONES
@@ -29,10 +27,6 @@ _MAX_DENSE_VALUES = 4_096
 """The size of a measurement's own in-memory table above which it is faster to digest the measurement separately."""
 
 
-class FileQuarantined(Exception):
-    """A file turned out to be corrupt, so the digests must be computed again without it."""
-
-
 class _ActiveShard:
     """What successive comparisons of a shard with unflushed rows have in common. It keeps no file alive."""
 
@@ -47,9 +41,9 @@ _active: WeakKeyDictionary[ShardState, _ActiveShard] = WeakKeyDictionary()
 
 
 class BulkDigests:
-    """A snapshot of some measurements (None for all) of a shard, which pins its files until it is closed.
+    """A snapshot of some measurements (None for all) of a shard. The caller must unpin its ``pinned`` files.
 
-    Methods may raise FileQuarantined or OSError. Their results omit the measurements in ``apart``, which the caller
+    Methods may raise CorruptFile or OSError. Their results omit the measurements in ``apart``, which the caller
     must then digest separately, for example because their own segments overlap.
     """
 
@@ -80,12 +74,8 @@ class BulkDigests:
             self._own = [
                 (one, tuple(one.segments)) for one in state.made.values() if one.segments and one.name in wanted
             ]
-            self._pinned: list[Segment | SharedSegment] = [*self._shared, *(s for _, own in self._own for s in own)]
-            state.pin(self._pinned)
-
-    def close(self) -> None:
-        """Unpin the files."""
-        self._state.unpin(self._pinned)
+            self.pinned: list[Segment | SharedSegment] = [*self._shared, *(s for _, own in self._own for s in own)]
+            state.pin(self.pinned)
 
     def grids(self, rows: RowFilter) -> dict[str, Grid]:
         """Return the grids of the selected rows, reading only the shared segments that may have such rows."""
@@ -134,8 +124,7 @@ class BulkDigests:
                     self.apart.add(name)
                     continue
                 if (known := self._sums.get(segment)) is None:
-                    with self._reading(segment):
-                        known = self._sums[segment] = segment_sum(measurement, segment, tombstones, self._ranges, notes)
+                    known = self._sums[segment] = segment_sum(measurement, segment, tombstones, self._ranges, notes)
                 number = self._numbers.measurement(name)
                 sums[number : number + 1] += known
         return sums
@@ -155,10 +144,8 @@ class BulkDigests:
 
     def _hash_shared(self, file: SharedSegment, rows: RowFilter) -> UInt64s:
         sums: UInt64s = np.zeros(self._count, np.uint64)
-        with self._reading(file):
-            for start, stop in itertools.pairwise(file.group_starts().tolist()):
-                values = self._deletions.live(rows.candidates(file.read(start, stop, keep=False)))
-                sums += self._kept.hasher.sums(values, self._count)
+        for values in file.read_groups(keep=False):
+            sums += self._kept.hasher.sums(self._deletions.live(rows.candidates(values)), self._count)
         return sums
 
     # --- points that are stored more than once
@@ -184,7 +171,7 @@ class BulkDigests:
 
     def _overlaps_of_files(self) -> Overlaps:
         files, overlaps = self._kept.overlaps
-        if files == (current := [ref(file) for file in self._pinned]):
+        if files == (current := [ref(file) for file in self.pinned]):
             return overlaps
         overlaps = Overlaps()
         # Segments of different measurements cannot overlap, so one segment of each is added at a time.
@@ -243,29 +230,12 @@ class BulkDigests:
         portion_of[order] = np.cumsum(counts[order]) // self._state.settings.portion_values
         of_unflushed = numbers.measurements_of(unflushed.fields)
         for portion in np.unique(portion_of[chosen]).tolist():
-            mask, parts = chosen & (portion_of == portion), []
-            for file in files:
-                with self._reading(file):
-                    parts.append(file.read_fields(file.fields[mask[numbers.measurements_of(file.fields)]]))
+            mask = chosen & (portion_of == portion)
+            parts = [file.read_fields(file.fields[mask[numbers.measurements_of(file.fields)]]) for file in files]
             yield concat_values([*parts, unflushed.take(mask[of_unflushed])])
 
     def _bounds(self, file: Segment | SharedSegment) -> tuple[int, int, int]:
         """Return a file's first and last timestamp and its highest version."""
         if isinstance(file, SharedSegment):
             return int(file.bounds.first_ns.min()), int(file.bounds.last_ns.max()), int(file.bounds.newest.max())
-        with self._reading(file):
-            return file.min_ns, file.max_ns, file.newest_version()
-
-    @contextlib.contextmanager
-    def _reading(self, file: Segment | SharedSegment) -> Iterator[None]:
-        try:
-            yield
-        except CorruptData as error:
-            with self._state.files_lock:
-                self._state.quarantine_file(file.path, error)
-            raise FileQuarantined from error
-        except FileNotFoundError as error:
-            self._state.quarantine_missing()
-            if file in self._state.files() and not self._state.dropped:
-                raise
-            raise FileQuarantined from error
+        return file.min_ns, file.max_ns, file.newest_version()

@@ -8,8 +8,7 @@ import numpy as np
 
 from dsdbd.storage.blocks.tombstone import without_deleted
 from dsdbd.storage.digest.digests import sums_of_new_file
-from dsdbd.storage.measurement.head_table import segment_rows
-from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.state import ShardState
@@ -30,7 +29,7 @@ def flush_blocks(
     numbers = np.unique(np.concatenate([block.runs().series for block in blocks]))
     order, ranks, series, masks = state.segment_series(measurement, name, numbers)
     notes = OverwriteNotes(state)
-    rows = segment_rows(blocks, types, ranks, lambda lost: notes.add(name, lost.with_series(order)))
+    rows = merge_blocks(blocks, types, ranks, lambda lost: notes.add(name, lost.with_series(order)))
     rows = without_deleted(masks, rows)
     notes.save()
     segment = None

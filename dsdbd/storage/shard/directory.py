@@ -321,16 +321,16 @@ class ShardDirectory:
         """Open a segment file. Raises CorruptData, OSError."""
         return Segment(path, low, high, self._resources.cache)
 
-    def open_shared(self, path: Path, low: int, high: int) -> SharedSegment:
-        """Open a shared segment and verify that its footer is readable. Raises CorruptData or OSError."""
-        segment = self._open_shared_lazily(path, low, high)
+    def open_shared(self, path: Path, low: int, high: int, columns: Int64s | None = None) -> SharedSegment:
+        """Open a shared segment, whose column IDs may be known, and read its footer. Raises CorruptData or OSError."""
+        segment = self._open_shared_lazily(path, low, high, columns)
         segment.group_starts()
         return segment
 
-    def _open_shared_lazily(self, path: Path, low: int, high: int) -> SharedSegment:
+    def _open_shared_lazily(self, path: Path, low: int, high: int, columns: Int64s | None = None) -> SharedSegment:
         """Open a shared segment, deferring the Parquet footer until the first read."""
         segment = SharedSegment(path, low, high, self._resources.cache)
-        segment.number_columns(lambda table: number_columns(table, self._catalog))
+        segment.number_columns(lambda table: number_columns(table, self._catalog, columns))
         return segment
 
     @property
@@ -353,7 +353,7 @@ class ShardDirectory:
             durable_files.make_dirs(directory)
         path = directory / segment_name(low, high)
         with removed_on_failure(path):
-            return self._open_written(path, low, high, self._write_shared(path, portions))
+            return self.open_shared(path, low, high, self._write_shared(path, portions))
 
     @contextlib.contextmanager
     def staged_shared(
@@ -370,7 +370,7 @@ class ShardDirectory:
             with removed_on_failure(path):
                 staged.rename(path)
                 durable_files.fsync_dir(path.parent)
-                return self._open_written(path, low, high, columns)
+                return self.open_shared(path, low, high, columns)
 
         try:
             columns = self._write_shared(staged, portions)
@@ -383,13 +383,6 @@ class ShardDirectory:
         columns = write_shared_segment(path, portions, lambda some: name_columns(some, self._catalog))
         self._check_space(path)
         return columns
-
-    def _open_written(self, path: Path, low: int, high: int, columns: Int64s) -> SharedSegment:
-        """Open a new shared segment whose column IDs are known, without decoding their names."""
-        segment = SharedSegment(path, low, high, self._resources.cache)
-        segment.number_columns(lambda table: number_columns(table, self._catalog, columns))
-        segment.group_starts()
-        return segment
 
     def separation_due_s(self) -> float:
         """Return the Unix time by which large measurements must leave the shared segments, or infinity."""

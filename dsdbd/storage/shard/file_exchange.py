@@ -11,12 +11,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-import numpy as np
-
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.digest import Grid, TimeRanges
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.digest.digests import Digester, reusable_sums
+from dsdbd.storage.digest.digests import cell_sums, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
 from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
@@ -206,7 +204,7 @@ class FileExchange:
         with self._locked_state() as state:
             with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
                 arrived.number_columns(lambda table: number_columns(table, state.catalog))
-                arrived.verify()
+                deque(arrived.read_groups(keep=False), maxlen=0)
             number = state.next_shared_number()
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]
@@ -248,14 +246,11 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
             return BlockSums((ranges, ()), sums.grid, sums.file_digest)
         # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
         file_digest = digest_of_file(path)
-        runs = len(segment.run_starts)
-        hashes = hashes_of_columns(measurement, tags, runs)
-        numbers = np.arange(runs, dtype=np.int64)
-        groups = (segment.read_group(group, numbers) for group in range(segment.row_groups))
+        hashes, groups = hashes_of_columns(measurement, tags, len(segment.run_starts)), segment.read_groups()
         if hashes is None:
             deque(groups, maxlen=0)
             return None
-        grid = Grid.of(measurement, Digester(hashes, ranges, None).sums(groups))
+        grid = Grid.of(measurement, cell_sums(hashes, ranges, groups))
         return BlockSums((ranges, ()), grid, file_digest)
 
 

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.columns import Bools, Int64s, Points
 from dsdbd.model.digest import Grid, TimeRanges, totals_of
-from dsdbd.storage.blocks.rows import Overwritten
+from dsdbd.storage.blocks.rows import Overwritten, fold_for_storage
 from dsdbd.storage.blocks.tombstone import Tombstone, deletion_masks
 from dsdbd.storage.digest.diff import RowDiff, deleted_points, time_bounds
-from dsdbd.storage.digest.digests import digest, digest_since, note_grids
-from dsdbd.storage.digest.export import ExportFilter, export_batches
+from dsdbd.storage.digest.digests import digest, note_grids
+from dsdbd.storage.digest.export import export_batches, exported_rows
 from dsdbd.storage.digest.notes import DigestNotes
 from dsdbd.storage.digest.row_filter import ALL_ROWS, RowFilter
 from dsdbd.storage.digest.versioned_rows import VersionedScan, limits_for
@@ -26,7 +26,7 @@ from dsdbd.storage.scan.block_reader import BlockReader
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, WantedSeries
 from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_digest import FileSums
-from dsdbd.storage.shard.bulk_digests import BulkDigests, FileQuarantined
+from dsdbd.storage.shard.bulk_digests import BulkDigests
 from dsdbd.storage.shard.discards import Discard, OverwriteNotes, merged, stored_discards
 from dsdbd.storage.shard.file_exchange import PinnedFile, PinnedFiles
 from dsdbd.storage.shard.measurement_view import MeasurementView, open_view, read_view
@@ -137,8 +137,17 @@ class Replica:
             state = self.shard.state
             state.load()
             bulk = BulkDigests(state, () if state.dropped else measurements, self._ranges)
-            with contextlib.closing(bulk), contextlib.suppress(FileQuarantined):
+            try:
                 return work(bulk)
+            except CorruptFile as error:
+                with state.files_lock:
+                    state.quarantine_file(error.path, error)
+            except FileNotFoundError:
+                state.quarantine_missing()
+                if set(state.files()).issuperset(bulk.pinned) and not state.dropped:
+                    raise
+            finally:
+                state.unpin(bulk.pinned)
 
     def digests(
         self,
@@ -188,11 +197,9 @@ class Replica:
 
         def read(view: MeasurementView) -> Grid | None:
             scan = versioned_scan(view, rows.min_ns, rows.max_ns)
-            if rows.since is None:
-                return digest(scan, self._ranges, rows.below, DigestNotes(self.shard.manifest))
-            return digest_since(scan, self._ranges, rows.since, rows.coordinator)
+            return digest(scan, self._ranges, rows, DigestNotes(self.shard.manifest))
 
-        return read_view(state, name, read, rows.below if rows.since is None else None)
+        return read_view(state, name, read, rows.below)
 
     # --- rows
 
@@ -214,8 +221,9 @@ class Replica:
         ``with_overwritten`` includes the older versions that are still stored. Raises OSError.
         Raises ShardUnavailable if a file is corrupt; the file is quarantined, so a retry succeeds without it.
         """
-        chosen = ExportFilter(self._ranges, cells, below, since, coordinator)
-        low, high = max(min_ns, chosen.min_ns), min(max_ns, chosen.max_ns)
+        spans = [(MIN_NS, MAX_NS)] if cells is None else list(map(self._ranges.span_ns, cells))
+        low = max(min_ns, min((first for first, _ in spans), default=MAX_NS))
+        high = min(max_ns, max((last for _, last in spans), default=MIN_NS))
         if low > high:
             return
         state = self.shard.state
@@ -223,10 +231,8 @@ class Replica:
             if view is None:
                 return
             try:
-                scan = versioned_scan(view, low, high)
-                hashes, sources = scan.hashes(), None if since is None else scan.sources_since(since)
-                read = scan.read_all(chosen.series(hashes), sources, with_overwritten=with_overwritten)
-                found = (chosen.rows(rows, hashes) for rows in read)
+                scan, rows = versioned_scan(view, low, high), RowFilter(low, high, below, since, coordinator)
+                found = exported_rows(scan, self._ranges, cells, rows, with_overwritten=with_overwritten)
                 yield from export_batches(measurement, view.measurement.index.keys, found)
             except CorruptFile as error:
                 state.quarantine(error)
@@ -303,7 +309,7 @@ class Replica:
         chosen, first, last = time_bounds(points, series, len(scan.series))
         if chosen.any():
             for window in scan.windows(scan.reader.narrow(scan.select(chosen), first, last)):
-                diff.add_local(scan.fold([scan.reader.rows(runs) for runs in window]))
+                diff.add_local(fold_for_storage(scan.reader.sorted_rows(window)))
         return diff.missing()
 
     def tombstones(self) -> tuple[Tombstone, ...]:

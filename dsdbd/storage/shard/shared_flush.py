@@ -95,8 +95,7 @@ class SharedFlusher:
         fields = self._state.catalog.fields
         for segment in segments:
             try:
-                series = segment.runs().series
-                groups = [segment.read_group(group, series) for group in range(segment.row_groups)]
+                groups = list(segment.read_groups(segment.runs().series))
             except CorruptFile as error:
                 self._state.quarantine(error)
                 continue

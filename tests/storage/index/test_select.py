@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, matches
-from dsdbd.model.series import Series
+from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.series_index import SeriesIndex
 from tests.helpers.examples import examples
 
@@ -31,8 +31,8 @@ def test_the_index_agrees_with_the_predicate(many: list[dict[str, str]], predica
     index = SeriesIndex()
     index.numbers(Series("m", tuple(sorted(one.items()))).key() for one in many)
     chosen = index.select(predicate).tolist()
-    assert chosen == [number for number, series in enumerate(index.series) if matches(predicate, series)]
-    ordered = [index.series[number].key() for number in index.in_key_order(index.select(predicate)).tolist()]
+    assert chosen == [number for number, series in enumerate(map(parse_key, index.keys)) if matches(predicate, series)]
+    ordered = [index.keys[number] for number in index.in_key_order(index.select(predicate)).tolist()]
     assert ordered == sorted(ordered) and len(ordered) == len(chosen)
 
 
@@ -40,5 +40,5 @@ def test_key_order_includes_newly_added_series() -> None:
     index = SeriesIndex()
     for count in (400, 800):
         index.numbers(b"m,a=%d" % (number * 7919 % 1000) for number in range(count))
-        ordered = [index.series[n].key() for n in index.in_key_order(np.arange(len(index), dtype=np.int64)).tolist()]
+        ordered = [index.keys[n] for n in index.in_key_order(np.arange(len(index), dtype=np.int64)).tolist()]
         assert ordered == sorted(ordered) and len(ordered) == len(index)

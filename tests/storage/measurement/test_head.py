@@ -24,9 +24,8 @@ from dsdbd.storage.measurement.head_table import (
     HeadTable,
     mergeable,
     overwritten_bytes,
-    segment_rows,
 )
-from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from tests.helpers.examples import examples
 from tests.helpers.samples import samples_of_rows
@@ -72,8 +71,8 @@ def test_rows_can_be_sorted_at_any_time(written: list, seals: list[bool]) -> Non
     ranks = np.arange(index.count, dtype=np.int64)[::-1].copy()
     arrived = concat_rows(parts, TYPES)
     expected = sort_rows(Rows(ranks[arrived.series], arrived.time_ns, arrived.version, arrived.fields))
-    same_rows(merge_versions(segment_rows(blocks, TYPES, ranks)), merge_versions(expected))
-    same_rows(merge_versions(segment_rows(blocks, TYPES, ranks)), merge_versions(fold_for_storage(expected)))
+    same_rows(merge_versions(merge_blocks(blocks, TYPES, ranks)), merge_versions(expected))
+    same_rows(merge_versions(merge_blocks(blocks, TYPES, ranks)), merge_versions(fold_for_storage(expected)))
     assert table.rows == sum(map(len, parts))
     assert (table.min_ns, table.max_ns) == (int(arrived.time_ns.min()), int(arrived.time_ns.max()))
 
@@ -177,7 +176,7 @@ def test_sorting_and_merging_release_the_gil() -> None:
     ticker = threading.Thread(target=count)
     ticker.start()
     table.sort_new_rows(lock, lambda change: None, MAX_READER_MERGE_ROWS)
-    rows = segment_rows(table.snapshot(), dict.fromkeys(fields, FieldType.FLOAT), np.arange(1_000))
+    rows = merge_blocks(table.snapshot(), dict.fromkeys(fields, FieldType.FLOAT), np.arange(1_000))
     done.set()
     ticker.join()
     assert len(rows) == 300_000 and turns > 3
