@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -104,12 +105,15 @@ class DistinctRows:
         size_bytes = 0
         for key in filter(None, table.names()):
             tag = table.tag(key)
-            order, spans = _by_measurement(names.codes[tag.rows], names.values)
-            codes, rows = tag.codes[order], positions[tag.rows][order]
-            for name, span in spans:
+            order, spans = _by_measurement(owners := names.codes[tag.rows], names.values)
+            pairs = owners[order].astype(np.int64) * len(tag.values) + tag.codes[order]
+            used, codes = np.unique(pairs, return_inverse=True)
+            values, rows = tag.values.take(used % len(tag.values)), positions[tag.rows][order]
+            firsts = np.flatnonzero(np.diff(used // len(tag.values), prepend=-1, append=-1)).tolist()
+            for (name, span), (first, end) in zip(spans, itertools.pairwise(firsts), strict=True):
                 column, whole = np.full(of_name[name].stop - of_name[name].start, -1, np.int32), of_name[name]
-                used, column[rows[span] - whole.start] = np.unique(codes[span], return_inverse=True)
-                tags[name][key] = TagColumn(column, StringDictionary(tag.values.take(used)))
+                column[rows[span] - whole.start] = codes[span] - first
+                tags[name][key] = TagColumn(column, StringDictionary(values.slice(first, end - first)))
                 size_bytes += column.nbytes
             query_memory.reserve(size_bytes // 2)
         for name, span in of_name.items():

@@ -133,11 +133,7 @@ class SeriesListing:
     def add(self, name: str, series: SeriesSet) -> None:
         """Add distinct series of a measurement. Raises RequestError if they have too many tag keys."""
         used = [key for key in series.tags if len(series.present(key).codes)]
-        if len(used) > MAX_WILDCARD_TAGS:
-            raise RequestError(
-                f'the series of "{name}" have {len(used)} tag keys, but the limit for comparing series is '
-                f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
-            )
+        _check_tag_count(name, len(used))
         tags = {key: series.tags[key] for key in used}
         if name in self._sets:  # The series of another shard or node begin.
             self._move_to_rows()
@@ -149,9 +145,8 @@ class SeriesListing:
 
     def finish(self) -> None:
         """Merge the series, so that later requests can share the result. Raises the same error as ``add``."""
-        if self.rows:
-            for name in self.sets():
-                self.add(name, self._sets.pop(name))
+        for name, series in self.sets().items() if self.rows else ():
+            _check_tag_count(name, len(series.tags))
 
     def sets(self) -> dict[str, SeriesSet]:
         """Return the series set of each measurement, sorted by measurement name."""
@@ -180,8 +175,9 @@ class SeriesListing:
     def merge(self, other: SeriesListing | bytes) -> None:
         """Merge another partial SHOW result, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, SeriesListing):
-            for name, series in other.sets().items():
-                self.add(name, series)
+            if not self._sets.keys().isdisjoint(more := other.sets()):
+                self._move_to_rows()
+            self._sets |= more
             return
         content = _decoded(other, dict[str, tuple[int, dict[str, tuple[_EncodedStrings, bytes]]]])
         for name, (count, packed) in content.items():
@@ -218,6 +214,14 @@ def as_list(texts: Strings) -> list[str]:
     """Return the strings as a Python list."""
     found: list[str] = texts if isinstance(texts, list) else texts.to_pylist()
     return found
+
+
+def _check_tag_count(name: str, count: int) -> None:
+    if count > MAX_WILDCARD_TAGS:
+        raise RequestError(
+            f'the series of "{name}" have {count} tag keys, but the limit for comparing series is '
+            f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
+        )
 
 
 def _check_codes(column: TagColumn, count: int) -> None:

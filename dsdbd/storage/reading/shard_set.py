@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
-from functools import partial
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence, Sized
 from operator import attrgetter
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 import numpy as np
 
+from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
@@ -27,7 +27,7 @@ from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_sh
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.shard.schema import have_points, live_series
+from dsdbd.storage.shard.schema import ShardSchema, have_points, live_series
 
 _SHARD_ID, _STATE, _START, _END = map(attrgetter, ("shard_id", "state", "start_ns", "end_ns"))
 _CHANGES, _WRITES, _ID = map(attrgetter, ("changes", "write_changes", "id"))
@@ -185,7 +185,7 @@ class ShardSet:
         self._load()
         return self._cache is not None and min_ns <= self._known.start_ns and self._known.end_ns - 1 <= max_ns
 
-    def _token(self, version: tuple[int, ...]) -> Token:
+    def _token(self, version: Hashable) -> Token:
         known = self._known
         return Token((known.last_visible_ns, *map(_ID, known.schemas)), version, any(map(_WRITES, known.states)))
 
@@ -196,25 +196,31 @@ class ShardSet:
             last = self._known.series_token = changes, self._token(version)
         return last[1]
 
-    def _until_series_change(self, name: str | None, find: Callable[[], _T], item_bytes: int) -> _T:
-        """Return the result of ``find`` for a measurement or for all of them, which is cached by the series token."""
+    def _collected(
+        self, name: str | None, add: Callable[[Sequence[ShardSchema], _T | None], _T], item_bytes: int
+    ) -> _T:
+        """Return the series of a measurement, or all names. ``add`` adds those of some shards to an earlier result.
+
+        The result is cached. Until rows are removed, only the shards that may have new series are added again.
+        """
         self._load()
+        schemas = self._known.schemas
         if self._cache is None:
-            return find()
+            return add(schemas, None)
         key, token = (self._known.ids, name, SeriesSet), self._series_token()
-        found: _T | None = self._cache.get(key, token)
-        if found is None:
-            found = find()
-            self._cache.put(key, found, ENTRY_BYTES + item_bytes * len(found), token)
+        versions: Any = token.version
+        found: _T | None
+        known, found = self._cache.get(key, token.shards) or ((), None)
+        if found is None or known != versions:
+            changed = [at for at, version in enumerate(known) if version != versions[at]]
+            only_grew = changed and all(known[at][1] == versions[at][1] for at in changed)
+            found = add([schemas[at] for at in changed], found) if only_grew else add(schemas, None)
+            self._cache.put(key, (versions, found), ENTRY_BYTES + item_bytes * len(found), token.shards)
         return found
 
     def measurements(self) -> list[str]:
         """Return the sorted names of the measurements that have points. Callers must not modify the list."""
-        return self._until_series_change(None, self._measurements, _NAME_BYTES)
-
-    def _measurements(self) -> list[str]:
-        check_may_read()
-        return sorted(set[str]().union(*(span.schema.measurements() for span in self.spans)))
+        return self._collected(None, _with_measurements, _NAME_BYTES)
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimates and time ranges. Raises WouldBlock.
@@ -303,7 +309,9 @@ class ShardSet:
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows. The set is empty for an unknown measurement."""
-        live = self._until_series_change(measurement, partial(live_series, self._known.schemas, measurement), 1)
+        live: Bools = self._collected(
+            measurement, lambda schemas, earlier: live_series(schemas, measurement, earlier), 1
+        )
         known = self.spans[0].state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
@@ -513,6 +521,11 @@ class ShardSet:
             MemoryBlock.from_sorted(found[0]) if is_sorted else MemoryBlock.from_unsorted(concat_rows(found, fields))
         )
         self._cache.store_rows(entry, ScanSource.of(block), block.size_bytes)
+
+
+def _with_measurements(schemas: Sequence[ShardSchema], earlier: list[str] | None) -> list[str]:
+    check_may_read()
+    return sorted(set(earlier or ()).union(*(schema.measurements() for schema in schemas)))
 
 
 def _rows_of(batch: ScanChunk) -> Rows:

@@ -163,8 +163,10 @@ def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
 # --- the series of loaded shards that share a catalog
 
 
-def live_series(shards: Sequence[ShardSchema], name: str, *, may_index: bool = True) -> Bools:
-    """Return a mask of the series IDs that have points. Raises OSError or WouldBlock.
+def live_series(
+    shards: Sequence[ShardSchema], name: str, earlier: Bools | None = None, *, may_index: bool = True
+) -> Bools:
+    """Return a mask of the series IDs that have points or are in ``earlier``. Raises OSError or WouldBlock.
 
     Without ``may_index``, the files whose series are not indexed yet are ignored, as are the deletes in their shards.
     """
@@ -174,6 +176,8 @@ def live_series(shards: Sequence[ShardSchema], name: str, *, may_index: bool = T
             shard.state.number_series(name)
     # Only a concurrent write can add further series.
     live: Bools = np.zeros(len(shards[0].state.catalog.find(name) or ()), np.bool_)
+    if earlier is not None:
+        live[: len(earlier)] = earlier
     for shard in reversed(shards):
         if live.all():
             break

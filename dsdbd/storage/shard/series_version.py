@@ -19,22 +19,22 @@ class SeriesVersion:
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
-        self._version = self._changes = self._removals = 0
+        self._version, self._changes = (0, 0), 0
         self._columns: Int64s | None = None
         """The (field, series) IDs of the head's small measurements. A new ID or a new head replaces the array."""
         self._sizes: dict[str, tuple[int, int]] = {}
         """The number of series and of fields of each measurement that has its own table in the head."""
 
-    def current(self) -> int:
-        """Return the version that includes every acknowledged change. Raises WouldBlock."""
+    def current(self) -> tuple[int, int]:
+        """Return the counter, and how many changes may have removed rows, as of now. Raises WouldBlock."""
         state = self._state
         if self._changes != state.changes:
             with locked(state.lock):
                 columns = None if state.head is None else state.head.values.columns()
                 has_grown = state.head is None or self._has_grown(state.head)
-                if has_grown or columns is not self._columns or self._removals != state.other_changes:
-                    self._version += 1
-                self._columns, self._removals, self._changes = columns, state.other_changes, state.changes
+                if has_grown or columns is not self._columns or self._version[1] != state.other_changes:
+                    self._version = self._version[0] + 1, state.other_changes
+                self._columns, self._changes = columns, state.changes
         return self._version
 
     def _has_grown(self, head: Head) -> bool:

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -284,7 +285,7 @@ def test_only_new_series_and_fields_invalidate(tmp_path: Path, as_samples: bool)
             for what in ("TAG VALUES {} WITH KEY = host", "SERIES {}", "FIELD KEYS {}", "TAG KEYS {} WHERE host = 'a'")
         ]
         try:
-            with nonblocking(SMALL_QUERY_VALUES):
+            with nonblocking(SMALL_QUERY_VALUES), mock.patch.object(ShardSet, "series", side_effect=WouldBlock):
                 assert all(show(text, [shard], caches) for text in texts)
         except WouldBlock:
             assert all(show(text, [shard], caches) for text in texts)
@@ -407,3 +408,37 @@ def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
     for thread in threads:
         thread.join()
     assert not failures
+
+
+def history(directory: Path, count: int) -> list[Shard]:
+    """Return flushed shards, each of which has a host of its own in all measurements."""
+    store = open_store(directory)
+    for number in range(1, count + 1):
+        cells = [Cell(name, f"h{number}", number * WIDTH, "f") for name in NAMES]
+        store.submit(key_of(number), batch_of(1, cells, as_samples=True)).result(20)
+    store.close(flush_s=20)
+    return store.shards()
+
+
+@pytest.mark.parametrize("is_cold", [False, True])
+def test_a_new_series_in_an_old_shard_reads_only_that_shard(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_cold: bool
+) -> None:
+    monkeypatch.setattr(cold_shard, "_MAX_DIRECT_SERIES", 0)
+    shards, caches, text = history(tmp_path, 3), Caches(is_cold=is_cold), "SHOW SERIES FROM m"
+    assert len(show(text, shards, caches)[""]) == 3
+    insert(shards[1], batch_of(2, [Cell("m", "new", 2 * WIDTH, "f")], as_samples=True))
+    shards[1].flush()
+    module, name = (cold_shard, "stored_inventory") if is_cold else (shard_set, "live_series")
+    with mock.patch.object(module, name, wraps=getattr(module, name)) as read:
+        assert len(show(text, shards, caches)[""]) == 4
+    assert [call.args[0] for call in read.call_args_list] == [shards[1] if is_cold else [shards[1].schema]]
+    shards[0].delete(Tombstone("m", TagEquals("host", "h1"), MIN_NS, MAX_NS, 3))
+    assert len(show(text, shards, caches)[""]) == 3
+
+
+def test_a_list_of_field_keys_reads_no_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shard_set, "_MIN_SHARDS_TO_CACHE", 2)
+    shards, caches = history(tmp_path, 2), Caches()
+    assert show("SHOW FIELD KEYS FROM m", shards, caches) == {"m": [("f", "float")]}
+    assert caches.resident.values.size_bytes() == 0
