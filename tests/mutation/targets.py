@@ -115,6 +115,7 @@ TARGETS = {
         "storage/cold/cold_shard.py rows_token _is_within _inventories series_between",
         "storage/shard/schema.py live_series have_points _runs _among_values",
         "storage/reading/shard_set.py rows_token series_token _is_within _token _series_token series_between",
+        "storage/reading/shard_set.py _collected",
         "storage/shard/series_version.py",
         "storage/shard/view.py",
     ),

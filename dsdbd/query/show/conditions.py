@@ -18,6 +18,7 @@ from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
+from dsdbd.storage.blocks.tag_filter import keys_of
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
@@ -228,12 +229,9 @@ def measurement_facts(
     also ``MATCH`` if a series has a matching value.
     """
     facts: dict[str, list[str]] = {}
-    for number, comparison in enumerate(comparisons(condition)):
-        assert isinstance(comparison.lhs, ast.VarRef)
-        key = comparison.lhs.name
-        if key in keys:
-            matches = len(series_of(measurement, _value_predicate(key, comparison.rhs)))
-            facts[str(number)] = [KEY, MATCH] if matches else [KEY]
+    for (number, flag), predicate in fact_predicates(condition):
+        if keys_of(predicate).pop() in keys and (flag == KEY or len(series_of(measurement, predicate))):
+            facts.setdefault(number, []).append(flag)
     return facts
 
 

@@ -177,13 +177,9 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
             return np.empty(0, np.int64)
         return np.append(0, np.flatnonzero(self.column[1:] != self.column[:-1]) + 1)
 
-    def bounds(self, fields: Sequence[int] | Int64s) -> list[tuple[int, int]]:
-        """Return the half-open index range of each field's values. The table must be sorted by field and series."""
-        return field_bounds(self.column, fields)
-
     def of_fields(self, fields: Sequence[int]) -> list[tuple[int, ValueTable]]:
         """Split the values by field into (field ID, table) pairs. The table must be sorted by field and series."""
-        found = zip(fields, self.bounds(fields), strict=True)
+        found = zip(fields, field_bounds(self.column, fields), strict=True)
         return [(field, self.slice(start, stop)) for field, (start, stop) in found if start < stop]
 
     def values(self) -> Column:

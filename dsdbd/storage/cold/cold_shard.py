@@ -14,7 +14,7 @@ from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.metric_storage import HISTOGRAM, NATIVE
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
+from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import is_summary_field
 from dsdbd.storage.blocks.block import Block, Runs
@@ -34,6 +34,7 @@ from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
 from dsdbd.storage.scan.live_content import LiveContent, live_content, live_series
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.corruption import CorruptFile
+from dsdbd.storage.shard.schema import extent_of
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import rows_token
 
@@ -275,21 +276,11 @@ class ColdShard:
                         yield result
                     return
                 except (CorruptFile, FileNotFoundError) as error:
-                    self._recover(error, snapshot)
+                    shard.recover_from(error, snapshot.version)
                     if has_yielded and not shard.dropped:
                         raise ShardUnavailable(
                             f"{error}; this was detected while reading shard {shard.shard_id}; retry the query"
                         ) from error
-
-    def _recover(self, error: CorruptFile | FileNotFoundError, snapshot: Snapshot) -> None:
-        """Quarantine a corrupt or missing file. Raises the error again unless another attempt can succeed."""
-        check_may_wait()
-        if isinstance(error, CorruptFile):
-            self.shard.disk_files.quarantine(error.path, error)
-        else:
-            self.shard.manifest.recheck()
-        if self.shard.disk_files.version() == snapshot.version:
-            raise error
 
     def _select(self, snapshot: Snapshot, parts: Sequence[Part], wanted: Wanted) -> Selection:
         key = snapshot.version, snapshot.name, wanted, *(part.file for part in parts)
@@ -317,10 +308,7 @@ def _stored_summary(snapshot: Snapshot) -> MeasurementSummary:
         rows, index = snapshot.unflushed
         tags |= index.tag_keys(np.concatenate([one.series for one in rows]))
         sizes += [(len(one), int(one.time_ns.min()), int(one.time_ns.max())) for one in rows]
-    if not sizes:
-        return EMPTY_SUMMARY
-    counts, firsts, lasts = zip(*sizes, strict=True)
-    return MeasurementSummary(snapshot.types, tags, (Extent(sum(counts), min(firsts), max(lasts)),))
+    return MeasurementSummary(snapshot.types, tags, extent_of(sizes))
 
 
 def _with_deletions(snapshot: Snapshot, selection: Selection) -> Iterator[tuple[Block, Runs, Sequence[DeletionMask]]]:

@@ -11,10 +11,9 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.manifest.contents import Part
-from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
 from dsdbd.storage.nonblocking import check_may_read
-from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.upkeep import stored_rows
 from dsdbd.storage.shard.view import rows_token
 
 _ENTRY_BYTES = 700
@@ -46,11 +45,8 @@ class Snapshot(NamedTuple):
         if not self.tombstones or self.unflushed:
             return bool(self.tombstones)
         affected = frozenset().union(*(one.files for one in self.tombstones))
-        for part in self.parts:
-            numbers = SHARED_NUMBERS if part.file.is_shared else parse_segment_name(part.file.path.partition("/")[2])
-            if numbers is None or any(numbers[0] <= low and high <= numbers[1] for low, high in affected):
-                return True
-        return False
+        stored = [one.numbers for one in stored_rows(self.name, self.parts)]
+        return any(first <= low and high <= last for first, last in stored for low, high in affected)
 
 
 def take_snapshot(shard: Shard, name: str, cache: SizedCache) -> Snapshot:

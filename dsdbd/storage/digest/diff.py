@@ -95,7 +95,8 @@ def deleted_points(points: Points, versions: Int64s, tombstones: Sequence[Tombst
         return np.zeros(len(points), np.bool_)
     indexed = tombstones if isinstance(tombstones, MeasurementTombstones) else MeasurementTombstones(tombstones)
     index, times = SeriesIndex(), (int(points.time_ns.min()), int(points.time_ns.max()))
-    masks = index.deletions(indexed, index.numbers(points.series, may_cache=False), *times)
+    is_affected = indexed.predicates(*times)
+    masks = index.deletions(indexed, index.numbers(points.series, may_cache=False), *times) if is_affected else ()
     return deleted_rows(masks, Rows(points.series_index.astype(np.int64), points.time_ns, versions, {}))
 
 

@@ -235,9 +235,6 @@ class ShardSet:
             return last[1]
         return self._cached_summary(measurement, *self._parts(measurement))
 
-    def _is_cached(self) -> bool:
-        return self._cache is not None and self._cache.values.has_table_of(self.spans[0])
-
     def _cached_summary(
         self, measurement: str, tables: Sequence[JoinedValues], spans: Sequence[ShardSpan]
     ) -> MeasurementSummary:
@@ -279,12 +276,12 @@ class ShardSet:
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
         """Yield (name, schema summary) for each measurement, from cached multi-shard tables if there are many."""
-        only = None
+        only, cache, spans = None, self._cache, self.spans
         if len(measurements) >= _MIN_MEASUREMENTS_TO_JOIN:
             tables, others = self._join_all()
             if len(tables) == 1 and not others:
                 only = tables[0]
-        elif self._found is None and len(self.spans) >= _MIN_SHARDS_TO_CACHE and not self._is_cached():
+        elif len(spans) >= _MIN_SHARDS_TO_CACHE and cache is not None and not cache.values.has_table_of(spans[0]):
             # A list of keys reads no values, so it must not wait for those of all measurements.
             yield from ((name, self._cached_summary(name, (), self.spans)) for name in measurements)
             return

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections import OrderedDict, deque
+from collections import deque
 from typing import Any
 
 import msgspec
@@ -203,47 +203,35 @@ class ReaderPool:
     def __init__(self, max_files: int) -> None:
         self._max_files = max_files
         self._lock = threading.Lock()
-        self._idle: OrderedDict[int, tuple[int, Any]] = OrderedDict()
-        self._of_file: dict[int, list[int]] = {}
-        self._tickets = itertools.count()
+        self._idle: list[Any] = []
+        self._file_ids: list[int] = []
+        """The file of each idle reader, most recently used first."""
 
     def take(self, file_id: int) -> Any | None:
         """Remove an idle reader of the file from the pool and return it, or return None if there is none."""
         with self._lock:
-            tickets = self._of_file.get(file_id)
-            if not tickets:
+            if file_id not in self._file_ids:
                 return None
-            ticket = tickets.pop()
-            if not tickets:
-                del self._of_file[file_id]
-            return self._idle.pop(ticket)[1]
+            del self._file_ids[at := self._file_ids.index(file_id)]
+            return self._idle.pop(at)
 
     def put_back(self, file_id: int, reader: Any) -> None:
         """Put a reader back into the pool, closing the oldest idle reader if the pool is full."""
         with self._lock:
-            ticket = next(self._tickets)
-            self._idle[ticket] = (file_id, reader)
-            self._of_file.setdefault(file_id, []).append(ticket)
-            doomed = self._pop_oldest() if len(self._idle) > self._max_files else None
-        if doomed is not None:
-            doomed.close()
-
-    def _pop_oldest(self) -> Any:
-        ticket, (file_id, reader) = self._idle.popitem(last=False)
-        self._of_file[file_id].remove(ticket)
-        if not self._of_file[file_id]:
-            del self._of_file[file_id]
-        return reader
+            self._file_ids.insert(0, file_id)
+            self._idle.insert(0, reader)
+        self.close_idle(self._max_files)
 
     def drop(self, file_id: int) -> None:
         """Close the idle readers of a file."""
         while (reader := self.take(file_id)) is not None:
             reader.close()
 
-    def close_idle(self) -> None:
-        """Close all idle readers."""
+    def close_idle(self, kept: int = 0) -> None:
+        """Close all idle readers except the ``kept`` most recently used ones."""
         with self._lock:
-            readers = [self._pop_oldest() for _ in range(len(self._idle))]
+            readers = self._idle[kept:]
+            del self._idle[kept:], self._file_ids[kept:]
         for reader in readers:
             reader.close()
 

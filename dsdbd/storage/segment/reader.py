@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -47,14 +47,6 @@ _MAX_PLAUSIBLE_ALLOCATION_BYTES = 1 << 30
 A larger allocation indicates a corrupt length field.
 """
 _T = TypeVar("_T")
-
-
-class HasFields(Protocol):
-    """Protocol for a collection of rows whose field types are known."""
-
-    @property
-    def fields(self) -> Mapping[str, FieldType]:
-        """The types of the fields that the rows may contain, by field key."""
 
 
 class Segment:
@@ -377,7 +369,7 @@ class Segment:
         )
 
 
-def schema_of(segments: Sequence[HasFields]) -> Mapping[str, FieldType]:
+def schema_of(segments: Sequence[Segment]) -> Mapping[str, FieldType]:
     """Return the union of the segments' fields. If types conflict, the earliest segment's type wins."""
     types: dict[str, FieldType] = {}
     for segment in segments:

@@ -46,7 +46,7 @@ from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_seg
 from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
-from dsdbd.storage.shard.generations import FileRef
+from dsdbd.storage.shard.generations import FileRef, ShardContents
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.unreachable import Unreachable, UnreachableShards, check_missing_shard, subdirectories
@@ -239,15 +239,12 @@ class ShardDirectory:
         """Open every shared segment, quarantining corrupt files. Raises OSError."""
         return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_shared_lazily)
 
-    def reopen(self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]) -> list[Segment]:
-        """Reopen previously loaded segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self.open, on_corruption)
-
-    def reopen_shared(
-        self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]
-    ) -> list[SharedSegment]:
-        """Reopen previously loaded shared segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self._open_shared_lazily, on_corruption)
+    def reopen(
+        self, files: ShardContents, on_corruption: Callable[[Path, CorruptData], None]
+    ) -> tuple[list[Segment], list[SharedSegment]]:
+        """Reopen previously loaded files, calling ``on_corruption`` for each corrupt one. Raises OSError."""
+        segments = _open_all(files.segments, self.open, on_corruption)
+        return segments, _open_all(files.shared, self._open_shared_lazily, on_corruption)
 
     def _load_files(
         self,

@@ -187,7 +187,6 @@ class FileExchange:
                 state.tombstones.add_file((number, number), [arrived])
             state.directory.create()
             durable_files.make_dirs(known.directory)
-            _sync(path)
             segment = self._move_in(path, known.directory / segment_name(number, number), number, state.directory.open)
             with state.lock:
                 # Look up the measurement again: a concurrent delete may have replaced the object.
@@ -212,7 +211,6 @@ class FileExchange:
             state.directory.create()
             directory = state.directory.path / SHARED_DIR
             durable_files.make_dirs(directory)
-            _sync(path)
             file = self._move_in(path, directory / segment_name(number, number), number, state.directory.open_shared)
             with state.lock:
                 state.add_shared(file)
@@ -220,6 +218,8 @@ class FileExchange:
             state.update_meter()
 
     def _move_in(self, path: Path, target: Path, number: int, open_file: Callable[[Path, int, int], _File]) -> _File:
+        with path.open("rb") as file:
+            os.fsync(file.fileno())
         path.rename(target)
         try:
             durable_files.fsync_dir(target.parent)
@@ -252,11 +252,3 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
             return None
         grid = Grid.of(measurement, cell_sums(hashes, ranges, groups))
         return BlockSums((ranges, ()), grid, file_digest)
-
-
-def _sync(path: Path) -> None:
-    fd = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from operator import attrgetter
 
@@ -87,14 +87,16 @@ class ShardSchema:
                 parts += head.existing_tables(name)
             if not measurement.deleted_from or self._has_all_names(measurement):
                 # The caller reads the summary without the lock, while writes add fields and tags.
-                return MeasurementSummary(dict(measurement.types), frozenset(measurement.series.tags), _extents(parts))
+                return MeasurementSummary(
+                    dict(measurement.types), frozenset(measurement.series.tags), extent_of(map(_SIZE, parts))
+                )
             removals = state.other_changes
             is_cached = any(known is state.tombstones.of(name) for known, _ in measurement.live.values())
         check_may_read()
         # A few rows usually show that the deletes have removed no field or tag key.
         for is_sample in (False,) if is_cached else (True, False):
             series, fields = self.live_contents(name, is_sample=is_sample)
-            found = MeasurementSummary(fields, measurement.index.tag_keys(series), _extents(parts))
+            found = MeasurementSummary(fields, measurement.index.tag_keys(series), extent_of(map(_SIZE, parts)))
             with state.lock:
                 self._with_values[name] = removals, found
                 if self._has_all_names(measurement):
@@ -153,11 +155,10 @@ def _live_content(is_sample: bool, view: MeasurementView) -> LiveContent:
     return LiveContent.union(found, view.types)
 
 
-def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
-    if not parts:
-        return ()
-    rows, lows, highs = zip(*map(_SIZE, parts), strict=True)
-    return (Extent(sum(rows), min(lows), max(highs)),)
+def extent_of(sizes: Iterable[tuple[int, int, int]]) -> tuple[Extent, ...]:
+    """Combine the row counts and time ranges of any number of parts into at most one extent."""
+    columns = list(zip(*sizes, strict=True))
+    return (Extent(sum(columns[0]), min(columns[1]), max(columns[2])),) if columns else ()
 
 
 # --- the series of loaded shards that share a catalog

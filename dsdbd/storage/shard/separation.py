@@ -12,7 +12,7 @@ from dsdbd.storage.blocks.rows import join_fields
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, has_disk_space
 from dsdbd.storage.compaction.policy import balanced_suffix
-from dsdbd.storage.compaction.shared_merge import SharedSource, merged_portions
+from dsdbd.storage.compaction.shared_merge import SharedSource
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
@@ -20,6 +20,7 @@ from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.dedicated_flush import flush_blocks
 from dsdbd.storage.shard.discards import OverwriteNotes
 from dsdbd.storage.shard.placement import Placement
+from dsdbd.storage.shard.shared_flush import merged_portions
 from dsdbd.storage.shard.state import ShardState
 
 _MAX_SHARED_FILES = 24
@@ -220,8 +221,7 @@ class Separator:
         state = self._state
 
         def portions() -> Iterator[ValueTable]:
-            limit, deletes = state.settings.portion_values, state.tombstones.by_measurement
-            for values in merged_portions(files, [], moved, state.catalog, deletes, limit, OverwriteNotes(state)):
+            for values in merged_portions(state, files, [], moved):
                 yield values
                 self._rest(values)
 

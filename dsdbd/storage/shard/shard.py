@@ -8,7 +8,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple
@@ -29,8 +29,10 @@ from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardResources
@@ -451,6 +453,16 @@ class Shard:
                     if not state.heads():
                         self._unflushed.pop(self, None)
                 state.announce()
+
+    def recover_from(self, error: Exception, version: Hashable) -> None:
+        """Quarantine a corrupt or missing file. Raises the error again if the files still have the given version."""
+        check_may_wait()
+        if isinstance(error, CorruptFile):
+            self.disk_files.quarantine(error.path, error)
+        else:
+            self.manifest.recheck()
+        if self.disk_files.version() == version:
+            raise error
 
     def remove_files(self, move_to: Path | None = None) -> None:
         """Delete the shard's directory, or move it to ``move_to``, and prevent further writes to it.

@@ -7,8 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from dsdbd.storage.blocks.value_table import ValueTable, concat_values
-from dsdbd.storage.compaction.shared_merge import merged_portions
+from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
+from dsdbd.storage.compaction.shared_merge import SharedSource
+from dsdbd.storage.digest.deletions import ValueDeletions
+from dsdbd.storage.measurement.column_names import fields_in_file_order
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
@@ -167,17 +169,8 @@ class SharedFlusher:
         while merged or any(map(len, new)):
             high = state.next_shared_number()
             low = merged[0].low if merged else high
-            portions = merged_portions(
-                merged,
-                new,
-                without,
-                state.catalog,
-                state.tombstones.by_measurement,
-                state.settings.portion_values,
-                OverwriteNotes(state),
-            )
             try:
-                file = state.directory.write_shared(portions, low, high)
+                file = state.directory.write_shared(merged_portions(state, merged, new, without), low, high)
             except CorruptFile as error:
                 if all(file.path != error.path for file in merged):
                     raise  # The output is corrupt, and has been removed.
@@ -191,3 +184,36 @@ class SharedFlusher:
                 state.add_shared(file)
                 state.discard(merged)
             return
+
+
+def merged_portions(
+    state: ShardState, files: Sequence[SharedSegment], new: Sequence[ValueTable], without: Sequence[int]
+) -> Iterator[ValueTable]:
+    """Yield the values of ``files`` (oldest first) and the unsorted ``new`` values in file order, without duplicates.
+
+    Deleted values and the files' fields in ``without`` are omitted. Overwritten values are recorded before the
+    iterator ends. Raises CorruptFile or OSError.
+    """
+    catalog, notes = state.catalog, OverwriteNotes(state)
+    added, note = concat_values(new), notes.add_values
+    stored = np.concatenate([np.empty(0, np.int64), *(file.fields for file in files)])
+    fields = np.union1d(stored[~np.isin(stored, without)], np.flatnonzero(np.bincount(added.fields)))
+    fields = fields_in_file_order(fields, catalog)
+    if not len(fields):
+        return
+    added = added.in_order(fields, note)
+    starts = added.starts()
+    counts = np.bincount(fields_of(added.column[starts]), np.diff(starts, append=len(added)), int(fields.max()) + 1)
+    counts = counts[fields].astype(np.int64)
+    added_bounds = np.append(0, np.cumsum(counts)).tolist()
+    for file in files:
+        counts += np.diff(file.bounds_of(fields))[:, 0]
+    sources = [SharedSource(file) for file in files]
+    portion_of = np.cumsum(counts) // state.settings.portion_values
+    for portion in np.unique(portion_of).tolist():
+        first, last = portion_of.searchsorted([portion, portion + 1]).tolist()
+        some, values = fields[first:last], added.slice(added_bounds[first], added_bounds[last])
+        values = concat_values([*(part for source in sources for part in source.read_fields(some)), values])
+        deletions = ValueDeletions(state.tombstones.by_measurement, catalog)
+        yield deletions.live(values.in_order(some, note) if files else values)
+    notes.save()

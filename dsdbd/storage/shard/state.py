@@ -34,7 +34,7 @@ from dsdbd.storage.nonblocking import check_may_read, locked
 from dsdbd.storage.problems import may_exist
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.corruption import CorruptFile
-from dsdbd.storage.segment.reader import Segment, schema_of
+from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardDirectory, ShardResources
@@ -269,10 +269,7 @@ class ShardState:
         if self.dropped:
             return [], []
         self.quarantine_missing()
-        return (
-            self.directory.reopen(self._inherited.segments, self._quarantine_unopened),
-            self.directory.reopen_shared(self._inherited.shared, self._quarantine_unopened),
-        )
+        return self.directory.reopen(self._inherited, self._quarantine_unopened)
 
     def _quarantine_unopened(self, path: Path, error: CorruptData) -> None:
         self._check_may_quarantine(error)
@@ -805,9 +802,9 @@ class ShardState:
                 shared, tables = self.shared_rows_of(name), self.head_tables(name)
                 self.fields.forget(name)
                 if measurement.segments or shared or tables:
-                    self.fields.fix_types(name, schema_of([*shared, *measurement.segments]))
-                    for table in tables:
-                        self.fields.fix_types(name, table.types())
+                    in_files = [*(one.fields for one in shared), *(one.fields for one in measurement.segments)]
+                    for types in (*in_files, *map(HeadTable.types, tables)):
+                        self.fields.fix_types(name, types)
                     self.mark_changed(measurement)
                 else:
                     self.made[name] = empty = Measurement(

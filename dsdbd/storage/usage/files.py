@@ -7,12 +7,10 @@ from pathlib import Path
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.inventory.parts import FileReader, FileSeries, SeriesTable
 from dsdbd.storage.inventory.tags import TagTable, marks
 from dsdbd.storage.inventory.times import Deletes
-from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
 from dsdbd.storage.usage.runs import file_amounts, remaining_lengths
 
@@ -23,17 +21,13 @@ class Interrupted(Exception):
     """The caller has stopped a count."""
 
 
-def usage_of_files(shard: Shard, paths: Iterable[Path], deletes: Tombstones, is_stopped: Callable[[], bool]) -> Usage:
-    """Count some files of a shard. Raises OSError or Interrupted, or CorruptData after quarantining a file."""
+def usage_of_files(paths: Iterable[Path], deletes: Tombstones, is_stopped: Callable[[], bool]) -> Usage:
+    """Count some files of a shard. Raises OSError, CorruptFile or Interrupted."""
     counter, reader = _FileCounter(deletes), FileReader(versioned=deletes)
     for path in paths:
         if is_stopped():
             raise Interrupted
-        try:
-            counter.add(*reader.read(path))
-        except CorruptData as error:
-            shard.disk_files.quarantine(path, error)
-            raise
+        counter.add(*reader.read(path))
     counter.add_waiting()
     return counter.builder.finish()
 

@@ -105,10 +105,8 @@ class StoreUsage:
                 version = shard.disk_files.version()
                 try:
                     return self._count_once(shard, is_stopped)
-                except (CorruptData, FileNotFoundError):
-                    shard.manifest.recheck()
-                    if version == shard.disk_files.version():
-                        raise
+                except (CorruptData, FileNotFoundError) as error:
+                    shard.recover_from(error, version)
         return Usage()
 
     def _count_once(self, shard: Shard, is_stopped: Callable[[], bool]) -> Usage:
@@ -125,14 +123,14 @@ class StoreUsage:
             if paths := [one.path for one in unindexed]:
                 deletes, token = by_measurement(view.tombstones), (paths, view.removals)
                 key = shard.shard_id, view.state.catalog.id, "unindexed"
-                builder.add(self._cached(key, token, lambda: usage_of_files(shard, paths, deletes, is_stopped)))
+                builder.add(self._cached(key, token, lambda: usage_of_files(paths, deletes, is_stopped)))
                 view = view._replace(files=[one for one in view.files if one not in unindexed])
         else:
             view, manifest = ShardView.with_manifest(shard)
             note = shard.manifest.note(_NOTE, manifest.fingerprint)
             if note is None:
                 paths = [shard.directory / file.path for file in manifest.files]
-                stored = usage_of_files(shard, paths, by_measurement(view.tombstones), is_stopped)
+                stored = usage_of_files(paths, by_measurement(view.tombstones), is_stopped)
                 _store(shard, manifest.fingerprint, stored)
             else:
                 stored = _decoded(note)
