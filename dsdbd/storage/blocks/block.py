@@ -44,6 +44,8 @@ class Block(Protocol):
 
     lookup: Any
     """The ``RunLookup`` that scans share, or None before the first scan."""
+    live: Any
+    """The tombstones that the shard's schema last applied, with the ``LiveContent`` that they left, or None."""
 
     @property
     def rows(self) -> int:

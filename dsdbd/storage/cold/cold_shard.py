@@ -162,7 +162,7 @@ class ColdShard:
             unsure = self.shard.state.tombstones.measurements & set(measurements)
             small = small_measurements(self.shard, len(unsure), self._cache)
         for name in measurements:
-            yield name, self.summary(name) if small is None or name not in small.names else small.summary(name)
+            yield name, self.summary(name) if small is None or name not in small.names else small.values.summary(name)
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimate and time range."""
@@ -179,7 +179,7 @@ class ColdShard:
             return known
         small = cached_small_measurements(self.shard, self._cache)
         if small is not None and snapshot.name in small.names:
-            return small.summary(snapshot.name)
+            return small.values.summary(snapshot.name)
         check_may_read()
         # A few series usually prove that every field and tag key still exists.
         wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=True)

@@ -8,14 +8,12 @@ from typing import NamedTuple
 import numpy as np
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.scan import MeasurementSummary
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.inventory.times import Deletes
 from dsdbd.storage.manifest.contents import Manifest
 from dsdbd.storage.measurement.column_names import number_columns
-from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
 from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -33,10 +31,6 @@ class SmallMeasurements(NamedTuple):
 
     names: frozenset[str]
     values: JoinedValues
-
-    def summary(self, name: str) -> MeasurementSummary:
-        """Return the summary of one of the measurements in ``names``."""
-        return self.values.summary(name) if name in self.values else EMPTY_SUMMARY
 
 
 def cached_small_measurements(shard: Shard, cache: SizedCache) -> SmallMeasurements | None:

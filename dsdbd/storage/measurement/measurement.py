@@ -19,7 +19,6 @@ from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.path_names import escape_name, measurement_directory
-from dsdbd.storage.scan.live_content import LiveContent
 from dsdbd.storage.segment.file_digest import BlockSums
 from dsdbd.storage.segment.reader import Segment
 
@@ -61,7 +60,6 @@ class Measurement(msgspec.Struct):
     deleted_from: bool = False
     ranges: TimeRanges | None = None
     digest: CachedDigest | None = None
-    _live: weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]] | None = None
     _sums: weakref.WeakKeyDictionary[Block, BlockSums] | None = None
 
     @property
@@ -75,20 +73,9 @@ class Measurement(msgspec.Struct):
         return self.fields.of(self.name)
 
     @property
-    def live(self) -> weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]]:
-        """For each segment or in-memory block, the cached series and fields that still have values after deletes.
-
-        Each entry records the tombstones that were applied.
-        """
-        # Created lazily, like the other caches, because most measurements never need it.
-        if self._live is None:
-            self._live = weakref.WeakKeyDictionary()
-        return self._live
-
-    @property
     def sums(self) -> weakref.WeakKeyDictionary[Block, BlockSums]:
         """The cached row checksums of each segment and in-memory block, which are used to compare replicas."""
-        if self._sums is None:
+        if self._sums is None:  # Most measurements never need the dictionary.
             self._sums = weakref.WeakKeyDictionary()
         return self._sums
 

@@ -21,7 +21,6 @@ from dsdbd.storage.blocks.rows import (
     series_starts,
     sort_rows,
 )
-from dsdbd.storage.scan.run_selection import RunLookup
 
 _RUN_BYTES = 40
 _ROW_BYTES = 16
@@ -38,6 +37,7 @@ class MemoryBlock:
         "_runs",
         "columns",
         "fields",
+        "live",
         "lookup",
         "rows",
         "size_bytes",
@@ -50,7 +50,7 @@ class MemoryBlock:
 
     def __init__(self, runs: Runs, time_ns: Int64s, version: Int64s, columns: Mapping[str, Column]) -> None:
         self._runs = runs
-        self.lookup: RunLookup | None = None
+        self.lookup = self.live = None
         self.time_ns = time_ns
         self.version = version
         self.columns = columns

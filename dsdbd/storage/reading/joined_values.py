@@ -23,6 +23,7 @@ from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.joined_series import JoinedSeries
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.inventory.times import Deletes
+from dsdbd.storage.measurement.shared_rows import EMPTY_SUMMARY
 
 _NUMERIC_TYPES = (FieldType.FLOAT, FieldType.INTEGER)
 VALUE_BYTES = 16
@@ -114,11 +115,11 @@ class JoinedValues:
         return found
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Return the fields, tag keys and extent of a measurement, which must be present in the table.
+        """Return the fields, tag keys and extent of a measurement, which are empty if it is not in the table.
 
         A field with several types is listed once per type, under separate keys.
         """
-        return self._summaries[self._codes[measurement]]
+        return self._summaries[self._codes[measurement]] if measurement in self._codes else EMPTY_SUMMARY
 
     @cached_property
     def _summaries(self) -> list[MeasurementSummary]:

@@ -286,7 +286,7 @@ class ShardSet:
             yield from ((name, self._cached_summary(name, (), self.spans)) for name in measurements)
             return
         for name in measurements:
-            if only is None or name in only.apart or name in only.values.changed or name not in only.values:
+            if only is None or name in only.apart or name in only.values.changed:
                 yield name, self.summary(name)
             else:
                 yield name, only.values.summary(name)

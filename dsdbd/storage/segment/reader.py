@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -70,7 +70,7 @@ class Segment:
         self.low = low
         self.high = high
         self.pins = 0
-        self.lookup: Any = None
+        self.lookup = self.live = None
         self.obsolete = False
         self._opened = False
         self.run_series: Int64s | None = None

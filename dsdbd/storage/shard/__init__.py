@@ -4,6 +4,7 @@
 
 - ``schema`` lists the measurements, fields, tags and series, and ``series_version`` detects changes to them.
 - ``view`` gives readers the parts and tombstones of one moment, and the token by which they cache results.
+- ``measurement_view`` does the same for one measurement, and pins its files for scans and digests.
 - ``flush``, ``dedicated_flush`` and ``shared_flush`` write in-memory rows to the segments that ``placement`` chooses.
 - ``separation`` moves large measurements out of shared segments.
 - ``merge`` compacts segments and purges deleted rows.

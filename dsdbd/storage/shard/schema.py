@@ -91,7 +91,7 @@ class ShardSchema:
                     dict(measurement.types), frozenset(measurement.series.tags), extent_of(map(_SIZE, parts))
                 )
             removals = state.other_changes
-            is_cached = any(known is state.tombstones.of(name) for known, _ in measurement.live.values())
+            is_cached = name in self._with_values and self._with_values[name][0] == removals
         check_may_read()
         # A few rows usually show that the deletes have removed no field or tag key.
         for is_sample in (False,) if is_cached else (True, False):
@@ -141,16 +141,14 @@ class ShardSchema:
 def _live_content(is_sample: bool, view: MeasurementView) -> LiveContent:
     index, found = view.measurement.index, []
     for source in view.sources:
-        with view.state.lock:
-            known = view.measurement.live.get(source.block)
+        known = source.block.live
         if known is None or known[0] != view.tombstones:
             lookup = source.lookup
             runs = sample_of(lookup.runs, index.tag_key_sets(lookup.runs.series)[0]) if is_sample else lookup.runs
             masks = index.deletions(view.tombstones, runs.series, lookup.min_ns, lookup.max_ns)
             known = view.tombstones, live_content(source.block, runs, masks)
             if not is_sample:
-                with view.state.lock:
-                    view.measurement.live[source.block] = known
+                source.block.live = known
         found.append(known[1])
     return LiveContent.union(found, view.types)
 
