@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.storage.blocks.row_ranges import expand
+from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.inventory.tags import TagTable
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
@@ -57,14 +57,14 @@ class Deletes:
         order = np.argsort(measurements, kind="stable")
         bounds = measurements[order].searchsorted(np.arange(self._measurement_count + 1))
         for predicate, ranges in self._groups.items():
-            every = np.unique(np.concatenate(list(ranges.values())))
-            runs = order[expand(bounds[every], bounds[every + 1])]
+            every = np.array(sorted(set[int]().union(*ranges.values())))
+            runs = gather(order, bounds[every], bounds[every + 1])
             if predicate is not None and len(runs):
                 runs = runs[matches(predicate, runs)]
             owners = measurements[runs]
             for delete, numbers in ranges.items() if len(runs) else ():
                 own = np.array(numbers, owners.dtype)
-                yield runs[expand(owners.searchsorted(own), owners.searchsorted(own, "right"))], *delete
+                yield gather(runs, owners.searchsorted(own), owners.searchsorted(own, "right")), *delete
 
     def apply(self, runs: RunBounds, measurements: Int32s, tags: TagTable) -> tuple[Bools, Bools, Bools]:
         """Return masks of the runs that are deleted entirely, and of those whose first or last row may be deleted."""

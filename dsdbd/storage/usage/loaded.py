@@ -138,7 +138,7 @@ class _Counter:
 
     def _matches(self, runs: SeriesTable, predicate: TagPredicate, at: Int64s) -> Bools:
         is_selected: Bools = np.zeros(len(self.is_live), np.bool_)
-        for number in np.unique(runs.measurement[at]).tolist():
+        for number in np.flatnonzero(marks(runs.measurement[at], len(self.names))).tolist():
             ids = self._catalog.entry(self.names[number]).index.select(predicate)
             is_selected[self.starts[number] + ids[ids < self.counts[number]]] = True
         return is_selected[runs.series[at]]
