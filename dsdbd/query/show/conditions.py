@@ -18,6 +18,7 @@ from dsdbd.model.patterns import pattern_of
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
+from dsdbd.storage.blocks.tag_filter import keys_of
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
@@ -170,8 +171,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, series_of: SeriesOf) -> Bools:
         case ast.BinaryExpr("OR", lhs, rhs):
             return _mask(lhs, every, series_of) | _mask(rhs, every, series_of)
         case ast.BinaryExpr("=" | "!=" as op, ast.VarRef(left), ast.VarRef(right)) if left != "_name":
-            left_texts = _tag_values(every, left)
-            same: Bools = np.asarray(pc.equal(left_texts, _tag_values(every, right))) & np.asarray(
+            left_texts = tag_texts(every, left)
+            same: Bools = np.asarray(pc.equal(left_texts, tag_texts(every, right))) & np.asarray(
                 pc.not_equal(left_texts, "")
             )
             return same if op == "=" else ~same
@@ -181,7 +182,8 @@ def _mask(expr: ast.Expr, every: SeriesSet, series_of: SeriesOf) -> Bools:
     return matches
 
 
-def _tag_values(series: SeriesSet, key: str) -> Any:
+def tag_texts(series: SeriesSet, key: str) -> Any:
+    """Return each series' value of a tag as an Arrow array, with "" for a series without the tag."""
     column = series.tags.get(key)
     if column is None:
         return TagColumn(np.full(len(series), -1, dtype=np.int32), ("",)).to_arrow().fill_null("")
@@ -227,12 +229,9 @@ def measurement_facts(
     also ``MATCH`` if a series has a matching value.
     """
     facts: dict[str, list[str]] = {}
-    for number, comparison in enumerate(comparisons(condition)):
-        assert isinstance(comparison.lhs, ast.VarRef)
-        key = comparison.lhs.name
-        if key in keys:
-            matches = len(series_of(measurement, _value_predicate(key, comparison.rhs)))
-            facts[str(number)] = [KEY, MATCH] if matches else [KEY]
+    for (number, flag), predicate in fact_predicates(condition):
+        if keys_of(predicate).pop() in keys and (flag == KEY or len(series_of(measurement, predicate))):
+            facts.setdefault(number, []).append(flag)
     return facts
 
 

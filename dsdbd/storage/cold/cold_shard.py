@@ -14,11 +14,12 @@ from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.metric_storage import HISTOGRAM, NATIVE
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
-from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
+from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.model.summary_fields import is_summary_field
-from dsdbd.storage.blocks.block import CorruptBlock
-from dsdbd.storage.cold.selection import CorruptFile, Selection, Selector, Wanted
+from dsdbd.storage.blocks.block import Block, Runs
+from dsdbd.storage.blocks.tombstone import DeletionMask
+from dsdbd.storage.cold.selection import Selection, Selector, Wanted
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.small_measurements import cached_small_measurements, small_measurements
 from dsdbd.storage.cold.snapshot import Snapshot, take_snapshot
@@ -30,9 +31,10 @@ from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries
-from dsdbd.storage.scan.live_content import live_series
+from dsdbd.storage.scan.live_content import LiveContent, live_content, live_series
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
-from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.segment.corruption import CorruptFile
+from dsdbd.storage.shard.schema import extent_of
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.view import rows_token
 
@@ -160,7 +162,7 @@ class ColdShard:
             unsure = self.shard.state.tombstones.measurements & set(measurements)
             small = small_measurements(self.shard, len(unsure), self._cache)
         for name in measurements:
-            yield name, self.summary(name) if small is None or name not in small.names else small.summary(name)
+            yield name, self.summary(name) if small is None or name not in small.names else small.values.summary(name)
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimate and time range."""
@@ -177,7 +179,7 @@ class ColdShard:
             return known
         small = cached_small_measurements(self.shard, self._cache)
         if small is not None and snapshot.name in small.names:
-            return small.summary(snapshot.name)
+            return small.values.summary(snapshot.name)
         check_may_read()
         # A few series usually prove that every field and tag key still exists.
         wanted = Wanted(EVERY_SERIES, frozenset(stored.fields), every_row=True, is_sample=True)
@@ -191,9 +193,7 @@ class ColdShard:
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows."""
         wanted = Wanted(predicate, frozenset(), every_row=True)
-        (found,) = self._read(
-            measurement, wanted, lambda snapshot, rows: iter([_live_series(snapshot, rows, predicate)])
-        )
+        (found,) = self._read(measurement, wanted, partial(_live_series, predicate))
         return found
 
     def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
@@ -275,24 +275,12 @@ class ColdShard:
                         has_yielded = True
                         yield result
                     return
-                except (CorruptFile, CorruptBlock, FileNotFoundError) as error:
-                    self._recover(error, snapshot)
+                except (CorruptFile, FileNotFoundError) as error:
+                    shard.recover_from(error, snapshot.version)
                     if has_yielded and not shard.dropped:
                         raise ShardUnavailable(
                             f"{error}; this was detected while reading shard {shard.shard_id}; retry the query"
                         ) from error
-
-    def _recover(self, error: CorruptFile | CorruptBlock | FileNotFoundError, snapshot: Snapshot) -> None:
-        """Quarantine a corrupt or missing file. Raises the error again unless another attempt can succeed."""
-        check_may_wait()
-        if isinstance(error, CorruptFile):
-            self.shard.disk_files.quarantine(error.path, error)
-        elif isinstance(error, CorruptBlock) and isinstance(error.block, Segment):
-            self.shard.disk_files.quarantine(error.block.path, error)
-        else:
-            self.shard.manifest.recheck()
-        if self.shard.disk_files.version() == snapshot.version:
-            raise error
 
     def _select(self, snapshot: Snapshot, parts: Sequence[Part], wanted: Wanted) -> Selection:
         key = snapshot.version, snapshot.name, wanted, *(part.file for part in parts)
@@ -320,45 +308,31 @@ def _stored_summary(snapshot: Snapshot) -> MeasurementSummary:
         rows, index = snapshot.unflushed
         tags |= index.tag_keys(np.concatenate([one.series for one in rows]))
         sizes += [(len(one), int(one.time_ns.min()), int(one.time_ns.max())) for one in rows]
-    if not sizes:
-        return EMPTY_SUMMARY
-    counts, firsts, lasts = zip(*sizes, strict=True)
-    return MeasurementSummary(snapshot.types, tags, (Extent(sum(counts), min(firsts), max(lasts)),))
+    return MeasurementSummary(snapshot.types, tags, extent_of(sizes))
 
 
-def _all_rows(name: str, fields: Sequence[str] = ()) -> ScanRequest:
-    return ScanRequest(measurement=name, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=fields)
+def _with_deletions(snapshot: Snapshot, selection: Selection) -> Iterator[tuple[Block, Runs, Sequence[DeletionMask]]]:
+    for source in selection.sources:
+        lookup = source.lookup
+        if masks := selection.index.deletions(snapshot.tombstones, lookup.runs.series, lookup.min_ns, lookup.max_ns):
+            check_may_wait()
+        yield source.block, lookup.runs, masks
 
 
-def _live_series(snapshot: Snapshot, selection: Selection, predicate: TagPredicate) -> SeriesSet:
-    """Return the matching series of a selection that have a row which is not deleted."""
-    index = selection.index
-    check_may_scan(len(index))
-    numbers = index.select(predicate)
-    if snapshot.tombstones and (
-        masks := SelectedSeries(index, _all_rows(snapshot.name)).deletions(snapshot.tombstones)
-    ):
-        is_live = np.zeros(len(index), np.bool_)
-        for source in selection.sources:
-            runs = source.lookup.runs
-            of_runs = [replace(mask, series=mask.series[runs.series]) for mask in masks]
-            try:
-                is_live[live_series(source.block, runs, of_runs)] = True
-            except CorruptData as error:
-                raise CorruptBlock(error.message, source.block) from error
-        numbers = numbers[is_live[numbers]]
-    return index.subset(snapshot.name, numbers)
+def _live_series(predicate: TagPredicate, snapshot: Snapshot, selection: Selection) -> Iterator[SeriesSet]:
+    """Yield one set, with the matching series of a selection that have a row which is not deleted."""
+    check_may_scan(len(selection.index))
+    numbers = selection.index.select(predicate)
+    if snapshot.tombstones and selection.sources:
+        live = np.concatenate([live_series(*one) for one in _with_deletions(snapshot, selection)])
+        numbers = numbers[np.isin(numbers, live)]
+    yield selection.index.subset(snapshot.name, numbers)
 
 
 def _live_summary(snapshot: Snapshot, selection: Selection) -> Iterator[MeasurementSummary]:
     """Yield one summary, with the fields and tag keys of the selected rows that are not deleted."""
-    series = _live_series(snapshot, selection, EVERY_SERIES)
-    chosen = SelectedSeries(selection.index, _all_rows(snapshot.name, list(snapshot.types)))
-    masks, fields = chosen.deletions(snapshot.tombstones), {}
-    for key, kind in snapshot.types.items() if len(series) else ():
-        sources = [replace(one, deletions=masks) for one in selection.sources if one.block.fields.get(key) is kind]
-        is_in_all_rows = sum(key not in one.block.nullable_fields for one in sources) == len(selection.sources)
-        if is_in_all_rows or (sources and any(chosen.scan(sources, {key: kind}))):
-            fields[key] = kind
-    tags, extents = selection.index.tag_keys(series.numbers), _stored_summary(snapshot).extents
+    series, fields = LiveContent.union(
+        [live_content(*one) for one in _with_deletions(snapshot, selection)], snapshot.types
+    )
+    tags, extents = selection.index.tag_keys(series), _stored_summary(snapshot).extents
     yield MeasurementSummary(fields, tags, extents) if fields else EMPTY_SUMMARY

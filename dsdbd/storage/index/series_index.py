@@ -21,9 +21,11 @@ from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import AllOf, TagPredicate, has_long_pattern
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
+from dsdbd.storage.blocks.tag_filter import used_values
+from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
-from dsdbd.storage.index.columns import Keys, ParsedSeries, SeriesColumns, Tags
+from dsdbd.storage.index.columns import Keys, SeriesColumns, Tags
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE, HashTable
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
 from dsdbd.storage.index.known_keys import EncodedKeys
@@ -68,7 +70,6 @@ class SeriesIndex:
         self._selections: tuple[int, LimitedDict[tuple[str, TagPredicate], SeriesSet] | None] = 0, None
         self._adding = threading.RLock()
         self.keys = Keys(self._columns)
-        self.series: Sequence[Series] = ParsedSeries(self.keys)
 
     def __len__(self) -> int:
         return len(self._columns)
@@ -116,13 +117,14 @@ class SeriesIndex:
         return found
 
     def find(self, keys: Sequence[bytes]) -> Numbers:
-        """Return the IDs of up to ``INDEX_BATCH_SIZE`` series keys, with -1 for unknown series."""
-        numbers = np.fromiter(map(self._cache.get, keys, repeat(-1)), dtype=np.int64, count=len(keys))
-        missing = np.flatnonzero(numbers < 0)
-        if len(missing):
-            uncached = [keys[position] for position in missing.tolist()]
-            with self._adding:
-                numbers[missing] = self._find(uncached)[0]
+        """Return the ID of each series key, or -1 for an unknown series."""
+        numbers = np.empty(len(keys), dtype=np.int64)
+        for start in range(0, len(keys), INDEX_BATCH_SIZE):
+            part, found = keys[start : start + INDEX_BATCH_SIZE], numbers[start : start + INDEX_BATCH_SIZE]
+            found[:] = np.fromiter(map(self._cache.get, part, repeat(-1)), dtype=np.int64, count=len(part))
+            if len(missing := np.flatnonzero(found < 0)):
+                with self._adding:
+                    found[missing] = self._find([part[position] for position in missing.tolist()])[0]
         return numbers
 
     def _find(self, keys: list[bytes]) -> tuple[Numbers, Int64s, Bools]:
@@ -218,13 +220,9 @@ class SeriesIndex:
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
         """Re-encode a dictionary-encoded tag column with this index's dictionary, adding only the values in use."""
-        used: Bools = np.zeros(len(values), dtype=np.bool_)
-        used[codes] = True
-        mapping = np.full(len(values), -1, dtype=np.int32)
-        places = np.flatnonzero(used)
-        chosen = values if len(places) == len(values) else values.take(pa.array(places))
-        mapping[places] = self._columns.dictionaries[name].add_all(chosen)
-        return mapping[codes]
+        places, used = used_values(codes, len(values))
+        chosen = values if len(used) == len(values) else values.take(pa.array(used))
+        return self._columns.dictionaries[name].add_all(chosen)[places]
 
     def numbers_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Numbers:
         """Return the IDs of the series described by equal-length tag columns, adding the series that are new."""
@@ -349,6 +347,14 @@ class SeriesIndex:
             numbers: Numbers = found[0].astype(np.int64)
             return numbers
         return np.sort(np.concatenate([np.empty(0, dtype=np.int64), *found]))
+
+    def deletions(
+        self, tombstones: MeasurementTombstones, numbers: Numbers, min_ns: int, max_ns: int
+    ) -> Sequence[DeletionMask]:
+        """Return the masks of the tombstones that affect some series in an inclusive time range."""
+        if not tombstones:
+            return ()
+        return deletion_masks(tombstones, numbers, self.select, min_ns, max_ns, self.subset("", numbers))
 
     def in_key_order(self, numbers: Numbers) -> Numbers:
         """Return the series IDs sorted by series key."""

@@ -17,10 +17,10 @@ from dsdbd.storage.blocks.rows import (
     column_bytes,
     concat_fields,
     fold_for_storage,
+    held_types,
     series_starts,
     sort_rows,
 )
-from dsdbd.storage.scan.run_selection import RunLookup
 
 _RUN_BYTES = 40
 _ROW_BYTES = 16
@@ -37,6 +37,7 @@ class MemoryBlock:
         "_runs",
         "columns",
         "fields",
+        "live",
         "lookup",
         "rows",
         "size_bytes",
@@ -49,7 +50,7 @@ class MemoryBlock:
 
     def __init__(self, runs: Runs, time_ns: Int64s, version: Int64s, columns: Mapping[str, Column]) -> None:
         self._runs = runs
-        self.lookup: RunLookup | None = None
+        self.lookup = self.live = None
         self.time_ns = time_ns
         self.version = version
         self.columns = columns
@@ -123,6 +124,10 @@ class MemoryBlock:
         found: Int64s = gather(self.version, starts, stops)
         return found
 
+    def newest_version(self) -> int:
+        """Return the highest row version."""
+        return int(self.version.max())
+
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
         """Return the values of ``field``, which must exist in the block, for the row ranges."""
         return gather_column(self.columns[field], starts, stops)
@@ -189,7 +194,10 @@ def merge_blocks(
     order, starts, run_keys = merge_order(keys, runs, blocks)
     lengths = np.diff(np.append(starts, len(order)))
     parts = [(block.rows, block.columns) for block in blocks]
-    columns = {key: column.take(order) for key, column in concat_fields(parts, types)}
+    columns = {
+        key: column.take(order)
+        for key, column in concat_fields(parts, held_types(types, [block.fields for block in blocks]))
+    }
     times = np.concatenate([block.time_ns for block in blocks])[order]
     versions = np.concatenate([block.version for block in blocks])[order]
     return fold_for_storage(Rows(np.repeat(run_keys, lengths), times, versions, columns), on_overwrite)

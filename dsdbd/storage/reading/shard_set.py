@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
-from functools import partial
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence, Sized
 from operator import attrgetter
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 import numpy as np
 
+from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet, until
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog, change_mark
-from dsdbd.storage.inventory.measurement import have_points, live_series
 from dsdbd.storage.inventory.table import Inventory
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
@@ -27,7 +26,8 @@ from dsdbd.storage.reading.reader import InventoryRequest, Token
 from dsdbd.storage.reading.shard_scan import SHARD_COST, SelectedSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
-from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.shard.schema import ShardSchema, have_points, live_series
 
 _SHARD_ID, _STATE, _START, _END = map(attrgetter, ("shard_id", "state", "start_ns", "end_ns"))
 _CHANGES, _WRITES, _ID = map(attrgetter, ("changes", "write_changes", "id"))
@@ -185,7 +185,7 @@ class ShardSet:
         self._load()
         return self._cache is not None and min_ns <= self._known.start_ns and self._known.end_ns - 1 <= max_ns
 
-    def _token(self, version: tuple[int, ...]) -> Token:
+    def _token(self, version: Hashable) -> Token:
         known = self._known
         return Token((known.last_visible_ns, *map(_ID, known.schemas)), version, any(map(_WRITES, known.states)))
 
@@ -196,25 +196,31 @@ class ShardSet:
             last = self._known.series_token = changes, self._token(version)
         return last[1]
 
-    def _until_series_change(self, name: str | None, find: Callable[[], _T], item_bytes: int) -> _T:
-        """Return the result of ``find`` for a measurement or for all of them, which is cached by the series token."""
+    def _collected(
+        self, name: str | None, add: Callable[[Sequence[ShardSchema], _T | None], _T], item_bytes: int
+    ) -> _T:
+        """Return the series of a measurement, or all names. ``add`` adds those of some shards to an earlier result.
+
+        The result is cached. Until rows are removed, only the shards that may have new series are added again.
+        """
         self._load()
+        schemas = self._known.schemas
         if self._cache is None:
-            return find()
+            return add(schemas, None)
         key, token = (self._known.ids, name, SeriesSet), self._series_token()
-        found: _T | None = self._cache.get(key, token)
-        if found is None:
-            found = find()
-            self._cache.put(key, found, ENTRY_BYTES + item_bytes * len(found), token)
+        versions: Any = token.version
+        found: _T | None
+        known, found = self._cache.get(key, token.shards) or ((), None)
+        if found is None or known != versions:
+            changed = [at for at, version in enumerate(known) if version != versions[at]]
+            only_grew = changed and all(known[at][1] == versions[at][1] for at in changed)
+            found = add([schemas[at] for at in changed], found) if only_grew else add(schemas, None)
+            self._cache.put(key, (versions, found), ENTRY_BYTES + item_bytes * len(found), token.shards)
         return found
 
     def measurements(self) -> list[str]:
         """Return the sorted names of the measurements that have points. Callers must not modify the list."""
-        return self._until_series_change(None, self._measurements, _NAME_BYTES)
-
-    def _measurements(self) -> list[str]:
-        check_may_read()
-        return sorted(set[str]().union(*(span.schema.measurements() for span in self.spans)))
+        return self._collected(None, _with_measurements, _NAME_BYTES)
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return a measurement's fields, tag keys, row count estimates and time ranges. Raises WouldBlock.
@@ -227,7 +233,11 @@ class ShardSet:
             if last is None or last[0] != key:
                 last = self._known.last_summary = key, self._summary(measurement, (), self.spans)
             return last[1]
-        tables, spans = self._parts(measurement)
+        return self._cached_summary(measurement, *self._parts(measurement))
+
+    def _cached_summary(
+        self, measurement: str, tables: Sequence[JoinedValues], spans: Sequence[ShardSpan]
+    ) -> MeasurementSummary:
         entry = self._entry(measurement) if len(spans) >= _MIN_SHARDS_TO_CACHE else None
         if entry is None:
             return self._summary(measurement, tables, spans)
@@ -266,13 +276,17 @@ class ShardSet:
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
         """Yield (name, schema summary) for each measurement, from cached multi-shard tables if there are many."""
-        only = None
+        only, cache, spans = None, self._cache, self.spans
         if len(measurements) >= _MIN_MEASUREMENTS_TO_JOIN:
             tables, others = self._join_all()
             if len(tables) == 1 and not others:
                 only = tables[0]
+        elif len(spans) >= _MIN_SHARDS_TO_CACHE and cache is not None and not cache.values.has_table_of(spans[0]):
+            # A list of keys reads no values, so it must not wait for those of all measurements.
+            yield from ((name, self._cached_summary(name, (), self.spans)) for name in measurements)
+            return
         for name in measurements:
-            if only is None or name in only.apart or name in only.values.changed or name not in only.values:
+            if only is None or name in only.apart or name in only.values.changed:
                 yield name, self.summary(name)
             else:
                 yield name, only.values.summary(name)
@@ -292,7 +306,9 @@ class ShardSet:
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Return the series that match the predicate and have rows. The set is empty for an unknown measurement."""
-        live = self._until_series_change(measurement, partial(live_series, self._known.schemas, measurement), 1)
+        live: Bools = self._collected(
+            measurement, lambda schemas, earlier: live_series(schemas, measurement, earlier), 1
+        )
         known = self.spans[0].state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
@@ -312,7 +328,7 @@ class ShardSet:
         series = self.series(measurement, predicate)
         if not len(series) or self._is_within(min_ns, max_ns):
             return series
-        present = have_points(self._known.states, measurement, series.numbers, min_ns, max_ns)
+        present = have_points(self._known.schemas, measurement, series.numbers, min_ns, max_ns)
         index = self.spans[0].state.catalog.entry(measurement).index
         return None if present is None else index.subset(measurement, series.numbers[present])
 
@@ -497,14 +513,16 @@ class ShardSet:
                     return
         if not found or any(column.type is not fields[key] for rows in found for key, column in rows.fields.items()):
             return
-        if len(found) == 1:
-            self._store_block(entry, MemoryBlock.from_sorted(found[0]))
-        else:
-            self._store_block(entry, MemoryBlock.from_unsorted(concat_rows(found, fields)))
+        is_sorted = len(found) == 1
+        block = (
+            MemoryBlock.from_sorted(found[0]) if is_sorted else MemoryBlock.from_unsorted(concat_rows(found, fields))
+        )
+        self._cache.store_rows(entry, ScanSource.of(block), block.size_bytes)
 
-    def _store_block(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
-        assert self._cache is not None, "a cache entry requires a cache"
-        self._cache.store_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
+
+def _with_measurements(schemas: Sequence[ShardSchema], earlier: list[str] | None) -> list[str]:
+    check_may_read()
+    return sorted(set(earlier or ()).union(*(schema.measurements() for schema in schemas)))
 
 
 def _rows_of(batch: ScanChunk) -> Rows:

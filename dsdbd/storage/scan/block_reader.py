@@ -9,14 +9,13 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
-from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.block import Block, CorruptBlock
+from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
-from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.rows import Rows, concat_rows, held_types, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
-from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection
+from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection, split_selection
 
 DEFAULT_BATCH_ROWS = 327_680
 """The default number of rows per scan batch, which equals twenty row groups.
@@ -53,9 +52,16 @@ class ScanSource(msgspec.Struct, frozen=True):
     lookup: RunLookup
     deletions: Sequence[DeletionMask] = ()
 
+    @staticmethod
+    def of(block: Block) -> ScanSource:
+        """Return a source for all rows of a block, whose series must be indexed."""
+        if block.lookup is None:
+            block.lookup = RunLookup(block.runs())
+        return ScanSource(block, block.lookup)
+
 
 class BlockReader(msgspec.Struct, frozen=True, dict=True):
-    """Reads rows from several blocks. Every method may raise CorruptBlock or OSError.
+    """Reads rows from several blocks. Every method may raise CorruptFile or OSError.
 
     Attributes:
         sources: The blocks. Blocks of the same shard are ordered oldest first.
@@ -197,11 +203,20 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
                 yield window
             low = high + 1
 
+    def portions(self, part: RunSelection) -> list[RunSelection]:
+        """Split the row ranges selected from one block into batches that are small enough for a single read."""
+        return split_selection(part, self.piece_rows, self.sources[part.source].block.portions)
+
     # --- reading
+
+    def sorted_rows(self, parts: Sequence[RunSelection]) -> Rows:
+        """Read rows from several blocks, oldest first, and sort them. Overwritten values are included."""
+        found = [self.rows(part) for part in parts]
+        return sort_rows(concat_rows(found, held_types(self.types, [rows.fields for rows in found])))
 
     def rows(self, part: RunSelection) -> Rows:
         """Read the selected rows with their versions, excluding deleted rows."""
-        versions = self.versions(part)
+        versions = self.sources[part.source].block.versions(*coalesce(part.starts, part.stops))
         times, columns = self.columns(part)
         series = np.repeat(part.position, part.stops - part.starts)
         return without_deleted(self.sources[part.source].deletions, Rows(series, times, versions, columns))
@@ -215,27 +230,13 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         block = self.sources[part.source].block
         starts, stops = coalesce(part.starts, part.stops)
         names = self.fields_of(block)
-        try:
-            if part.times is not None and len(names) == 1:
-                # Only one column is needed, so prefetching would not save a read.
-                return part.times, {names[0]: block.column(names[0], starts, stops)}
-            block.prepare(starts, stops, names)
-            return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
+        if part.times is not None and len(names) == 1:
+            # Only one column is needed, so prefetching would not save a read.
+            return part.times, {names[0]: block.column(names[0], starts, stops)}
+        block.prepare(starts, stops, names)
+        return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
         """Read the timestamps of the given row ranges from one segment or in-memory block."""
         block = self.sources[source].block
-        try:
-            return block.times(*coalesce(starts, stops))
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
-
-    def versions(self, part: RunSelection) -> Int64s:
-        """Read the versions of the selected rows."""
-        block = self.sources[part.source].block
-        try:
-            return block.versions(*coalesce(part.starts, part.stops))
-        except CorruptData as error:
-            raise CorruptBlock(error.message, block) from error
+        return block.times(*coalesce(starts, stops))

@@ -1,6 +1,6 @@
 """Reads a segment, the Parquet file of one measurement, as a block of sorted rows.
 
-docs/format/segment.md documents the format for external readers. Corruption raises CorruptData, and the shard then
+docs/format/segment.md documents the format for external readers. Corruption raises CorruptFile, and the shard then
 quarantines the file.
 """
 
@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -22,13 +22,13 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import TagColumn
-from dsdbd.storage.bad_sectors import is_unreadable
-from dsdbd.storage.blocks.block import CorruptBlock, Decoded, Runs
+from dsdbd.storage.blocks.block import Decoded, Runs
 from dsdbd.storage.blocks.row_ranges import coalesce, expand
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
 from dsdbd.storage.segment.columns import SPAN_GROUPS, ColumnReader, open_reader
+from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.format import (
     METADATA_KEY,
     TIME,
@@ -49,18 +49,6 @@ A larger allocation indicates a corrupt length field.
 _T = TypeVar("_T")
 
 
-class _CorruptSegment(CorruptData):
-    """Corruption whose message already names the segment."""
-
-
-class HasFields(Protocol):
-    """Protocol for a collection of rows whose field types are known."""
-
-    @property
-    def fields(self) -> Mapping[str, FieldType]:
-        """The types of the fields that the rows may contain, by field key."""
-
-
 class Segment:
     """An open segment file, which implements the ``Block`` interface.
 
@@ -69,7 +57,6 @@ class Segment:
         high: The last file number that the segment covers.
         tags: The tag keys that may occur in the segment's series.
         run_series: The series ID of each run, or None until the shard has indexed the result of ``read_tags``.
-        lookup: The ``RunLookup`` that scans share, or None before the first scan.
         pins: The number of readers that may still access the file. Guarded by the shard's lock.
         obsolete: Whether to delete the file once it is unpinned. Guarded by the shard's lock.
         modified_s: The file's modification time in Unix seconds.
@@ -83,7 +70,7 @@ class Segment:
         self.low = low
         self.high = high
         self.pins = 0
-        self.lookup: Any = None
+        self.lookup = self.live = None
         self.obsolete = False
         self._opened = False
         self.run_series: Int64s | None = None
@@ -100,7 +87,7 @@ class Segment:
             raise
 
     def _reading(self, work: Callable[[], _T]) -> _T:
-        """Run a read, converting Arrow decoding errors and unreadable disk sectors to CorruptData.
+        """Run a read, converting Arrow decoding errors and unreadable disk sectors to CorruptFile.
 
         Other OSErrors propagate unchanged. Running out of memory raises OSError, unless it happens while reading the
         footer or the allocation is so large that a length must be corrupt.
@@ -112,18 +99,10 @@ class Segment:
             if not self._opened or (
                 wanted and int(wanted[1]) > _MAX_PLAUSIBLE_ALLOCATION_BYTES + 4 * self.memory_bytes
             ):
-                raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
+                raise_read_error(error, "segment", self.path)
             raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(self.path)) from error
-        except _CorruptSegment:
-            raise
-        except CorruptData as error:
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error.message}") from error
-        except (pa.ArrowException, LookupError, ValueError, TypeError, AttributeError) as error:
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
-        except OSError as error:
-            if error.errno is not None and not is_unreadable(error):
-                raise
-            raise _CorruptSegment(f"segment {self.path} cannot be read: {error}") from error
+        except READ_ERRORS as error:
+            raise_read_error(error, "segment", self.path)
 
     def _open(self) -> None:
         reader = open_reader(self.path, self._cache, self._id)
@@ -317,12 +296,9 @@ class Segment:
         return None if part is None else (bounds[part.first], part.column.values, part.column.valid)
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptBlock or OSError."""
+        """Decode the timestamps and fields of a row range into the column cache. Raises CorruptFile or OSError."""
         check_may_read()
-        try:
-            self.prepare(np.array([start]), np.array([stop]), fields)
-        except CorruptData as error:
-            raise CorruptBlock(error.message, self) from error
+        self.prepare(np.array([start]), np.array([stop]), fields)
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Return the versions of the rows in the given ranges. Raises CorruptData or OSError."""
@@ -367,6 +343,11 @@ class Segment:
             times, versions, *values = (columns[name].take(rows[inside] - bounds[group]) for name in names)
             yield Rows(series[inside], times.values, versions.values, dict(zip(fields, values, strict=True)))
 
+    def read_groups(self, run_series: Int64s | None = None) -> Iterator[Rows]:
+        """Yield all row groups (see ``read_group``). By default, the series are numbered by their position."""
+        series = np.arange(len(self.run_starts), dtype=np.int64) if run_series is None else run_series
+        return (self.read_group(group, series) for group in range(self.row_groups))
+
     def read_group(self, group: int, run_series: Int64s) -> Rows:
         """Read all rows of a row group, bypassing the cache. Raises CorruptData or OSError.
 
@@ -388,7 +369,7 @@ class Segment:
         )
 
 
-def schema_of(segments: Sequence[HasFields]) -> Mapping[str, FieldType]:
+def schema_of(segments: Sequence[Segment]) -> Mapping[str, FieldType]:
     """Return the union of the segments' fields. If types conflict, the earliest segment's type wins."""
     types: dict[str, FieldType] = {}
     for segment in segments:

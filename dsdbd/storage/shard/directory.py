@@ -46,7 +46,7 @@ from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_seg
 from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.change_feed import ChangeFeed
-from dsdbd.storage.shard.generations import FileRef
+from dsdbd.storage.shard.generations import FileRef, ShardContents
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.roster import Roster
 from dsdbd.storage.unreachable import Unreachable, UnreachableShards, check_missing_shard, subdirectories
@@ -239,15 +239,12 @@ class ShardDirectory:
         """Open every shared segment, quarantining corrupt files. Raises OSError."""
         return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_shared_lazily)
 
-    def reopen(self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]) -> list[Segment]:
-        """Reopen previously loaded segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self.open, on_corruption)
-
-    def reopen_shared(
-        self, files: Iterable[FileRef], on_corruption: Callable[[Path, CorruptData], None]
-    ) -> list[SharedSegment]:
-        """Reopen previously loaded shared segments, calling ``on_corruption`` for each corrupt file. Raises OSError."""
-        return _open_all(files, self._open_shared_lazily, on_corruption)
+    def reopen(
+        self, files: ShardContents, on_corruption: Callable[[Path, CorruptData], None]
+    ) -> tuple[list[Segment], list[SharedSegment]]:
+        """Reopen previously loaded files, calling ``on_corruption`` for each corrupt one. Raises OSError."""
+        segments = _open_all(files.segments, self.open, on_corruption)
+        return segments, _open_all(files.shared, self._open_shared_lazily, on_corruption)
 
     def _load_files(
         self,
@@ -321,16 +318,16 @@ class ShardDirectory:
         """Open a segment file. Raises CorruptData, OSError."""
         return Segment(path, low, high, self._resources.cache)
 
-    def open_shared(self, path: Path, low: int, high: int) -> SharedSegment:
-        """Open a shared segment and verify that its footer is readable. Raises CorruptData or OSError."""
-        segment = self._open_shared_lazily(path, low, high)
+    def open_shared(self, path: Path, low: int, high: int, columns: Int64s | None = None) -> SharedSegment:
+        """Open a shared segment, whose column IDs may be known, and read its footer. Raises CorruptData or OSError."""
+        segment = self._open_shared_lazily(path, low, high, columns)
         segment.group_starts()
         return segment
 
-    def _open_shared_lazily(self, path: Path, low: int, high: int) -> SharedSegment:
+    def _open_shared_lazily(self, path: Path, low: int, high: int, columns: Int64s | None = None) -> SharedSegment:
         """Open a shared segment, deferring the Parquet footer until the first read."""
         segment = SharedSegment(path, low, high, self._resources.cache)
-        segment.number_columns(lambda table: number_columns(table, self._catalog))
+        segment.number_columns(lambda table: number_columns(table, self._catalog, columns))
         return segment
 
     @property
@@ -353,7 +350,7 @@ class ShardDirectory:
             durable_files.make_dirs(directory)
         path = directory / segment_name(low, high)
         with removed_on_failure(path):
-            return self._open_written(path, low, high, self._write_shared(path, portions))
+            return self.open_shared(path, low, high, self._write_shared(path, portions))
 
     @contextlib.contextmanager
     def staged_shared(
@@ -370,7 +367,7 @@ class ShardDirectory:
             with removed_on_failure(path):
                 staged.rename(path)
                 durable_files.fsync_dir(path.parent)
-                return self._open_written(path, low, high, columns)
+                return self.open_shared(path, low, high, columns)
 
         try:
             columns = self._write_shared(staged, portions)
@@ -383,13 +380,6 @@ class ShardDirectory:
         columns = write_shared_segment(path, portions, lambda some: name_columns(some, self._catalog))
         self._check_space(path)
         return columns
-
-    def _open_written(self, path: Path, low: int, high: int, columns: Int64s) -> SharedSegment:
-        """Open a new shared segment whose column IDs are known, without decoding their names."""
-        segment = SharedSegment(path, low, high, self._resources.cache)
-        segment.number_columns(lambda table: number_columns(table, self._catalog, columns))
-        segment.group_starts()
-        return segment
 
     def separation_due_s(self) -> float:
         """Return the Unix time by which large measurements must leave the shared segments, or infinity."""

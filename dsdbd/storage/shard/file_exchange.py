@@ -11,17 +11,15 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
-import numpy as np
-
 from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.digest import Grid, TimeRanges
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.storage.digest.digests import Digester, reusable_sums
+from dsdbd.storage.digest.digests import cell_sums, reusable_sums
 from dsdbd.storage.index.series_index import hashes_of_columns
 from dsdbd.storage.manifest.listing import SHARED_DIR, ListedFile
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.column_names import number_columns
-from dsdbd.storage.measurement.shared_rows import SharedRows
+from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS, SharedRows
 from dsdbd.storage.segment.file_digest import BlockSums, FileSums, digest_of_file
 from dsdbd.storage.segment.file_name import segment_name
 from dsdbd.storage.segment.reader import Segment
@@ -186,10 +184,9 @@ class FileExchange:
                     return
                 # Update the tombstones before the move: a crash in between only leaves a stale file number, which
                 # startup drops.
-                state.tombstones.add_file(arrived)
+                state.tombstones.add_file((number, number), [arrived])
             state.directory.create()
             durable_files.make_dirs(known.directory)
-            _sync(path)
             segment = self._move_in(path, known.directory / segment_name(number, number), number, state.directory.open)
             with state.lock:
                 # Look up the measurement again: a concurrent delete may have replaced the object.
@@ -206,15 +203,14 @@ class FileExchange:
         with self._locked_state() as state:
             with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
                 arrived.number_columns(lambda table: number_columns(table, state.catalog))
-                arrived.verify()
+                deque(arrived.read_groups(keep=False), maxlen=0)
             number = state.next_shared_number()
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]
-            state.tombstones.add_shared([rows for rows in found if rows is not None])
+            state.tombstones.add_file(SHARED_NUMBERS, [rows for rows in found if rows is not None])
             state.directory.create()
             directory = state.directory.path / SHARED_DIR
             durable_files.make_dirs(directory)
-            _sync(path)
             file = self._move_in(path, directory / segment_name(number, number), number, state.directory.open_shared)
             with state.lock:
                 state.add_shared(file)
@@ -222,6 +218,8 @@ class FileExchange:
             state.update_meter()
 
     def _move_in(self, path: Path, target: Path, number: int, open_file: Callable[[Path, int, int], _File]) -> _File:
+        with path.open("rb") as file:
+            os.fsync(file.fileno())
         path.rename(target)
         try:
             durable_files.fsync_dir(target.parent)
@@ -248,20 +246,9 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
             return BlockSums((ranges, ()), sums.grid, sums.file_digest)
         # Hash the file before reading its rows, so that the read detects any corruption that occurs in between.
         file_digest = digest_of_file(path)
-        runs = len(segment.run_starts)
-        hashes = hashes_of_columns(measurement, tags, runs)
-        numbers = np.arange(runs, dtype=np.int64)
-        groups = (segment.read_group(group, numbers) for group in range(segment.row_groups))
+        hashes, groups = hashes_of_columns(measurement, tags, len(segment.run_starts)), segment.read_groups()
         if hashes is None:
             deque(groups, maxlen=0)
             return None
-        grid = Grid.of(measurement, Digester(hashes, ranges, None).sums(groups))
+        grid = Grid.of(measurement, cell_sums(hashes, ranges, groups))
         return BlockSums((ranges, ()), grid, file_digest)
-
-
-def _sync(path: Path) -> None:
-    fd = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)

@@ -8,7 +8,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple
@@ -29,8 +29,10 @@ from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.manifest.shard_manifest import ShardManifest
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.nonblocking import check_may_wait
 from dsdbd.storage.path_names import escape_name, measurement_directory
 from dsdbd.storage.problems import CORRUPT_DIR
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardResources
@@ -40,7 +42,7 @@ from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
 from dsdbd.storage.shard.host_links import update_link
 from dsdbd.storage.shard.merge import SegmentMerger
-from dsdbd.storage.shard.schema import ShardSchema
+from dsdbd.storage.shard.schema import ShardSchema, distinct_series
 from dsdbd.storage.shard.separation import Separator
 from dsdbd.storage.shard.shared_flush import SharedFlusher
 from dsdbd.storage.shard.state import ShardState
@@ -452,6 +454,16 @@ class Shard:
                         self._unflushed.pop(self, None)
                 state.announce()
 
+    def recover_from(self, error: Exception, version: Hashable) -> None:
+        """Quarantine a corrupt or missing file. Raises the error again if the files still have the given version."""
+        check_may_wait()
+        if isinstance(error, CorruptFile):
+            self.disk_files.quarantine(error.path, error)
+        else:
+            self.manifest.recheck()
+        if self.disk_files.version() == version:
+            raise error
+
     def remove_files(self, move_to: Path | None = None) -> None:
         """Delete the shard's directory, or move it to ``move_to``, and prevent further writes to it.
 
@@ -501,6 +513,11 @@ class Shard:
             return state.changes - self._newer_changes
 
     @property
+    def prefers_whole_digests(self) -> bool:
+        """Whether the digests of a part of the time range cost much more than those of all times, which are stored."""
+        return not self.state.loaded
+
+    @property
     def damages(self) -> int:
         """The number of corrupt files found. It is incremented before any reader continues without the file."""
         return self.state.damages
@@ -525,7 +542,7 @@ class Shard:
         with state.lock:
             files, measurements = [file.size_bytes for file in state.files()], len(state.names())
             has_deleted = any(measurement.deleted_from for measurement in state.made.values())
-        series = known[1].series if known is not None and not count_series else schema.count_series()
+        series = known[1].series if known and not count_series else distinct_series([schema], schema.stored_series)
         sizes = ShardSizes(len(files), sum(files), measurements, series, has_deleted)
         self._sizes = now if count_series else None, sizes
         return sizes

@@ -7,11 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
-from dsdbd.storage.blocks.block import CorruptBlock
-from dsdbd.storage.blocks.value_table import ValueTable, concat_values
-from dsdbd.storage.compaction.shared_merge import CorruptSharedSegment, merged_portions
+from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
+from dsdbd.storage.compaction.shared_merge import SharedSource
+from dsdbd.storage.digest.deletions import ValueDeletions
+from dsdbd.storage.measurement.column_names import fields_in_file_order
 from dsdbd.storage.measurement.head import Head
+from dsdbd.storage.segment.corruption import CorruptFile
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.discards import OverwriteNotes
@@ -96,10 +97,9 @@ class SharedFlusher:
         fields = self._state.catalog.fields
         for segment in segments:
             try:
-                series = segment.runs().series
-                groups = [segment.read_group(group, series) for group in range(segment.row_groups)]
-            except CorruptData as error:
-                self._state.quarantine(self._state.measurement(name), CorruptBlock(error.message, segment))
+                groups = list(segment.read_groups(segment.runs().series))
+            except CorruptFile as error:
+                self._state.quarantine(error)
                 continue
             for rows in groups:
                 for key, column in rows.fields.items():
@@ -169,20 +169,13 @@ class SharedFlusher:
         while merged or any(map(len, new)):
             high = state.next_shared_number()
             low = merged[0].low if merged else high
-            portions = merged_portions(
-                merged,
-                new,
-                without,
-                state.catalog,
-                state.tombstones,
-                state.settings.portion_values,
-                OverwriteNotes(state),
-            )
             try:
-                file = state.directory.write_shared(portions, low, high)
-            except CorruptSharedSegment as error:
-                state.quarantine_shared(error.file, error)
-                merged = [file for file in merged if file is not error.file]
+                file = state.directory.write_shared(merged_portions(state, merged, new, without), low, high)
+            except CorruptFile as error:
+                if all(file.path != error.path for file in merged):
+                    raise  # The output is corrupt, and has been removed.
+                state.quarantine(error)
+                merged = [file for file in merged if file.path != error.path]
                 continue
             if len(merged) == len(state.shared) and not state.compacting:
                 state.tombstones.forget_shared()
@@ -191,3 +184,36 @@ class SharedFlusher:
                 state.add_shared(file)
                 state.discard(merged)
             return
+
+
+def merged_portions(
+    state: ShardState, files: Sequence[SharedSegment], new: Sequence[ValueTable], without: Sequence[int]
+) -> Iterator[ValueTable]:
+    """Yield the values of ``files`` (oldest first) and the unsorted ``new`` values in file order, without duplicates.
+
+    Deleted values and the files' fields in ``without`` are omitted. Overwritten values are recorded before the
+    iterator ends. Raises CorruptFile or OSError.
+    """
+    catalog, notes = state.catalog, OverwriteNotes(state)
+    added, note = concat_values(new), notes.add_values
+    stored = np.concatenate([np.empty(0, np.int64), *(file.fields for file in files)])
+    fields = np.union1d(stored[~np.isin(stored, without)], np.flatnonzero(np.bincount(added.fields)))
+    fields = fields_in_file_order(fields, catalog)
+    if not len(fields):
+        return
+    added = added.in_order(fields, note)
+    starts = added.starts()
+    counts = np.bincount(fields_of(added.column[starts]), np.diff(starts, append=len(added)), int(fields.max()) + 1)
+    counts = counts[fields].astype(np.int64)
+    added_bounds = np.append(0, np.cumsum(counts)).tolist()
+    for file in files:
+        counts += np.diff(file.bounds_of(fields))[:, 0]
+    sources = [SharedSource(file) for file in files]
+    portion_of = np.cumsum(counts) // state.settings.portion_values
+    for portion in np.unique(portion_of).tolist():
+        first, last = portion_of.searchsorted([portion, portion + 1]).tolist()
+        some, values = fields[first:last], added.slice(added_bounds[first], added_bounds[last])
+        values = concat_values([*(part for source in sources for part in source.read_fields(some)), values])
+        deletions = ValueDeletions(state.tombstones.by_measurement, catalog)
+        yield deletions.live(values.in_order(some, note) if files else values)
+    notes.save()

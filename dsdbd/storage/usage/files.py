@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.inventory.parts import FileReader, FileSeries, SeriesTable
 from dsdbd.storage.inventory.tags import TagTable, marks
-from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.inventory.times import Deletes
 from dsdbd.storage.usage.amounts import SERIES_PER_STEP, Usage, UsageBuilder
 from dsdbd.storage.usage.runs import file_amounts, remaining_lengths
 
@@ -23,17 +21,13 @@ class Interrupted(Exception):
     """The caller has stopped a count."""
 
 
-def usage_of_files(shard: Shard, paths: Iterable[Path], deletes: Tombstones, is_stopped: Callable[[], bool]) -> Usage:
-    """Count some files of a shard. Raises OSError or Interrupted, or CorruptData after quarantining a file."""
+def usage_of_files(paths: Iterable[Path], deletes: Tombstones, is_stopped: Callable[[], bool]) -> Usage:
+    """Count some files of a shard. Raises OSError, CorruptFile or Interrupted."""
     counter, reader = _FileCounter(deletes), FileReader(versioned=deletes)
     for path in paths:
         if is_stopped():
             raise Interrupted
-        try:
-            counter.add(*reader.read(path))
-        except CorruptData as error:
-            shard.disk_files.quarantine(path, error)
-            raise
+        counter.add(*reader.read(path))
     counter.add_waiting()
     return counter.builder.finish()
 
@@ -49,13 +43,12 @@ class _FileCounter:
 
     def add(self, table: SeriesTable, series: FileSeries, size_bytes: int) -> None:
         names, is_shared = series.names, series.keys is not None
-        tombstones = {at: self._tombstones[name] for at, name in enumerate(names) if name in self._tombstones}
-        matches = functools.lru_cache(maxsize=8)(series.tags.matches)  # A delete often applies to all measurements.
-        left = remaining_lengths(table, tombstones, lambda _, predicate, some: matches(predicate)[some])
+        deletes = Deletes((one for name in names for one in self._tombstones.get(name, ())), names)
+        left = remaining_lengths(table, deletes, lambda predicate, at: series.tags.matches(predicate)[table.series[at]])
         self.builder.add_amounts(names, file_amounts(table, left, size_bytes, is_shared=is_shared))
         if not is_shared:
             self._add_later(names[0], series.tags.where(left > 0))
-        elif tombstones or series is not self._last_sketched:
+        elif deletes or series is not self._last_sketched:
             self._last_sketched, is_live = series, marks(table.series[left > 0], series.tags.count)
             self.builder.add_series(names, series.measurements[is_live], series.tags.where(is_live))
 
