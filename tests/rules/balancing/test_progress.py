@@ -83,3 +83,12 @@ def test_nothing_is_planned_while_the_nodes_run_different_versions(cluster, monk
         cluster.advance(0.1)
         monkeypatch.setattr(survey, "VERSION", "99.0.0")  # The leader has already responded to itself.
     wait_until(lambda: "finish the upgrade" in progress(world).message, "balancing pauses", 5, 0.1)
+
+
+def test_a_plan_is_not_made_from_a_survey_during_which_a_node_joined(cluster):
+    world = Growing(cluster, 2)
+    second = world.nodes[1]
+    cluster.network.delay(None, second, 1, SURVEY)
+    wait_until(lambda: cluster.network.count(SURVEY, target=second) == 2, "the leader asks for the sizes", 15, 0.2)
+    world.join()
+    wait_until(lambda: "the data nodes have just changed" in world.first.log, "the plan is postponed", 2, 0.1)

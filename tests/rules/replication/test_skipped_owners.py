@@ -28,6 +28,26 @@ def test_a_write_skips_two_slow_owners_of_four_but_not_of_three(cluster):
     assert duration_s("four") < SYNC_S / 2
 
 
+def test_a_skipped_owner_may_be_missing_the_write_until_it_has_stored_it(cluster):
+    first, second = cluster.grow(2)
+    first.rows("CREATE DATABASE d WITH REPLICATION 2")
+    owner = second.call(lambda services: services.node.data_id)
+
+    def is_skipped():
+        began_s = cluster.now_s
+        assert first.write("m v=1", db="d").status == 204
+        return cluster.now_s - began_s < SYNC_S / 2
+
+    def may_miss():
+        return first.call(lambda services: services.writer.replicas.may_miss_writes(owner))
+
+    is_skipped()
+    second.on_sync = lambda _: time.sleep(SYNC_S)
+    wait_until(is_skipped, "the slow node is set aside", 30, 0.3)
+    wait_until(lambda: not may_miss(), "the slow node has every write")
+    assert is_skipped() and may_miss()
+
+
 def test_an_overdue_owner_delays_one_write_and_is_waited_for_again_once_it_has_responded(cluster):
     first, second = cluster.grow(2)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")
