@@ -59,7 +59,7 @@ This is longer than failure detection takes, and shorter than typical client tim
 """
 
 
-class WriteStats(msgspec.Struct, rename="camel"):
+class WriteStats(msgspec.Struct):
     """Statistics for the writes that this node coordinates."""
 
     req: int = 0
@@ -73,7 +73,16 @@ class WriteStats(msgspec.Struct, rename="camel"):
 
     def figures(self) -> dict[str, int]:
         """Return the counters under their InfluxDB 1.x names."""
-        return dict(sorted(msgspec.to_builtins(self).items()))
+        return {
+            "pointReq": self.point_req,
+            "pointReqLocal": self.point_req_local,
+            "pointReqRemote": self.point_req_remote,
+            "req": self.req,
+            "writeError": self.write_error,
+            "writeOk": self.write_ok,
+            "writePartial": self.write_partial,
+            "writeTimeout": self.write_timeout,
+        }
 
 
 class ShardWrite(msgspec.Struct):
