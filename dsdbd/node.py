@@ -18,7 +18,7 @@ import structlog
 from dsdbd.cluster.clocks.version_clock import VersionClock
 from dsdbd.cluster.disks.file_formats import use_new_formats
 from dsdbd.cluster.disks.identity import Kind
-from dsdbd.cluster.disks.lost import record_forced_removals
+from dsdbd.cluster.disks.lost import inherit_losses
 from dsdbd.cluster.local_store import LocalStore
 from dsdbd.cluster.membership.admission import Admission
 from dsdbd.cluster.membership.applicant import Applicant
@@ -403,7 +403,9 @@ async def _run_member(
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),
             OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
-            record_forced_removals(node, services.storage.losses, services.detector.is_down),
+            inherit_losses(
+                node, services.storage.losses, services.detector.is_down, services.detector.missed_writes.lost_by
+            ),
             *(_data_jobs(services) if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
             Backups(node, services.detector, applications.open_for_backups).run(),

@@ -20,7 +20,7 @@ from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from dsdbd.cluster.disks.losses import Losses
     from dsdbd.cluster.local_node import LocalNode
@@ -66,10 +66,13 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
         log.info("replica not dropped", shard=shard_id, reason=error.message)
 
 
-async def record_forced_removals(node: LocalNode, losses: Losses, is_down: Callable[[int], bool]) -> None:
-    """Record the shards whose last replica is dropped with ``DROP DATA SERVER … FORCE``, until cancelled.
+async def inherit_losses(
+    node: LocalNode, losses: Losses, is_down: Callable[[int], bool], lost_by: Mapping[int, frozenset[int]]
+) -> None:
+    """Record the losses that removed data nodes leave behind, until cancelled.
 
-    A shard's new owner records the loss, or the leader if that owner is down.
+    These are the shards whose last replica is dropped with ``DROP DATA SERVER … FORCE``, and the unacknowledged losses
+    that the nodes have reported in ``lost_by``. A shard's owners record the loss, or the leader if they are down.
     """
     changed, state = asyncio.Event(), node.metadata.state
     node.metadata.on_change(lambda _: changed.set())
@@ -83,6 +86,7 @@ async def record_forced_removals(node: LocalNode, losses: Losses, is_down: Calla
             continue
         is_leader = node.metadata.leader() == node.addresses.tcp
         orphans = {one.shard.id for one in lookups.all_shards(before) if gone.issuperset(one.shard.owners)}
+        orphans.update(*(lost_by.get(one, ()) for one in gone))
         shards = (one.shard for one in lookups.all_shards(state) if one.shard.id in orphans)
         lost = [one.id for one in shards if node.data_id in one.owners or (is_leader and all(map(is_down, one.owners)))]
         while not losses.incomplete.issuperset(lost):

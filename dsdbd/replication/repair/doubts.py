@@ -75,7 +75,8 @@ TEXTS: dict[str, str] = {
     Doubt.STALE_MAJORITY: "may be missing writes that a stopped node could not deliver to most owners",
     Doubt.CRASHED_COORDINATOR: "may be missing writes until the last writes of a failed node have been repaired",
     Doubt.CORRUPT: "has lost points of a quarantined or missing file; resolve the problem that `dsdb status` reports",
-    Doubt.LOST: "has lost points with a disk; restore a backup if you have one, as `dsdb status` explains",
+    Doubt.LOST: "has lost points, because a disk or a node that once held the shard is gone; restore a backup if you "
+    "have one, as `dsdb status` explains",
 }
 
 

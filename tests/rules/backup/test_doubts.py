@@ -134,6 +134,21 @@ def test_a_loss_follows_a_shard_that_moves_to_another_node(cluster, tmp_path):
     wait_until(lambda: not doubts(), "the other node learns of the acknowledgement")
 
 
+@pytest.mark.parametrize("is_voter", [False, True])
+def test_a_loss_outlives_the_data_node_that_reported_it(cluster, tmp_path, is_voter):
+    replicas, path = Replicas(cluster, 1), tmp_path / "backups"
+    owner, shard = replicas.meta, replicas.shard
+    other = cluster.add(join=[owner.meta_address], settings={"meta": [f"enabled = {str(is_voter).lower()}"]}).start()
+    other.call(lambda services: services.storage.losses.add(incomplete=[shard]))
+    cluster.advance(2)
+    owner.rows(f"DROP DATA SERVER {data_id(other)}")
+    cluster.advance(2)
+    warning, complete = backup(owner, path)
+    assert LOSS in warning and complete == [False]
+    assert run_cli("node", "-host", owner.address, "acknowledge-loss", str(data_id(owner))).returncode == 0
+    assert backup(owner, path) == ("", [True])
+
+
 def test_a_backup_waits_for_the_last_writes_of_a_previous_owner(cluster, tmp_path):
     replicas = Replicas(cluster, 1)
     node, shard = replicas.meta, replicas.shard
