@@ -12,6 +12,7 @@ from dsdbd.influxql import parse
 from dsdbd.limits import MAX_EMBEDDED_LIST_CHARS, MAX_LITERAL_LIST_CHARS, MAX_QUERY_CHARS
 from dsdbd.model import literal_lists, patterns
 from dsdbd.model.literal_lists import list_pattern, parse_alternatives
+from tests.helpers.examples import by_profile
 
 FORMS = [
     *("^(L)$", "^(?:L)$", "^(?s:^(L)$)$", "(^(L)$)", "^((L))$", "^L$", "(^L$)", "^(L$)", "(^L)$", "(L)", "L", "^(L)"),
@@ -33,8 +34,8 @@ def test_lists_match_like_regular_expressions(monkeypatch):
         monkeypatch.setattr(module, "SHORT_CHARS", 4)
     monkeypatch.setattr(patterns, "_PIECE_CHARS", 32)
     monkeypatch.setattr(patterns, "literal_alternatives", parse_alternatives)
-    rng, kinds = random.Random(1), Counter()
-    for _ in range(1500):
+    rng, kinds, count = random.Random(1), Counter(), by_profile(quick=450, full=1500)
+    for _ in range(count):
         monkeypatch.setattr(patterns, "_MAX_TEXTS_WITHOUT_ARROW", rng.choice([0, 1000]))
         pieces = PIECES + rng.choice([[], [], [".", "^", "$"], [r"\d", "a*", "(?i)"]])
         items = ["".join(rng.choices(pieces, k=rng.randrange(4))) for _ in range(rng.choice([1, 3, 20, 30]))]
@@ -48,7 +49,7 @@ def test_lists_match_like_regular_expressions(monkeypatch):
             expected = [reference.search(one) is not None for one in texts]
             assert list(map(pattern.matches, texts)) == pattern.mask(pa.array(texts)).tolist() == expected, text
     assert len(kinds) == 3
-    assert min(kinds.values()) > 100
+    assert min(kinds.values()) > count / 15
 
 
 def test_any_strings_can_be_listed():

@@ -113,7 +113,7 @@ def test_length_is_limited():
 
 
 def test_mutated_queries_are_evaluated_or_rejected():
-    choose, accepted, count = random.Random(1), 0, by_profile(quick=3000, full=100_000)
+    choose, accepted, count = random.Random(1), 0, by_profile(quick=1500, full=100_000)
     words = [*sorted(FUNCTIONS | AGGREGATIONS), *'()[]{},:@-+"é', '"a"', "NaN", "Inf", "1e18", "200y", "bool", ""]
     words += ["vector(1)", "[5m]", "[5m:]", " offset 1m", " @ 4e15", " @ -4e15", "time()", ", 1", "x"] * 5
     for _ in range(count):

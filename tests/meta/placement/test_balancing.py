@@ -81,7 +81,7 @@ class Model:
         assert not queue.waiting
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=12, full=24)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=6, full=24)))
 def test_bytes_and_current_writes_end_within_a_fifth_of_even(seed):
     model = Model(seed)
     for _ in range(3):
@@ -97,7 +97,7 @@ def test_bytes_and_current_writes_end_within_a_fifth_of_even(seed):
         assert list(loads.values()) == pytest.approx([sum(loads.values()) / 7] * 7, rel=0.2)
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=15, full=40)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=8, full=40)))
 def test_unequal_zones_and_disks_come_to_rest(seed):
     model = Model(seed, ["", "ab", "aabc"][seed % 3])
     for step in range(8):

@@ -107,7 +107,7 @@ def random_plan(rng, cluster):
     return rng.choice(planners)()
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=6, full=20)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=20)))
 def test_no_history_gives_a_host_two_replicas(seed):
     rng = random.Random(seed)
     zones = rng.choice(["", "aabb", "abc"])

@@ -40,7 +40,7 @@ def test_valid_histograms():
 
 def test_damaged_histograms():
     choose = random.Random(2)
-    for _ in range(by_profile(quick=1000, full=3000)):
+    for _ in range(by_profile(quick=400, full=3000)):
         fields = random_histogram(choose, random_layout(choose), choose.choice((1, 0.5)))
         data = bytearray(messages.Histogram(**fields).SerializeToString())
         data[choose.randrange(len(data))] ^= 1 << choose.randrange(8)

@@ -178,7 +178,7 @@ def layout(request, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("layout")
-@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=25)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=1, full=25)))
 @pytest.mark.parametrize("count", [1, 3])
 def test_random_histories(cluster, tmp_path, seed, count):
     history = History(cluster.grow(count), tmp_path / "b", seed, f"WITH REPLICATION {min(count, 2)} SHARDS 1").play(

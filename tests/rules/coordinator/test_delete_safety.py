@@ -13,6 +13,7 @@ import pytest
 from dsdbd.http.server.responses import ARROW
 from dsdbd.model.timestamps import format_rfc3339nano
 from tests.helpers.databases import create, drop_databases
+from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
@@ -59,7 +60,7 @@ def test_preview_equals_the_effect_of_the_delete(nodes: list[Node]) -> None:
     rng = random.Random(1)
     create(nodes, "preview", "REPLICATION 2 SHARD DURATION 1d")
     keys = [name + tags for name in "mn" for tags in ("", ",host=a", ",host=b", ",host=a,room=x")]
-    for _ in range(30):
+    for _ in range(by_profile(quick=15, full=30)):
         times = rng.sample(range(START, START + 2 * DAY, 600), 40)
         write(nodes[0], [f"{rng.choice(keys)} {rng.choice('vw')}={rng.randrange(9)} {at}" for at in times], "preview")
         tags = rng.choice(["host = 'a'", "host != 'b'", "room =~ /x/", "host = 'none'"])

@@ -141,7 +141,7 @@ def test_the_same_points_are_dropped_as_with_a_full_check(cluster: InProcessClus
     for change in [*rng.sample(changes, len(changes)), lambda _: None]:
         write(nodes[0], lines(range(1)) + "\n" + lines(range(1), NEXT_GROUP_S))  # creates the shard groups
         cluster.advance(2.1)
-        for _ in range(40):
+        for _ in range(by_profile(quick=20, full=40)):
             node, first = rng.choice(nodes[:2]), rng.randrange(8)
             body = lines(range(first, first + rng.randint(1, 2)), rng.choice([1, 1, 1, NEXT_GROUP_S]))
             expected = dropped_by_a_full_check(node, body)

@@ -34,7 +34,7 @@ def follow(path, *flags):
     return advice, len({(line.split()[0], line.split()[-1]) for line in lines})
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=8, full=24)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=4, full=24)))
 def test_combined_causes_are_resolved_in_one_step(tmp_path, seed):
     generator = random.Random(seed)
     has_clock_change, has_hour_column, has_stray_row = (seed >> bit & 1 for bit in range(3))

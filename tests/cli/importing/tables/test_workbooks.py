@@ -47,7 +47,7 @@ def points(tmp_path):
     return points
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=4, full=12)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=12)))
 def test_variants_have_the_points_of_the_csv_file(load, points, seed):
     choose = random.Random(seed).choice
     header, start = ["time", "level", "pumps", "open", "state"], datetime.fromisoformat("2026-03-13 22:00")
