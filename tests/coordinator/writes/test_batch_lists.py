@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from dsdbd.coordinator.writes import remote_writer
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, RemoteWriter, ShardBatch
 from dsdbd.errors import CorruptData, NotOwner, Unavailable, VersionBehind
 from dsdbd.http.internal.points import PointHandlers
@@ -72,3 +73,22 @@ def test_each_batch_has_separate_result(tmp_path: Path, is_upgraded: bool) -> No
             await asyncio.to_thread(store.close)
 
     asyncio.run(run())
+
+
+def test_batches_wait_for_an_earlier_request_only_until_they_fill_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(remote_writer, "_MAX_REQUEST_BYTES", 20)
+    monkeypatch.setattr(remote_writer, "_MAX_WAIT_S", 3600)
+
+    async def run():
+        node = lone_node(tmp_path, state_of(Shard(7, (1, 2)), data_nodes=OTHERS))
+        services = services_of(node, None)
+        remote, requests = RemoteWriter(node, services.detector, services.handoff), []
+        for _ in range(5):
+            remote.store(2, [ShardBatch(7, bytes(10), True)], lambda _: None)
+            requests.append(remote._queues[2].in_flight)
+        for task in remote._tasks:
+            task.cancel()
+        await node.peers.close()
+        return requests
+
+    assert asyncio.run(run()) == [1, 1, 2, 2, 3]

@@ -92,3 +92,15 @@ def test_a_plan_is_not_made_from_a_survey_during_which_a_node_joined(cluster):
     wait_until(lambda: cluster.network.count(SURVEY, target=second) == 2, "the leader asks for the sizes", 15, 0.2)
     world.join()
     wait_until(lambda: "the data nodes have just changed" in world.first.log, "the plan is postponed", 2, 0.1)
+
+
+def test_a_node_that_stops_responding_postpones_the_end_of_a_group(cluster):
+    world = Growing(cluster, 1, "WITH REPLICATION 1")
+    world.write(0, hosts=2)
+    second = world.join()
+    with cluster.network.delay(None, second, 1, SURVEY):
+        wait_until(lambda: cluster.network.count(SURVEY, target=second), "the leader asks for the disks", 15, 0.2)
+        wait_until(lambda: cluster.network.count(SURVEY, target=second) == 2, "the attempt begins", 2, 0.1)
+        with cluster.network.drop(None, second, SURVEY):
+            wait_until(lambda: "could not end early" in str(world.status()["notices"]), "the attempt fails", 5, 0.2)
+    assert len(world.groups()) == 1 and not world.policy().pending_end
