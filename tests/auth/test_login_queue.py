@@ -40,6 +40,7 @@ def test_wrong_passwords_double_the_backoff() -> None:
     assert queue.take(now_s) == (guesser, 1)
 
 
+@pytest.mark.slow
 def test_one_network_cannot_fill_the_queue() -> None:
     queue: LoginQueue[int] = LoginQueue()
     taken = {}

@@ -15,6 +15,7 @@ from dsdbd.limits import MAX_PASSWORDS_WAITING
 from tests.inprocess.cluster import run_simulated
 
 
+@pytest.mark.slow
 def test_password_is_hashed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     calls = []
     verify = logins_module.verify_password

@@ -56,6 +56,7 @@ def prometheus(*result: dict[str, Any]) -> bytes:
     return json.dumps({"status": "success", "data": {"resultType": "matrix", "result": list(result)}}).encode()
 
 
+@pytest.mark.slow
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.text(),

@@ -14,6 +14,8 @@ from dsdb_cli.dispatch import CLI_COMMANDS, DAEMON_COMMANDS
 from tests.cli.terminals import Terminal
 from tests.helpers.tools import needs, require
 
+pytestmark = pytest.mark.slow
+
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 SHELLS = {
     "bash": (["--norc"], f"source {PACKAGING}/completions/dsdb.bash"),
@@ -50,7 +52,6 @@ def completed(shell: Terminal, typed: str) -> str:
     return shell.expect(">").removesuffix("=")
 
 
-@pytest.mark.slow
 @pytest.mark.debian
 @pytest.mark.parametrize(
     ("typed", "expected"),
@@ -85,14 +86,12 @@ def test_tab_completes(shell: Terminal, typed: str, expected: str) -> None:
     assert completed(shell, typed) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.debian
 def test_every_command_is_completed(shell: Terminal) -> None:
     for command in CLI_COMMANDS | DAEMON_COMMANDS:
         assert completed(shell, f"dsdb {command[:-1]}") == command
 
 
-@pytest.mark.slow
 @pytest.mark.debian
 @needs("man", "groff")
 @pytest.mark.parametrize(

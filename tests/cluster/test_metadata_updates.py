@@ -35,6 +35,7 @@ def test_any_two_states_of_the_scripts() -> None:
         assert repr(known.state) == repr(decode_state(encode_state(state)))  # also compares types and order
 
 
+@pytest.mark.slow
 def test_updates_are_small_and_new_fields_keep_the_layout() -> None:
     machine, encoder = dialogue.Machine(), UpdateEncoder()
     machine.submit(c.CreateDataNode("n", "n", "n"))

@@ -121,6 +121,7 @@ def check_round_trip(config: Config, path: Path) -> None:
     assert render_config(again) == printed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", corpus.GOOD, ids=lambda path: path.stem)
 def test_every_valid_file_round_trips(path: Path, tmp_path: Path) -> None:
     check_round_trip(corpus.read_case(path).load(), tmp_path / "dsdb.conf")

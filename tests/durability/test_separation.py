@@ -15,6 +15,7 @@ def rows(root: Path) -> list[list[tuple]]:
     return [scan(shard, name) for name in "abx"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scrapes", [2, 3])
 def test_a_separation_neither_loses_nor_resurrects_rows(disk, monkeypatch, scrapes):
     monkeypatch.setattr("dsdbd.storage.shard.placement._MAX_DEDICATED_FILES_PER_FLUSH", 1)

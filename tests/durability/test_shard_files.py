@@ -46,6 +46,7 @@ def flushed(root: Path, files: int = 1, names: str = "m") -> Shard:
     return shard
 
 
+@pytest.mark.slow
 def test_flushes_and_compactions_are_atomic_and_durable(disk):
     shard, model = open_shard(disk.root), Model()
     for turn in range(6):

@@ -78,6 +78,7 @@ def reader(read: Callable[[Store], object], **settings: int) -> Callable[[Path],
 WORKLOADS = [pytest.param(0, 0, marks=pytest.mark.slow), pytest.param(2, 1_000, marks=pytest.mark.slow), (3, 40)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "shared_values"), by_profile(quick=WORKLOADS, full=[*WORKLOADS, (1, 0)]))
 def test_a_crash_after_any_file_operation_loses_nothing_acknowledged(disk: Disk, seed: int, shared_values: int) -> None:
     model, before = DeletingModel(), []
@@ -92,6 +93,7 @@ def test_a_crash_after_any_file_operation_loses_nothing_acknowledged(disk: Disk,
     assert disk.calls >= {"fsync", "fdatasync", "pwrite", "rename", "unlink", "mkdir"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shards", [2, pytest.param(6, marks=pytest.mark.slow)])
 def test_a_crash_during_a_concurrent_shutdown_flush_loses_nothing(disk: Disk, shards: int) -> None:
     def times(store: Store) -> dict[ShardKey, list[int]]:
@@ -107,6 +109,7 @@ def test_a_crash_during_a_concurrent_shutdown_flush_loses_nothing(disk: Disk, sh
     assert len(list(disk.root.rglob("*.parquet"))) == shards
 
 
+@pytest.mark.slow
 def test_a_crash_during_a_shutdown_flush_of_several_wal_files_loses_nothing(disk: Disk) -> None:
     def rows(store: Store) -> list[list[tuple]]:
         return [scan(store.shard(number)) for number in (1, 2)]
@@ -148,6 +151,7 @@ def test_a_dropped_shard_does_not_return(disk: Disk) -> None:
         disk.check(lambda: store.retain(lambda key: key != KEY), shards, {1, 2}, {2})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deleted", [False, True])
 @pytest.mark.parametrize("names", ["m", "mn"], ids=["dedicated", "shared"])
 def test_a_received_file_is_adopted_completely_or_not_at_all(

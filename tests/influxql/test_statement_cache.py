@@ -55,6 +55,7 @@ def test_bound_parameters_are_part_of_the_cache_key() -> None:
         parse(text, {"x": []})
 
 
+@pytest.mark.slow
 def test_ten_thousand_shapes_evict_the_least_recently_used() -> None:
     often = "SELECT often FROM repeated"
     first = parse(often)
@@ -131,6 +132,7 @@ def outcome(parser, text: str):
         return error.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 def test_bound_statements_equal_parsed_statements(shape: str) -> None:
     rng = random.Random(shape)

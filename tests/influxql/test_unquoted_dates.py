@@ -28,6 +28,7 @@ def verdicts(bound: str) -> set[bool | None]:
     return {one and one.is_certain for one in found}
 
 
+@pytest.mark.slow_except(layouts=["%Y%m%d %Y%m%d%H%M %Y%m%d%H%M%S"])
 @pytest.mark.parametrize(
     ("layouts", "expected"),
     [

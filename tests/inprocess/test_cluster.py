@@ -29,6 +29,7 @@ def databases(node):
     return node.call(lambda services: set(services.node.metadata.state.databases))
 
 
+@pytest.mark.slow
 def test_clock_moves_only_on_request(cluster):
     node = cluster.daemons[0]
     before_s, before_ns = cluster.now_s, time.time_ns()
@@ -43,6 +44,7 @@ def test_clock_moves_only_on_request(cluster):
     assert node.call(lambda _: time.time()) - time.time() == pytest.approx(60, abs=0.1)
 
 
+@pytest.mark.slow
 def test_requests_are_counted_as_the_nodes_count_them(cluster):
     first, second, third = cluster.daemons
     cluster.network.requests.clear()
@@ -53,6 +55,7 @@ def test_requests_are_counted_as_the_nodes_count_them(cluster):
     assert [one.request_count("/write") for one in (first, second)] == [6, 0]
 
 
+@pytest.mark.slow
 def test_delay_postpones_the_acknowledgement(cluster):
     first, second, _ = cluster.daemons
     cluster.network.delay(first, second, 0.7, WRITES)
@@ -63,6 +66,7 @@ def test_delay_postpones_the_acknowledgement(cluster):
     assert write.done() and write.result().status == 204
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("responses", [False, True])
 def test_dropped_request_is_not_stored_but_dropped_response_is(cluster, responses):
     first, second, _ = cluster.daemons
@@ -74,6 +78,7 @@ def test_dropped_request_is_not_stored_but_dropped_response_is(cluster, response
     assert any(path.is_relative_to(second.root / "wal") for path in synced) == responses
 
 
+@pytest.mark.slow
 def test_majority_of_a_partition_elects_a_leader(cluster):
     old = cluster.leader()
     rest = [one for one in cluster.daemons if one is not old]
@@ -87,6 +92,7 @@ def test_majority_of_a_partition_elects_a_leader(cluster):
     assert "e" in databases(old)
 
 
+@pytest.mark.slow
 def test_barrier_waits_for_a_slow_follower(cluster):
     leader = cluster.leader()
     slow = next(one for one in cluster.daemons if one is not leader)
@@ -100,6 +106,7 @@ def test_barrier_waits_for_a_slow_follower(cluster):
     creation.result()
 
 
+@pytest.mark.slow
 def test_kill_runs_no_cleanup_and_stop_does(cluster):
     first, second, third = cluster.daemons
     with third.frozen(), pytest.raises(TimeoutError):
@@ -112,6 +119,7 @@ def test_kill_runs_no_cleanup_and_stop_does(cluster):
         assert node.start().rows("SELECT v FROM m", db="d", epoch="ns") == [[1, 1]]
 
 
+@pytest.mark.slow
 def test_real_clients_and_sql_workers_take_part(cluster):
     node = cluster.daemons[1]
     with urllib.request.urlopen(node.url("/query"), b"q=CREATE DATABASE e") as response:
@@ -119,6 +127,7 @@ def test_real_clients_and_sql_workers_take_part(cluster):
     assert b"42" in node.get("/sql", db="d", q="SELECT sum(v) + 41 FROM m").body
 
 
+@pytest.mark.slow
 def test_selections_that_can_never_match_are_rejected(cluster):
     with pytest.raises(AssertionError, match="only HTTP requests"):
         cluster.network.count("raft")
@@ -135,6 +144,7 @@ def test_failure_in_the_background_is_not_lost(tmp_path):
     assert caught.group_contains(ZeroDivisionError)
 
 
+@pytest.mark.slow
 def test_closing_leaves_nothing_behind(tmp_path):
     stores = []
 

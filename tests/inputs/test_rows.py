@@ -38,6 +38,7 @@ def test_invalid_rows_are_rejected_with_write_error_messages(
     assert parsed.errors[0].reason == reason
 
 
+@pytest.mark.slow
 def test_tag_keys_above_limit_are_rejected() -> None:
     rows = RowCollector()
     for start in range(0, 201_000, 1_000):

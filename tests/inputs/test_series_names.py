@@ -43,6 +43,7 @@ def test_label_values_that_line_protocol_can_express_are_unchanged(value: str) -
     assert series_of_labels("m", {"a": value}) == Series("m", (("a", value),))
 
 
+@pytest.mark.slow
 def test_labels_survive_series_keys_and_line_protocol() -> None:
     sent = label_sets(seed=35, count=4_000, metrics=1_500)
     keys = [series_of_labels(labels["__name__"], labels).key() for labels in sent]

@@ -53,6 +53,7 @@ def completed(stored: dict[float, float], bound: float) -> float | None:
     return stored[bounds[at]] if bounds[at] == bound or stored[bounds[at]] == below else None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("convert", [native, otlp])
 def test_counts_are_exact_at_every_bound_of_the_schema(convert: Convert) -> None:
     choose = random.Random(35)

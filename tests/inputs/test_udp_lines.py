@@ -57,6 +57,7 @@ PIECES = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", [parser.read_bodies, line_reader.read_bodies], ids=["compiled", "python"])
 @settings(max_examples=examples(200))
 @given(datagrams=st.lists(st.lists(PIECES, max_size=6).map(b"".join), max_size=5))

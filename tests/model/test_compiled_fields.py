@@ -14,6 +14,7 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 compiled = pytest.importorskip("dsdbd.model.compiled_fields")
 
 
+@pytest.mark.slow_except(count=[1])
 @pytest.mark.parametrize("count", [1, 15, 16, 300, 66_000])
 def test_results_match_the_plain_code(count: int) -> None:
     chance, catalogs = random.Random(count), [SeriesCatalog(), SeriesCatalog()]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 import re2
 
 from dsdbd.model.literal_lists import literal_alternatives
@@ -38,6 +39,7 @@ def test_grafana_patterns_are_recognized():
     assert [literal_alternatives(one) for one in ("^a|b$", "^(a|)$", "^$", "^a", "(?i)^a$", "^a$\n")] == [None] * 6
 
 
+@pytest.mark.slow
 def test_extracted_literals_are_exactly_the_matching_strings():
     rng, recognized = random.Random(1), 0
     for _ in range(5_000):

@@ -29,6 +29,7 @@ def compiled(pattern):
         return None
 
 
+@pytest.mark.slow
 def test_lists_match_like_regular_expressions(monkeypatch):
     for module in (patterns, literal_lists):
         monkeypatch.setattr(module, "SHORT_CHARS", 4)
@@ -58,6 +59,7 @@ def test_any_strings_can_be_listed():
     assert parse_alternatives(list_pattern(texts)) == texts
 
 
+@pytest.mark.slow_except(chars=[100000])
 @pytest.mark.parametrize(
     ("statement", "chars", "reason"),
     [

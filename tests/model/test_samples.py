@@ -51,6 +51,7 @@ def expected(points: list[Point]) -> list[tuple[bytes, int, dict[str, Any]]]:
     return sorted([(key_of(series), time_ns, held) for series, time_ns, held in points], key=lambda row: row[:2])
 
 
+@pytest.mark.slow
 @given(written)
 def test_samples_iterate_as_points_per_measurement(points: list[Point]) -> None:
     samples = samples_of(points)
@@ -75,6 +76,7 @@ def test_tables_convert_back_to_samples(points: list[Point]) -> None:
         assert count_rows(again) == len(points) and len(again.words) == len(samples.words)
 
 
+@pytest.mark.slow
 @given(written, st.integers(1, 4))
 def test_split_parts_contain_only_their_series_fields_and_strings(points: list[Point], parts: int) -> None:
     samples = samples_of(points)
@@ -149,6 +151,7 @@ def test_unknown_batch_format_is_rejected(batch_format: int) -> None:
         decode_batch(msgspec.msgpack.encode([batch_format, 7, [["", [], b""]]]))
 
 
+@pytest.mark.slow
 @given(written.filter(bool), st.integers(1, 5))
 def test_the_compiled_split_equals_the_reference(points: list[Point], parts: int) -> None:
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
@@ -161,6 +164,7 @@ def test_the_compiled_split_equals_the_reference(points: list[Point], parts: int
     assert encoded(compiled.divide_samples(samples, part_of)) == encoded(samples.divide(part_of))
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(written, st.booleans()), min_size=1, max_size=4))
 def test_concatenation_preserves_points_and_write_order(requests: list[tuple[list[Point], bool]]) -> None:
     parts, everything = [], []

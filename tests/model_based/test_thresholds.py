@@ -31,12 +31,14 @@ def size_constants() -> dict[str, float]:
     }
 
 
+@pytest.mark.slow
 def test_every_storage_constant_is_lowered_or_has_a_reason_not_to_be() -> None:
     listed = [f"{module}.{name}" for module, values in LOWERED.items() for name in values]
     listed += [name for names in NOT_LOWERED.values() for name in names]
     assert size_constants().keys() ^ set(listed) == set(), "add these to thresholds.py, or remove them from it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["low", "extreme"])
 def test_lowered_values_are_below_the_real_ones(mode: str) -> None:
     real = size_constants()

@@ -57,6 +57,7 @@ def test_installation_by_name_is_recognized(arguments: str, is_by_name: bool) ->
     assert bool(INSTALL_BY_NAME.search(f"pip install {arguments}")) == is_by_name
 
 
+@pytest.mark.slow
 def test_no_file_suggests_installation_by_name() -> None:
     """Such a command would install an unrelated project."""
     texts = ((path, path.read_text(errors="replace")) for path in tracked_files(REPOSITORY))

@@ -68,6 +68,7 @@ def test_joined_runs_keep_the_last_sample_of_each_millisecond(seed):
             np.testing.assert_array_equal(samples.series(index), [list(values), list(values.values())])
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("name", ["rate", "increase", "delta", "last_over_time", "sum_over_time"])
 @pytest.mark.parametrize("seed", range(12))
 def test_window_functions(name, seed):
@@ -98,6 +99,7 @@ def test_encoded_points():
     np.testing.assert_array_equal([float(point.split(b'"')[1]) for point in compiled], values)
 
 
+@pytest.mark.slow
 def test_long_windows_with_many_counter_resets():
     """Adding the resets of each window separately would take 10^12 steps that cannot be cancelled."""
     query = instant_query({"query": "max_over_time(rate(vector(time() % 2)[20d:1s])[20d:1s])"}, 10**12)

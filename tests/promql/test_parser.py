@@ -112,6 +112,7 @@ def test_length_is_limited():
         run("x{" + 'a="b",' * 5000 + "}")
 
 
+@pytest.mark.slow
 def test_mutated_queries_are_evaluated_or_rejected():
     choose, accepted, count = random.Random(1), 0, by_profile(quick=1500, full=100_000)
     words = [*sorted(FUNCTIONS | AGGREGATIONS), *'()[]{},:@-+"é', '"a"', "NaN", "Inf", "1e18", "200y", "bool", ""]
@@ -132,6 +133,7 @@ def test_mutated_queries_are_evaluated_or_rejected():
     assert accepted > count // 30
 
 
+@pytest.mark.slow_except(name=["label_join", "sort_desc", "time"])
 @pytest.mark.parametrize("name", sorted(FUNCTIONS | AGGREGATIONS))
 def test_any_arguments_are_evaluated_or_rejected(name):
     kinds = ("1", '"a"', "vector(1)", "vector(1)[5m:]")

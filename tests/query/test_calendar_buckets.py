@@ -43,6 +43,7 @@ def rows(text: str, points) -> list[tuple]:
     return [row for one in found for row in zip(*(column.to_arrow().to_pylist() for column in one.data), strict=True)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [pytest.param(n, marks=() if n == 1 else pytest.mark.slow) for n in range(12)])
 def test_months_equal_fixed_buckets_on_a_uniform_axis(seed: int) -> None:
     rng, zone = random.Random(seed), ZONES[seed % len(ZONES)]
@@ -100,7 +101,7 @@ RATES = (
 )
 
 
-@pytest.mark.slow_except(interval=["1mo"], sign=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize("rate", RATES)
 @pytest.mark.parametrize(("interval", "sign"), [("1mo", 1), ("1mo", -1), ("1y", 1)])
 def test_steady_meter_has_a_steady_rate(rate: str, interval: str, sign: int) -> None:
@@ -146,6 +147,7 @@ def test_pages_end_at_month_boundaries(order: str, fill: str) -> None:
     assert paged.fetches > 1 or fill != "none"
 
 
+@pytest.mark.slow_except(interval=["100y"])
 @pytest.mark.parametrize("interval", ["1mo", "100y"])
 @pytest.mark.parametrize("zone", ["UTC", "Asia/Kolkata"])
 def test_extreme_timestamps(interval: str, zone: str) -> None:

@@ -63,6 +63,7 @@ def second(text: str) -> int:
     return int(text[17:19])
 
 
+@pytest.mark.slow_except(seed=[16])
 @pytest.mark.parametrize("seed", range(examples(100)))
 def test_select_returns_exactly_the_matching_rows(seed: int) -> None:
     text, holds = condition(random.Random(seed), depth=3)
@@ -110,6 +111,7 @@ def test_windows_between_time_ranges_are_omitted() -> None:
     assert [second(time) for time, _ in changes] == [40]
 
 
+@pytest.mark.slow
 def test_number_of_time_ranges_is_limited() -> None:
     times = [f"time = {at}s" for at in range(0, 2 * MAX_TIME_RANGES, 2)]
     assert len(rows(f"SELECT v FROM m WHERE {' OR '.join(times[:100])}")) == len(ROWS)

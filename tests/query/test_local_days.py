@@ -34,7 +34,7 @@ def half_hours(zone: str, day: date) -> list[list[int]]:
     return [list(own) for one, own in days if abs((one - day).days) <= 4]
 
 
-@pytest.mark.slow_except(zone=["America/Havana"])
+@pytest.mark.slow
 @each_change
 @pytest.mark.parametrize("order", ["ASC", "DESC"])
 def test_days_equal_fixed_buckets_on_a_uniform_axis(zone: str, day: date, order: str) -> None:
@@ -53,7 +53,7 @@ def test_days_equal_fixed_buckets_on_a_uniform_axis(zone: str, day: date, order:
         assert rows(local, points) == expected, local
 
 
-@pytest.mark.slow_except(zone=["America/Havana", "Atlantic/Azores"])
+@pytest.mark.slow
 @each_change
 def test_fill_adds_no_bucket_to_complete_data(zone: str, day: date) -> None:
     points = [("a", time, 1.0) for one in half_hours(zone, day) for time in one]
@@ -63,6 +63,7 @@ def test_fill_adds_no_bucket_to_complete_data(zone: str, day: date) -> None:
         assert rows(text.format("0"), points) == rows(text.format("none"), points), text
 
 
+@pytest.mark.slow_except(zone=["Asia/Amman"])
 @each_change
 def test_continuous_query_runs_once_for_each_day(zone: str, day: date) -> None:
     days, runs = half_hours(zone, day), []

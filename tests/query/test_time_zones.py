@@ -32,6 +32,7 @@ def offset_ns(zone: str, time_ns: int) -> int:
     return round(offset.total_seconds()) * S
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(st.sampled_from(ZONES), st.lists(times, min_size=1, max_size=20))
 def test_offsets_match_zoneinfo(zone: str, chosen: list[int]) -> None:

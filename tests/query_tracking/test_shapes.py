@@ -47,6 +47,7 @@ def test_shape(language, text):
     assert shapes_of(language, text) == (SHAPES[language][text],)
 
 
+@pytest.mark.slow
 def test_values_never_change_the_shapes_of_the_statements_that_the_parser_finds():
     rng = random.Random(1)
     for _ in range(500):
@@ -57,6 +58,7 @@ def test_values_never_change_the_shapes_of_the_statements_that_the_parser_finds(
         assert shapes_of("influxql", text) == ("SELECT a / ? FROM m WHERE k = ?", "SHOW SERIES WHERE k !~ ? LIMIT ?")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", SHAPES)
 def test_equal_fingerprints_have_equal_shapes(language):
     rng, known = random.Random(2), {}
@@ -74,6 +76,7 @@ def test_equal_fingerprints_have_equal_shapes(language):
     assert len(known) < len(texts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", SHAPES)
 def test_any_text_has_bounded_shapes(language):
     rng = random.Random(3)

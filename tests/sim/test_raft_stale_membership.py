@@ -167,6 +167,7 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_a_snapshot(cluster):
     assert not again.core.removed
 
 
+@pytest.mark.slow
 def test_simulation_stops_all_faults_before_recovery_period(tmp_path, monkeypatch, restored_clock_and_seed):
     cluster = SimCluster(3, tmp_path / "cluster", node_count=3, duration_s=20.0, faults=("spike",))
     monkeypatch.setattr(cluster, "_fault", lambda: None)

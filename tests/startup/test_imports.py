@@ -13,6 +13,8 @@ import pytest
 
 from dsdbd.services.subscriptions import _tls
 
+pytestmark = pytest.mark.slow
+
 _PROGRAM = """
 import gc, json, os, sys
 before = dict(os.environ)
@@ -34,7 +36,6 @@ print(json.dumps(sorted(sys.modules)))
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "others"),
     [
@@ -63,7 +64,6 @@ def test_startup_does_not_import_unneeded_modules(module: str, others: set[str])
     assert module in loaded and not loaded & others
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("own", [{}, {"SSL_CERT_FILE": "/nowhere/own.pem"}])
 def test_loading_leaves_environment_and_garbage_collection_as_they_were(own: dict[str, str]) -> None:
     environ = {name: text for name, text in os.environ.items() if not name.startswith("SSL_CERT_")} | own

@@ -51,7 +51,7 @@ def assert_distinct(home: Path) -> None:
     assert len({tuple(part.casefold().rstrip(".") for part in parts) for parts in paths}) == len(paths)
 
 
-@pytest.mark.slow_except(is_case_ignored=[True])
+@pytest.mark.slow
 @pytest.mark.parametrize("is_case_ignored", [False, True])
 @pytest.mark.parametrize("first", ["kWh", "Corrupt", "tombstones.json"])
 def test_every_measurement_keeps_its_rows(tmp_path: Path, is_case_ignored: bool, first: str) -> None:

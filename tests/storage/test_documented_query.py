@@ -32,6 +32,7 @@ def query(home: Path) -> list[tuple]:
         return sorted(connection.sql(text.replace("'data/", f"'{home}/data/")).fetchall(), key=repr)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layouts", [(True, True), (True, False), (False, True), (False, False)])
 def test_series_with_any_tags_are_returned_once(tmp_path: Path, layouts: tuple[bool, bool]) -> None:
     for version, times in enumerate(((1, 2), (2, 3)), 1):  # as after the early end of a shard group
@@ -44,12 +45,14 @@ def test_series_with_any_tags_are_returned_once(tmp_path: Path, layouts: tuple[b
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_shared", [True, False])
 def test_measurement_without_tags(tmp_path: Path, is_shared: bool) -> None:
     write(tmp_path, 1, 1, "cpu usage_idle=1 1", is_shared=is_shared)
     assert query(tmp_path) == [(None, None, 1, 1.0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_shared", [True, False])
 @pytest.mark.parametrize(
     ("fields", "reason"),
@@ -61,6 +64,7 @@ def test_rows_that_stand_for_others_fail(tmp_path: Path, is_shared: bool, fields
         query(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["Region=Z", "HOST=q", "Series=s", "Time=t", "own=1,parsed=2,tags=3", "host\\=x=1"])
 @pytest.mark.parametrize("is_shared", [True, False])
 def test_tags_whose_columns_have_other_names(tmp_path: Path, other: str, is_shared: bool) -> None:
@@ -71,6 +75,7 @@ def test_tags_whose_columns_have_other_names(tmp_path: Path, other: str, is_shar
     assert query(tmp_path) == [("a", "x", 1, 3.0), (None, None, 1, 2.0)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["cpu,Region=x usage_idle=1", 'cpu usage_idle=1,region="x"', "cpu Usage_idle=1"])
 def test_different_keys_with_one_column_name_fail(tmp_path: Path, line: str) -> None:
     write(tmp_path, 1, 1, "cpu,region=x usage_idle=1 1", is_shared=False)

@@ -70,6 +70,7 @@ def test_deleted_series_are_released(store: Store) -> None:
     assert store.index.memory.used_bytes() < before_bytes / 20
 
 
+@pytest.mark.slow
 def test_series_of_a_dropped_shard_are_released(store: Store) -> None:
     put(store, 1, pods("old", 2_000))
     put(store, 2, pods("live", 1), key_of(2))
@@ -124,6 +125,7 @@ def test_only_the_last_shards_of_a_fast_backfill_are_active(store: Store) -> Non
     assert {shard.shard_id for shard in active_shards(store.shards(), 10.0)} == {17, 18, 19}
 
 
+@pytest.mark.slow
 def test_reads_cannot_load_more_than_twice_the_limit(store: Store) -> None:
     for shard_id in SHARD_IDS:
         put(store, shard_id, pods(f"s{shard_id}", 1_000), key_of(shard_id))

@@ -86,6 +86,7 @@ def check_answer(shard: Shard | None, model: Model, question: tuple) -> None:
         assert all(row in found for row in (mine[-edge.count :] if edge.newest else mine[: edge.count]))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(40))
 @given(steps, st.lists(questions, min_size=1, max_size=3))
 def test_random_sequences_match_model(tmp_path_factory: pytest.TempPathFactory, sequence: list, asked: list) -> None:
@@ -177,6 +178,7 @@ def open_and_count(home: Path) -> int:
         store.close()
 
 
+@pytest.mark.slow
 def test_many_small_segments_are_compacted(tmp_path: Path) -> None:
     store = open_store(tmp_path, merge_files=4)
     model = Model()
@@ -297,6 +299,7 @@ def middle_of(path: Path, column: str, group: int = 0) -> int:
     return chunk.data_page_offset + chunk.total_compressed_size // 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["page", "footer"])
 def test_corrupt_segment_is_quarantined_and_the_rest_served(tmp_path: Path, place: str) -> None:
     """A corrupt page is detected by a read, and a corrupt footer length when the shard is opened."""
@@ -368,6 +371,7 @@ def test_corrupt_wal_is_quarantined_and_the_rest_served(tmp_path: Path) -> None:
     assert [kept.name for kept in (tmp_path / "wal" / "corrupt").iterdir()] == [path.name]
 
 
+@pytest.mark.slow
 def test_torn_last_wal_record_is_discarded(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})])
@@ -495,6 +499,7 @@ def test_new_series_get_ids_before_the_wal_write(tmp_path: Path, measurements: i
     store.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_scan_result_is_independent_of_chunk_size(tmp_path: Path, seed: int) -> None:
     """The segments have time gaps between them, and the head overwrites some rows and spans all gaps."""

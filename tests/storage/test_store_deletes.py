@@ -118,6 +118,7 @@ def purge(store: Store) -> int:
     return store.shard(1).purge(1 << 62)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(steps)
 def test_random_sequences_with_late_writes_and_deletes_match_model(
@@ -126,6 +127,7 @@ def test_random_sequences_with_late_writes_and_deletes_match_model(
     check_sequence(tmp_path_factory, sequence, lambda _: put)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(steps, st.sets(st.integers(0, 40)))
 def test_samples_are_stored_like_other_points(
@@ -191,6 +193,7 @@ def check_sequence(
         shutil.rmtree(home)
 
 
+@pytest.mark.slow_except(rows=[3])
 @pytest.mark.parametrize("flushed_before", [False, True])
 @pytest.mark.parametrize("rows", [3, 40_000])
 def test_deleted_field_and_tag_do_not_return_after_tombstone_expiry(

@@ -55,6 +55,7 @@ def test_failed_sync_permanently_stops_writes_but_not_reads(tmp_path: Path, monk
     assert len(fatal) == 1
 
 
+@pytest.mark.slow_except(call=["fsync"])
 @pytest.mark.parametrize("call", ["fdatasync", "pwrite", "fsync"])
 @simulated
 def test_full_disk_rolls_back_the_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:

@@ -64,6 +64,7 @@ def stored(home: Path) -> None:
         write(store, 1)
 
 
+@pytest.mark.slow_except(fault=["unreadable", "empty mount point"], level=["d/p/1/m"])
 @LEVELS
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("has_wal_rows", [False, True])

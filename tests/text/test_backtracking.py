@@ -22,6 +22,7 @@ def long_text(prefix: str, unit: str, suffix: str = "") -> str:
     return prefix + unit * (CHARS // len(unit)) + suffix
 
 
+@pytest.mark.slow_except(method=["fullmatch"])
 @pytest.mark.parametrize(
     ("name", "method", "parts", "matches"),
     [
@@ -71,6 +72,7 @@ def test_advice_is_searched_for_a_long_statement() -> None:
     assert advice("Binder", 'Referenced column "b" not found', text, len(text)) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "unit", ['password for \\"', 'create user \\"', "://a:/ ", "%70=a;", ' set p for \\"', "subscription:/@"]
 )

@@ -162,6 +162,7 @@ def test_long_repetitive_text_is_redacted() -> None:
         assert "hunter2" not in redact("http://u:hunter2@h " + piece * (2_000_000 // len(piece))), piece
 
 
+@pytest.mark.slow
 def test_no_accepted_spelling_survives_redaction() -> None:
     random = Random(31)
     for _ in range(1000):

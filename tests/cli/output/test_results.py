@@ -28,6 +28,7 @@ def test_json_round_trip_preserves_values_and_numbers(value: Any, indent: str | 
     assert decode_documents(text) == [document]
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.lists(JSON.filter(lambda value: isinstance(value, dict)), max_size=4))
 def test_consecutive_documents_are_decoded(values: list[Any]) -> None:

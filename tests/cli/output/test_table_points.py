@@ -14,6 +14,7 @@ NAMES = ["".join(chars) for size in (1, 2) for chars in itertools.product('a\\\n
 NAMES += ["a" + "\\" * count + end for count in (1, 2, 3) for end in ("", "\n", "a", ",", " ", "=", '"')]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", range(4), ids=["measurement", "tag key", "tag value", "field key"])
 def test_a_name_is_read_back_unchanged_or_skipped(place):
     written = set()

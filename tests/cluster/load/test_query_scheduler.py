@@ -3,6 +3,8 @@
 import asyncio
 from collections import Counter
 
+import pytest
+
 from dsdbd.cluster.load.query_scheduler import QueryScheduler
 from dsdbd.system.process.query_job import Tenant
 from tests.inprocess.cluster import run_simulated
@@ -53,6 +55,7 @@ def test_new_reports_do_not_pause_a_running_panel():
     run_simulated(scenario())
 
 
+@pytest.mark.slow
 def test_incessant_panels_leave_half_of_the_time():
     async def scenario():
         scheduler, reports = await with_reports(ANALYST)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+import pytest
 from hypothesis import assume, event, given, settings
 from hypothesis import strategies as st
 
@@ -127,6 +128,7 @@ def worlds(draw: st.DrawFn) -> World:
     return World(machines)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(world=worlds(), data=st.data())
 def test_exactly_one_node_bootstraps_and_all_nodes_join_it(world: World, data: st.DataObject) -> None:

@@ -70,6 +70,7 @@ def test_an_entry_covers_only_its_steps_and_differences():
         assert isinstance(one["seed"], int) and not is_match(one, READ, "fails: 500"), one
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", range(len(THEMES)))
 def test_a_seed_determines_a_history_with_one_upgrade(seed, monkeypatch):
     now_s = time.time()

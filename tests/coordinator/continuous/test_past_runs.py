@@ -9,7 +9,9 @@ from dsdbd.coordinator.continuous.schedule import due_run, parse_query, past_run
 MINUTE = 60 * 10**9
 
 
-@pytest.mark.slow_except(zone=["tz('Europe/Berlin')"])
+@pytest.mark.slow_except(
+    zone=["tz('Europe/Berlin')"], resample=["EVERY 90m", ""], tick_minutes=[10, 60], change_s=[1729990800]
+)
 @pytest.mark.parametrize("zone", ["", "tz('Europe/Berlin')"])
 @pytest.mark.parametrize("change_s", [1_711_846_800, 1_729_990_800])
 @pytest.mark.parametrize(

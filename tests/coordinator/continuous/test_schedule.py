@@ -233,7 +233,7 @@ def test_run_time_range_replaces_where_time_range(where: str, left: str | None) 
     assert (times.min_ns, times.max_ns) == (BEGIN_NS, BEGIN_NS + MINUTE_NS - 1)
 
 
-@pytest.mark.slow_except(resample=["", "EVERY 1w", "FOR 63d"])
+@pytest.mark.slow_except(resample=[""])
 @pytest.mark.parametrize("resample", ["", "EVERY 1d", "EVERY 1w", "EVERY 45d", "FOR 63d"])
 def test_every_calendar_month_is_computed_after_it_ends(resample: str) -> None:
     select = "SELECT sum(v) INTO n FROM m GROUP BY time(1mo) tz('Europe/Berlin')"
@@ -253,6 +253,7 @@ def test_every_calendar_month_is_computed_after_it_ends(resample: str) -> None:
         assert selected(runs).count((edges[1], edges[2])) == 29
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["Europe/Berlin", "America/Asuncion", "America/Havana", "Australia/Lord_Howe"])
 def test_window_start_visits_every_local_day(zone: str) -> None:
     schedule = Schedule(24 * HOUR_NS, zone=zone)

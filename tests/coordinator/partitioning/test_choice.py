@@ -63,6 +63,7 @@ def test_named_tag_is_used_even_if_it_is_absent_or_has_one_value():
     assert choose_partition(loads(f"{key},site=x" for key in fleet(50)), 6, None, "site") == Partition("site", ("x",))
 
 
+@pytest.mark.slow_except(hosts=[240], shards=[3])
 @pytest.mark.parametrize("shards", [2, 3, 6, 12, 23])
 @pytest.mark.parametrize("hosts", [240, 2_000])
 def test_only_the_busy_host_is_spread(shards, hosts):
@@ -71,6 +72,7 @@ def test_only_the_busy_host_is_spread(shards, hosts):
     assert choose_partition(loads(fleet(hosts)), shards, None) == Partition("host")
 
 
+@pytest.mark.slow_except(seed=[2])
 @pytest.mark.parametrize("seed", range(10))
 def test_no_shard_is_overloaded_by_hosts_of_random_sizes(seed):
     rng, counter = random.Random(seed), LoadCounter()
@@ -94,6 +96,7 @@ def test_spread_values_fit_into_the_metadata():
     assert len(choose_partition(loads(keys), 12, None).spread) == 1
 
 
+@pytest.mark.slow_except(hosts=[100])
 @pytest.mark.parametrize("hosts", [35, 50, 100, 300])
 def test_a_salt_evens_out_a_small_fleet_and_later_groups_keep_it(hosts):
     found = loads(fleet(hosts))

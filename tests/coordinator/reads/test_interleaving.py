@@ -47,6 +47,7 @@ async def parts_of(rows: list[Row], rng: random.Random, scale: int) -> AsyncGene
         start = stop
 
 
+@pytest.mark.slow_except(scale=[1])
 @pytest.mark.parametrize("ascending", [True, False])
 @pytest.mark.parametrize(
     ("scale", "seeds"),

@@ -112,6 +112,7 @@ def run(tmp_path):
     return lambda check, scripts, **options: run_simulated(main(check, scripts, options))
 
 
+@pytest.mark.slow_except(level=["all", "", "one"], hinted=[[], [2, 3], [1]])
 @pytest.mark.parametrize(
     ("level", "owners", "outcome", "hinted"),
     [

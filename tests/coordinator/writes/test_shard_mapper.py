@@ -95,6 +95,7 @@ def test_highly_fragmented_tables_are_converted_to_samples() -> None:
     assert types([f"m a=1,b=2 {number * HOUR_NS // 100}" for number in range(1_000)]) == {list}
 
 
+@pytest.mark.slow_except(hours=[1])
 @pytest.mark.parametrize("hours", [1, 4])
 @pytest.mark.parametrize("may_join", [False, True])
 def test_bulk_write_follows_the_partition_of_each_group(hours, may_join):

@@ -6,6 +6,8 @@ import os
 import socket
 from pathlib import Path
 
+import pytest
+
 from dsdb_tools.diagnosis.doctor.address_checks import BindAddress, bind_addresses, port_findings
 from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency
 from dsdb_tools.diagnosis.processes import listening_sockets, node_process, visible_processes
@@ -36,6 +38,7 @@ def test_optional_addresses_use_api_host() -> None:
     assert found["[admin] bind-address"] == "127.0.0.1:8083"
 
 
+@pytest.mark.slow
 def test_process_using_port_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]

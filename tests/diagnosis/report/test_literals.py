@@ -45,6 +45,7 @@ INFLUXQL = [
 INFLUXQL += ["max(/Z/)", "GROUP BY /Z/", "/* /* Z */", "SELECT\n/Z/", "a =~ /$$Z/", "a =~ /* Z */ /Z/"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expressions", [SQL, INFLUXQL], ids=["SQL", "InfluxQL"])
 def test_no_literal_remains_in_any_combination(expressions: list[str]) -> None:
     """Every ``Z`` and ``7`` in the expressions is in a literal or a comment."""

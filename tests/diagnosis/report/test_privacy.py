@@ -47,6 +47,7 @@ def test_running_statements_lose_their_literals() -> None:
     assert "Rome" not in clean_file("queries.json", document[:-5], str)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["json", "human"])
 def test_logs_lose_literals_and_the_messages_that_may_quote_them(form: str) -> None:
     program = """if True:

@@ -108,6 +108,7 @@ def test_credentials_are_extracted() -> None:
         assert (found.credentials, found.user) == (wanted, user)
 
 
+@pytest.mark.slow
 def test_query_parameters_match_aiohttp() -> None:
     choice, accepted = random.Random(33), 0
     pieces = [

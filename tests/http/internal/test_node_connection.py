@@ -70,6 +70,7 @@ async def server(directory: Path) -> AsyncIterator[tuple[str, NodeConnections]]:
         await shared.stop(1.0)
 
 
+@pytest.mark.slow
 def test_sequential_signed_requests(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with server(tmp_path) as (address, shared):
@@ -92,6 +93,7 @@ def test_sequential_signed_requests(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_large_encrypted_response_overtakes_a_stalled_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_connection, "KEEPALIVE_S", 0.001)
     body, contexts = random.Random(1).randbytes(12_000_001), from_secrets([SECRET])

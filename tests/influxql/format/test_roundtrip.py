@@ -14,6 +14,8 @@ from dsdbd.influxql.parser.lexer import KEYWORDS
 from tests.helpers.examples import examples
 from tests.reference.statements.notation import tables
 
+pytestmark = pytest.mark.slow
+
 NAMES = st.text(st.characters(codec="utf-8", exclude_characters="\r"), min_size=1, max_size=8) | st.sampled_from(
     ["a", "host", "select", "time", "data", "x_1", 'q"q', "b\\", "n\nl"]
 )
@@ -188,7 +190,6 @@ def test_printed_text_parses_to_the_same_tree(statement: ast.Statement) -> None:
     assert parse(text) == (statement,), text
 
 
-@pytest.mark.slow
 def test_printed_reference_statements_parse_to_the_same_trees() -> None:
     differ, parsed = [], 0
     for rule in tables():

@@ -28,6 +28,7 @@ def whole(text: str) -> list[Token]:
     return tokens
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(1000), deadline=None)
 @given(TEXTS)
 @example("a")

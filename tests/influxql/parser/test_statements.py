@@ -191,6 +191,7 @@ def test_deepest_allowed_nesting_prints_and_parses() -> None:
     assert to_text(one(text)) == text
 
 
+@pytest.mark.slow
 def test_long_arithmetic_is_rejected_but_long_conditions_are_accepted() -> None:
     assert "operators deep" in error("SELECT " + "a + " * 5000 + "a FROM m")
     for op in ("AND", "OR"):

@@ -113,6 +113,7 @@ def test_captured_collectd_packet() -> None:
     assert "interface_rx,host=web1,instance=lo,type=if_octets value=1.5556285449e+10 1797636100130007213" in lines
 
 
+@pytest.mark.slow
 def test_altered_packets_never_raise() -> None:
     good = read_capture(DATA / "plain.b64")
     for seed in range(examples(2_000)):

@@ -93,6 +93,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(JSON, max_size=4), st.integers(0, 300))
 def test_arbitrary_json_is_parsed_or_rejected(body: list[object], cut: int) -> None:
     sent = json.dumps(body).encode()

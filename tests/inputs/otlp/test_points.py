@@ -282,6 +282,7 @@ METRICS = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(METRICS, max_size=3))
 def test_protobuf_and_json_yield_same_points(metrics: list[dict[str, Any]]) -> None:
     request = Request(resource_metrics=[{"scope_metrics": [{"metrics": metrics}]}])  # type: ignore[list-item]

@@ -125,6 +125,7 @@ def test_malformed_histogram_is_one_rejected_point(convert, point, reason):
     assert reason in parsed.errors[0].reason
 
 
+@pytest.mark.slow
 @both_schemas
 @given(st.lists(METRICS, max_size=3))
 def test_protobuf_and_json_yield_same_points(convert, metrics):

@@ -15,6 +15,7 @@ from tests.inputs.prometheus.requests import STALE_NAN, request_1, request_2, se
 compiled = pytest.importorskip("dsdbd.inputs.prometheus.compiled", reason="the extension is not compiled")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_both_readers_agree(seed: int) -> None:
     fuzz.compare(seed, 300)

@@ -111,6 +111,7 @@ def test_invalid_protobuf_is_rejected(version: int) -> None:
         RemoteWriteReader().read(b"\x0a\xff\xff\xff\xff\xff", version)
 
 
+@pytest.mark.slow
 def test_small_request_cannot_allocate_excessive_memory() -> None:
     """In Remote Write 2.0, a short series can reference long labels."""
     long = [b"x%05d" % number + b"y" * 60_000 for number in range(2)]
@@ -139,6 +140,7 @@ values = st.one_of(st.just(0.0), st.floats())
 requests = st.lists(st.tuples(labels, st.lists(st.tuples(times, values), max_size=3)), max_size=6)
 
 
+@pytest.mark.slow
 @given(requests, requests)
 def test_cached_series_and_both_versions_yield_same_points(first: list, second: list) -> None:
     readers = [RemoteWriteReader(), RemoteWriteReader(), RemoteWriteReader(is_compiled=False)]
@@ -150,6 +152,7 @@ def test_cached_series_and_both_versions_yield_same_points(first: list, second: 
         assert wanted.rows == len(rows(wanted)) <= sum(len(samples) for _, samples in request)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_compiled_parser_matches_python_parser_for_markers(seed: int) -> None:
     choose = random.Random(seed)
@@ -169,6 +172,7 @@ def test_compiled_parser_matches_python_parser_for_markers(seed: int) -> None:
         assert answer(read(1, *sent, reader=compiled)) == answer(read(2, *sent)) == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cache_bytes", [0, 30_000, 300_000, 30_000_000])
 def test_compiled_parser_matches_python_parser_while_its_cache_is_replaced(cache_bytes: int) -> None:
     choose = random.Random(cache_bytes)
@@ -218,6 +222,7 @@ def answer(parsed: RemoteWrite) -> tuple[object, ...]:
     return rows(parsed), about
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cache_bytes", [4_000, 1 << 20])
 def test_a_partly_repeated_order_of_series_is_parsed_as_in_python(cache_bytes: int) -> None:
     """Some label sets extend the label set that the compiled parser expects next, or are a prefix of it."""

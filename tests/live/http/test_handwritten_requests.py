@@ -87,6 +87,7 @@ def script(request, tmp_path_factory):
         client.daemon.kill()
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", [0, 1, 2])
 def test_pipelined_habits_are_stored_and_answered_after_a_half_close(script, seed):
     headers = [
@@ -121,6 +122,7 @@ def test_complete_writes_are_stored_after_a_close(script):
     wait_until(lambda: script.count("closed") == 10, "all writes are stored")
 
 
+@pytest.mark.slow_except(script=["http"])
 @pytest.mark.parametrize("path", PATHS)
 def test_ambiguous_or_truncated_request_is_rejected_and_ends_the_connection(script, path):
     body = "bad v=1 12"
@@ -144,6 +146,7 @@ def test_unread_body_of_a_rejected_request_is_not_taken_for_a_request(script):
     assert statuses(script.send(post("/write?db=none", get("/ping") * 20_000) + get("/ping"))) == [404, 204]
 
 
+@pytest.mark.slow
 def test_slow_request_survives_a_half_close_but_not_a_close(script):
     def active():
         (result,) = script.json("/query?q=SHOW+STATS+FOR+'httpd'")["results"]

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dsdbd.system.tls.server_certificate import ServerCertificate
 from tests.helpers.certificates import make_certificate
 from tests.live.daemons import wait_until
 from tests.rules.services.sinks import HttpSink
 
 
+@pytest.mark.slow
 def test_renewed_authority_is_trusted(cluster, tmp_path):
     pem = tmp_path / "both.pem"
     make_certificate(pem)

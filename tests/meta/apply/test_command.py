@@ -308,6 +308,7 @@ def test_command_with_too_many_groups_is_rejected_atomically():
     assert len(machine.submit(c.CreateShardGroups("d", "autogen", many[:1000])).value.groups) == 1000
 
 
+@pytest.mark.slow
 def test_group_limit_does_not_depend_on_the_cluster_size():
     machine = Machine()
     machine.submit(c.RaiseFeatureLevel(5))

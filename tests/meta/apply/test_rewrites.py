@@ -42,6 +42,7 @@ def test_only_unusual_removals_of_shards_are_logged():
     assert kinds(machine) == ["drop", "drop"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("databases", [3, 2 * MAX_REWRITES])
 def test_a_full_log_forgets_nothing(databases):
     machine = cluster()

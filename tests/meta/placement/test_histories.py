@@ -39,6 +39,7 @@ def check_layout(machine):
         assert max(counts) - min(counts) <= 1, owners(group)
 
 
+@pytest.mark.slow_except(nodes=[2])
 @pytest.mark.parametrize("nodes", [*range(2, 14), 23, 24])
 @pytest.mark.parametrize("operation", ["add", "rebalance", "drain"])
 def test_one_node_still_has_the_last_week_of_each_position(nodes, operation):
@@ -67,6 +68,7 @@ def test_lower_replication_factor_keeps_histories_together(nodes):
     check_layout(machine)
 
 
+@pytest.mark.slow_except(nodes=[11])
 @pytest.mark.parametrize("nodes", range(3, 12))
 def test_next_group_with_equally_many_shards_inherits_the_moved_owners(nodes):
     machine, sizes = filled(nodes, nodes, shard_count=13)

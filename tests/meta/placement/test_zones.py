@@ -197,6 +197,7 @@ def test_rebalance_moves_replicas_off_full_nodes():
     assert f"data node {new}, which is paused or full" in refusal
 
 
+@pytest.mark.slow
 def test_two_hundred_nodes_in_four_zones_share_the_load():
     machine = cluster("abcd" * 50, 10, 3)
     rng = random.Random(1)

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from dsdbd.limits import REQUEST_DEDUPE_ENTRIES
 from dsdbd.meta.apply.command import apply
 from dsdbd.meta.commands import RaiseFeatureLevel
 from dsdbd.meta.envelope import Envelope, encode_envelope
 from dsdbd.meta.state import MetaState, decode_state, encode_state
 from dsdbd.meta.state.lineage import has_diverged, lineage_of
+
+pytestmark = pytest.mark.slow
 
 
 def after(state, request_id, level=4, barriers=0):

@@ -35,6 +35,7 @@ def test_hash_covers_the_unescaped_value_or_else_the_series_key():
         assert place(key) == int.from_bytes(hashlib.blake2b(hashed, digest_size=8).digest(), "little")
 
 
+@pytest.mark.slow
 @given(st.lists(SERIES, min_size=10, max_size=20), KEYS, st.lists(VALUES, max_size=2))
 def test_compiled_placement_matches_python(many, tag, spread):
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)
@@ -45,6 +46,7 @@ def test_compiled_placement_matches_python(many, tag, spread):
     assert found.tolist() == [place(key) % 101 for key in keys]
 
 
+@pytest.mark.slow
 @given(PREDICATES, st.lists(SERIES, min_size=10, max_size=20), st.sampled_from([(), ("b",)]))
 def test_every_matching_series_is_in_a_selected_shard(predicate, many, spread):
     partition = Partition("host", spread, len(spread) % 2)

@@ -57,6 +57,7 @@ def cells(column: Column) -> list[object]:
     return found
 
 
+@pytest.mark.slow
 @given(some_points())
 def test_batches_are_decoded_with_and_without_a_cached_layout(points: Points) -> None:
     encoded = encode_batch(Batch(9, (points,)))

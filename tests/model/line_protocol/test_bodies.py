@@ -23,6 +23,7 @@ CHANGES = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.sampled_from(KINDS), st.integers(0, 1 << 32), CHANGES, st.integers(1, 60), PRECISIONS)
 def test_mutated_bodies_match_reference(
@@ -31,12 +32,14 @@ def test_mutated_bodies_match_reference(
     check(mutate(body_of(kind, seed, rows), changes).encode(), precision)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(500))
 @given(st.text('m,a=b1"\\ \n#\r', max_size=60))
 def test_random_special_characters_match_reference(text: str) -> None:
     check(text.encode())
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.lists(st.text('a=1"\\ ,', max_size=12), max_size=8), st.booleans())
 def test_quotes_and_backslashes_anywhere(middles: list[str], ended: bool) -> None:
@@ -45,12 +48,14 @@ def test_quotes_and_backslashes_anywhere(middles: list[str], ended: bool) -> Non
     check(("\n".join(good + lines + good) + "\n" * ended).encode())
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.text(" ,=\\at\r\0\t", max_size=12), st.text(" ,=\\at", max_size=6))
 def test_tags_of_any_characters(tags: str, name: str) -> None:
     check(f"m{name},{tags} v=1 1\nm,a={tags},t=1 v=1 1\n{name} v=1 1\nm,b=1,{name}=2 v=1 1".encode())
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.lists(st.text("0123456789.-+eExXniaft\"'_\\", min_size=1, max_size=8), min_size=1, max_size=6))
 def test_values_of_any_characters(values: list[str]) -> None:
@@ -201,6 +206,7 @@ def test_size_limits_are_enforced_in_long_bodies() -> None:
     assert result.rows == 27
 
 
+@pytest.mark.slow_except(reader=["compiled"])
 def test_strings_with_newlines_in_a_long_body() -> None:
     lines = []
     for row in range(2_000):

@@ -175,6 +175,7 @@ def test_the_name_time_is_reserved() -> None:
     ]
 
 
+@pytest.mark.slow_except(reader=["compiled"])
 def test_sizes_are_bounded() -> None:
     longest = "m,t=" + "x" * (limits.MAX_KEY_BYTES - 4)
     assert parse(f"{longest}x v=1".encode()).errors[0].reason == "max key length exceeded: 65536 > 65535"
@@ -215,6 +216,7 @@ def test_bad_integers(text: str) -> None:
     assert parsed.rows == 1 and parsed.error_count == 1
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(30)
 @pytest.mark.parametrize("text", ["0" * 500_000 + "x", "." + "0" * 500_000 + "x", "1e" + "0" * 500_000 + "x"])
 def test_number_parsing_takes_linear_time(text: str) -> None:
@@ -264,6 +266,7 @@ def lines(draw: st.DrawFn) -> tuple[str, tuple]:
     return f"{key} {text} {time_ns}", (Series(measurement, tuple(sorted(tags.items()))), time_ns, fields)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(200))
 @given(st.lists(lines(), max_size=5))
 def test_generated_lines_round_trip(written: list[tuple[str, tuple]]) -> None:
@@ -278,6 +281,7 @@ def test_generated_lines_round_trip(written: list[tuple[str, tuple]]) -> None:
 alphabet = st.text('m,a=b v1i."\\tTe-+N#_ \r', max_size=25)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(1_000))
 @given(alphabet)
 def test_the_fast_path_agrees_with_the_grammar(tail: str) -> None:
@@ -298,6 +302,7 @@ def test_the_fast_path_agrees_with_the_grammar(tail: str) -> None:
         assert all(math.isfinite(value) for value in cells.values() if isinstance(value, float))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(500))
 @given(st.one_of(st.binary(max_size=60), st.lists(alphabet, max_size=4).map(lambda parts: "\n".join(parts).encode())))
 def test_parser_raises_only_for_invalid_utf16(body: bytes) -> None:

@@ -44,6 +44,7 @@ def some_bodies(source: random.Random) -> list[tuple[bytes, int]]:
     return bodies
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("reader")
 def test_bodies_do_not_affect_each_other() -> None:
     source = random.Random(33)
@@ -57,6 +58,7 @@ def test_bodies_do_not_affect_each_other() -> None:
         assert values(together) == values(*alone)
 
 
+@pytest.mark.slow
 @compiled_only
 @pytest.mark.parametrize("max_bytes", [5_000, 10**8])
 def test_cached_series_match_reference_parser(max_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:

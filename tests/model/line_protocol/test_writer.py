@@ -80,6 +80,7 @@ def lines(draw: st.DrawFn) -> str:
     return f"{name}{tags} {fields} {draw(st.integers(-(2**62), 2**62))}"
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60))
 @given(st.lists(lines(), min_size=1, max_size=4), st.integers(1, 5))
 def test_written_lines_parse_to_the_same_points(written: list[str], step: int) -> None:

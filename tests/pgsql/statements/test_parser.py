@@ -168,6 +168,7 @@ def test_arbitrary_input_is_split_or_rejected(text: str) -> None:
         assert all(text[one.offset :].startswith(one.text) for one in questions)
 
 
+@pytest.mark.slow
 def test_long_input_is_split_in_linear_time() -> None:
     """This would take minutes if the parser examined every token or rescanned the input for each token."""
     assert len(parse("select " + "a, " * 300_000)) == 1

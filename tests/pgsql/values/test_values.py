@@ -96,6 +96,7 @@ def batches(draw: st.DrawFn) -> pa.RecordBatch:
     return pa.record_batch(columns, [f"c{place}" for place in range(len(columns))])
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(batches(), st.booleans())
 def test_psycopg_decodes_encoded_rows(batch: pa.RecordBatch, binary: bool) -> None:

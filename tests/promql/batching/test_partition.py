@@ -25,6 +25,7 @@ def contains(batch, labels):
     return all(one.matches(labels.get(one.name, "")) for one in batch.matchers)
 
 
+@pytest.mark.slow_except(seed=[5])
 @pytest.mark.parametrize("seed", range(12))
 def test_batches_are_a_partition(seed):
     choose, pieces = random.Random(seed), PLAIN + ESCAPED * (seed % 2)

@@ -21,6 +21,8 @@ from tests.helpers.examples import by_profile
 from tests.helpers.tools import NOT_COMPILED
 from tests.reference.promql.histograms import Histogram, random_series
 
+pytestmark = pytest.mark.slow
+
 needs_extension = pytest.mark.skipif(not kernel.IS_COMPILED, reason=NOT_COMPILED)
 
 

@@ -230,7 +230,7 @@ class ColdHistory(MetricHistory):
         self.check_samples(cold[:1])
 
 
-@pytest.mark.slow_except(seed=[3])
+@pytest.mark.slow
 @pytest.mark.parametrize("history", [MetricHistory, ColdHistory])
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
 def test_lists_equal_those_from_scans(tmp_path: Path, seed: int, history: type[MetricHistory]) -> None:
@@ -311,6 +311,7 @@ def test_unfiltered_show_does_not_index_each_metric(store: Store) -> None:
     assert not store.shards()[0].state.catalog.entry("r1").has_index
 
 
+@pytest.mark.slow
 def test_stored_inventory_survives_restarts_and_deletes(tmp_path: Path) -> None:
     with closing(open_store(tmp_path)) as store:
         scrape(store, 110, [f"p{number}" for number in range(90)])
@@ -325,6 +326,7 @@ def test_stored_inventory_survives_restarts_and_deletes(tmp_path: Path) -> None:
     assert shard.state.catalog.series_count == 0
 
 
+@pytest.mark.slow
 def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
     def write_and_list(prefix: str) -> None:
         for number in range(20):

@@ -79,6 +79,7 @@ def test_history_is_followed_by_a_pair():
     assert merged == scrapes(0, 600) + scrapes(603, 900) + scrapes(905, 1200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["", "rate", "last_over_time"])
 @pytest.mark.parametrize("lag", [0, 25, -25, 70, -70])
 def test_switching_neither_invents_nor_hides_a_reset(function, lag):
@@ -144,6 +145,7 @@ def random_replica(choose, interval):
     return samples
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_result_depends_neither_on_the_range_nor_on_other_series(seed):
     choose, function, stored = random.Random(seed), ("", "rate", "sum_over_time")[seed % 3], {}
@@ -163,6 +165,7 @@ def test_result_depends_neither_on_the_range_nor_on_other_series(seed):
     assert pieces == whole
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["", "rate"])
 def test_shortcut_for_healthy_groups_equals_the_plain_path(function, monkeypatch):
     choose, stored, masks, are_healthy = random.Random(function), {}, [], merging._are_healthy

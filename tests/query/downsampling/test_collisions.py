@@ -3,6 +3,7 @@
 import random
 
 import numpy as np
+import pytest
 
 from dsdbd.model.columns import Column, Points
 from dsdbd.model.field_type import FieldType
@@ -23,6 +24,7 @@ def collide(one, other):
     return one[:2] == other[:2] and overlap and age + other_age > 0 and one != other
 
 
+@pytest.mark.slow
 def test_random_writes():
     rng = random.Random(1)
     choices = ("m,k=a", "m,k=b", "n"), "vw", range(-4, 5), (0, 0, 1, 3), (1.0, 2.0)

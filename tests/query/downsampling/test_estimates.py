@@ -15,6 +15,7 @@ from dsdbd.query.summaries.points import estimate_points
 SHAPES = Shape(), Shape(variance=True), *(Shape(peaks=True, variance=n > 20, bucket_ns=n) for n in (1, 15, 45))
 
 
+@pytest.mark.slow_except(seed=[6])
 @pytest.mark.parametrize("has_details", [True, False], ids=["current", "0.3.0"])
 @pytest.mark.parametrize("seed", range(24))
 def test_aggregates_are_kept(seed, has_details):

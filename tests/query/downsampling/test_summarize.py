@@ -70,6 +70,7 @@ def test_states_match_plain_python(store):
         assert states == pytest.approx(expected, rel=1e-12)
 
 
+@pytest.mark.slow_except(name=["counter"])
 @with_each_spacing
 @pytest.mark.parametrize("name", VALUES)
 def test_estimated_points_have_the_aggregates_of_each_interval(store, times, name):
@@ -94,7 +95,7 @@ def test_estimated_points_have_the_aggregates_of_each_interval(store, times, nam
     assert np.diff(climbing).clip(0).sum() == pytest.approx(np.diff(raw.ravel()).clip(0).sum())
 
 
-@pytest.mark.slow_except(name=["grid", "noise", "solar"])
+@pytest.mark.slow
 @pytest.mark.parametrize("name", VALUES)
 def test_short_buckets_keep_the_level_of_their_extremes(store, name):
     reader, errors = downsampled(store, EVEN, v=VALUES[name]), {}
@@ -115,6 +116,7 @@ def test_counters_fall_only_at_their_resets(store, name):
     assert ((np.diff(found) < 0) == (np.diff(VALUES[name]) < 0)).all()
 
 
+@pytest.mark.slow_except(name=["flag"])
 @with_each_spacing
 @pytest.mark.parametrize("name", ["text", "flag", "setpoint", "code"])
 def test_states_keep_every_transition_with_its_time(store, times, name):
@@ -178,6 +180,7 @@ def test_points_are_kept_if_a_summary_gains_nothing(store, times, values):
     assert (found.fields["v"].values == values).all()
 
 
+@pytest.mark.slow_except(seed=[8])
 @pytest.mark.parametrize("seed", by_profile(quick=[0, 1, 2, 3, 5, 6, 8], full=range(21)))
 def test_files_do_not_grow(store, seed):
     rng, tables = np.random.default_rng(seed), []
@@ -197,6 +200,7 @@ def test_files_do_not_grow(store, seed):
     assert after <= before
 
 
+@pytest.mark.slow_except(damage=["count"])
 @pytest.mark.parametrize("damage", ["row", "count", "sum", "m2", "min", "max", "first", "firstage"])
 def test_verification_finds_a_wrong_state(store, damage):
     raw = stored(store, [table(EVEN, {"v": VALUES["noise"]})])

@@ -31,6 +31,7 @@ def result(plan, encoded):
     return b"".join(query.encode_results_json([query.StatementResult(0, query.finish(plan, merged))]))
 
 
+@pytest.mark.slow
 def test_compact_and_arrow_formats_are_equivalent():
     compact_parts = 0
     for plan, parts in partials(random.Random(1), 100):

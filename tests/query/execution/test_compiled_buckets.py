@@ -61,6 +61,7 @@ def random_query(rng):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_kernel_equals_numpy(monkeypatch, seed):
     rng, used = random.Random(seed), Counter()

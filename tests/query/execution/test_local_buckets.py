@@ -64,6 +64,7 @@ def assert_split_equals_per_row(runs: list[list[int]], interval_ns: int, offset_
         assert bucket.tolist() == bucket_of_row[expected].tolist()
 
 
+@pytest.mark.slow
 @each_transition
 def test_runs_are_split_as_by_the_per_row_calculation(zone: str, moment: str) -> None:
     change_ns = nanoseconds(moment)
@@ -75,6 +76,7 @@ def test_runs_are_split_as_by_the_per_row_calculation(zone: str, moment: str) ->
         assert_split_equals_per_row(runs, interval_ns, rng.choice((0, rng.randrange(interval_ns))), zone)
 
 
+@pytest.mark.slow
 @each_transition
 def test_boundaries_assign_each_time_to_its_bucket(zone: str, moment: str) -> None:
     rng = random.Random(moment + zone)

@@ -6,12 +6,15 @@ import math
 import statistics
 from collections import defaultdict
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdbd.query import SeriesRows
 from tests.helpers.examples import examples
 from tests.query.query_engine import MemoryShard, Row, Value, run_query
+
+pytestmark = pytest.mark.slow
 
 INTERVAL = 10
 FUNCTIONS = ("count", "sum", "mean", "min", "max", "first", "last", "spread", "median", "stddev", "percentile")

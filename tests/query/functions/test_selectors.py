@@ -59,6 +59,7 @@ def test_top_with_a_tag_returns_one_point_per_tag_value(chosen: list[tuple[int, 
     assert rows_of(f"select top(n, host, {count}) from m", shards(chosen)) == [[t, v, h] for t, h, v in wanted]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(1, 8), st.integers(0, 2**62))
 def test_sample_has_the_requested_size_and_is_independent_of_shards(
@@ -87,6 +88,7 @@ def area(line: list[tuple[int, float]]) -> float:
     return math.fsum((b - a) * (u + v) / 2 for (a, u), (b, v) in pairwise(line))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(2, 30))
 def test_window_integrals_add_up_to_total_integral(chosen: list[tuple[int, str, int]], width: int) -> None:
@@ -148,6 +150,7 @@ def test_forecast_division_by_zero_yields_non_finite_values() -> None:
     assert not any(map(math.isfinite, found[1:]))
 
 
+@pytest.mark.slow
 def test_cancelled_forecast_stops_during_the_fit() -> None:
     asked = 0
 

@@ -25,6 +25,7 @@ def values(text, *nodes):
 numbers = st.integers(LEAST, GREATEST) | st.sampled_from([LEAST, -1, 0, 1, GREATEST, 1_598_300_000_000_000_000])
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(st.lists(numbers, min_size=1, max_size=12), st.integers(0, 12), st.integers(0, 12))
 def test_mean_is_exact_for_any_point_distribution(found, first, second):

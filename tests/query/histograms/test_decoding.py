@@ -12,6 +12,8 @@ from dsdbd.query.histograms.decoding import BadRow, by_layout, decode
 from tests.helpers.examples import by_profile
 from tests.helpers.histograms import random_histogram, random_layout
 
+pytestmark = pytest.mark.slow
+
 
 def expected(text):
     return repr([(bound, value) for _, bound, value in classic_samples(unpack(text))[2:-1]])

@@ -50,6 +50,7 @@ def test_float_format_matches_go(values: list[float]) -> None:
     assert encode_rows((column,), None, None).decode() == ",".join(f"[{format_float(value)}]" for value in values)
 
 
+@pytest.mark.slow
 def test_floats_of_every_moderate_magnitude_and_precision_match_go() -> None:
     rng, size = np.random.default_rng(56), 30_000
     zeros = rng.integers(0, 53, size) * rng.integers(0, 2, size)
@@ -129,11 +130,13 @@ def _blocks(draw: st.DrawFn) -> SeriesBlock:
     return SeriesBlock(groups, numbers, starts, dimensions, ("time", 'f"', "b", "s")[:width], data[:width])
 
 
+@pytest.mark.slow
 @given(_blocks(), st.sampled_from([None, 1, 1000, 60_000_000_000]))
 def test_blocks_are_written_as_their_series(block: SeriesBlock, unit_ns: int | None) -> None:
     assert both(block, unit_ns) == b",".join(both(one, unit_ns) for one in block)
 
 
+@pytest.mark.slow_except(count=[5])
 @pytest.mark.parametrize(("count", "distinct"), [(5, 5), (5, 500), (500, 5), (500, 200), (500, 2000)])
 def test_many_names_and_tag_values_are_quoted_like_single_ones(count: int, distinct: int) -> None:
     source = np.random.default_rng(count + distinct)

@@ -120,6 +120,7 @@ def test_streamed_json_matches_single_call_encoding(statements: list[Drawn], epo
     assert b"".join(pieces) == b"".join(encode_results_json(results, pretty=pretty, epoch=epoch))
 
 
+@pytest.mark.slow
 @given(st.lists(answers(), min_size=1, max_size=3), EPOCHS)
 def test_streamed_csv_matches_single_call_encoding(statements: list[Drawn], epoch: str | None) -> None:
     document = CsvDocument(epoch=epoch)
@@ -192,7 +193,7 @@ def test_json_document_without_statements() -> None:
     assert JsonDocument(epoch=None).close() == b"".join(encode_results_json([]))
 
 
-@pytest.mark.slow_except(timezone=[""])
+@pytest.mark.slow
 @pytest.mark.parametrize("timezone", ["", "Europe/Berlin"], ids=["compiled encoder", "NumPy encoder"])
 @pytest.mark.parametrize("kind", ["rows", "block", "interleaved"])
 def test_json_document_can_be_closed_after_any_chunk(kind, timezone):

@@ -110,6 +110,7 @@ def test_floats_round_trip_and_use_exponents_only_when_extreme(values: list[floa
         assert "e" not in text
 
 
+@pytest.mark.slow_except(short_share=[0.2])
 @pytest.mark.parametrize("exponents", [True, False])
 @pytest.mark.parametrize("short_share", [0, 0.2, 0.7])
 def test_floats_have_the_same_digits_as_in_numpy(exponents: bool, short_share: float) -> None:
@@ -209,6 +210,7 @@ def test_arbitrary_bytes_raise_only_corrupt_data(data: bytes) -> None:
         assert "cannot be decoded" in error.message
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.text(max_size=5), st.integers(1, 40)), min_size=1, max_size=12, unique_by=lambda one: one[0]),
     st.lists(st.none() | st.text(max_size=8) | st.just("a\0b\n"), min_size=1, max_size=5),

@@ -50,6 +50,7 @@ def decoded(pieces: Any) -> Any:
     return msgpack.unpackb(b"".join(pieces), ext_hook=moment_ns)
 
 
+@pytest.mark.slow
 @given(st.lists(ROW, max_size=30), st.sampled_from(list(UNITS_NS)))
 def test_rows_survive_encoding(rows: list[tuple[Any, ...]], epoch: str | None) -> None:
     result = StatementResult(3, (series(rows),), messages=(("warning", "w"),))
@@ -65,6 +66,7 @@ def test_rows_survive_encoding(rows: list[tuple[Any, ...]], epoch: str | None) -
     }
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(ROW, min_size=1, max_size=8), min_size=1, max_size=5))
 def test_parts_of_one_series_are_joined(parts: list[list[tuple[Any, ...]]]) -> None:
     document = MsgpackDocument(epoch=None)
@@ -77,6 +79,7 @@ def test_parts_of_one_series_are_joined(parts: list[list[tuple[Any, ...]]]) -> N
     assert found["partial"] is True
 
 
+@pytest.mark.slow_except(count=[15])
 @pytest.mark.parametrize("count", [15, 16, 65_535, 65_536, 70_001])
 def test_lengths_of_arrays(count: int) -> None:
     times = Column(FieldType.INTEGER, np.arange(count, dtype=np.int64))

@@ -121,6 +121,7 @@ def needed(kinds: list[FieldType], rows: Cells, most: int) -> Cells:
     return [rows[place] for place in sorted(kept)]
 
 
+@pytest.mark.slow
 @given(answers(), st.integers(4, 30), st.data())
 def test_extremes_of_each_bucket_are_retained(
     answer: tuple[list[FieldType], list[Cells]], most: int, data: st.DataObject

@@ -189,6 +189,7 @@ LIMITS = st.sampled_from(("", "limit 1", "limit 3", "limit 4 offset 2", "offset 
 SERIES_LIMITS = st.sampled_from(("", "", "slimit 1", "slimit 2 soffset 1", "soffset 1"))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(250), deadline=None)
 @given(
     clusters(),
@@ -221,6 +222,7 @@ def test_paged_raw_points_match_unpaged_result(
     assert sliced.order == whole.order
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(250), deadline=None)
 @given(
     clusters(),
@@ -266,6 +268,7 @@ def fetch_counted(text: str, rows: Sequence[Row], goal: int) -> tuple[PagedAnswe
     return found, given_rows
 
 
+@pytest.mark.slow
 def test_limit_reads_few_rows_in_either_direction() -> None:
     rows = grid(hosts=4, times=1000)
     for order in ("", "order by time desc"):
@@ -317,6 +320,7 @@ def test_gap_after_a_dense_range_is_crossed_in_few_steps() -> None:
     assert sum(map(len, found.rows.values())) == 41 and found.fetches < 200
 
 
+@pytest.mark.slow
 def test_slices_grow_when_few_rows_match() -> None:
     rows = [Row("m", (), time, (("x", time % 1000),)) for time in range(20_000)]
     found, _ = fetch_counted("select x from m where x = 7 limit 30", rows, 500)

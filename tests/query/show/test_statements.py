@@ -97,6 +97,7 @@ series_lists = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(40))
 @given(st.lists(series_lists, min_size=1, max_size=3), st.sampled_from(["", "x", "y", "zz"]), st.integers(0, 5))
 def test_results_match_per_series_computation(nodes: list[list[Series]], value: str, limit: int) -> None:
@@ -144,6 +145,7 @@ def grouped(statement: str, nodes: list[list[bytes]]) -> dict[tuple[str, ...], i
     return {place: int(one.data[0].values[0]) for place, one in zip(places, found, strict=True)}
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(40))
 @given(
     st.lists(series_lists, min_size=1, max_size=3),
@@ -173,6 +175,7 @@ def test_grouped_counts_match_per_series_computation(nodes: list[list[Series]], 
         assert grouped(f"show {what} {where} group by a, c", keys) == {k: len(v) for k, v in expected.items() if v}
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(30))
 @given(st.lists(series_lists, min_size=1, max_size=3))
 def test_results_contain_every_series_once(nodes: list[list[Series]]) -> None:
@@ -222,6 +225,7 @@ def large_partial_result(text: str) -> bytes:
     return show_partial(parse_one(text), [shard], 0, lambda: False).encode()
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(200))
 @given(st.integers(0, 10**6), st.integers(0, 255), st.booleans())
 def test_mutated_partial_result_is_rejected_or_decoded(at: int, byte: int, series: bool) -> None:

@@ -17,6 +17,7 @@ def versioned(rows, versions):
     return replace(make_points(rows), versions=np.array(versions, np.int64))
 
 
+@pytest.mark.slow_except(seed=[0])
 @pytest.mark.parametrize("seed", range(8))
 def test_missing_rows_match_a_dictionary(tmp_path, seed):
     rng, store, local = random.Random(seed), open_store(tmp_path), {}

@@ -190,6 +190,7 @@ def test_second_backup_is_incremental(source: Source) -> None:
     assert (source.path / "meta.00").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 def test_full_restore_to_single_node(source: Source, single: Daemon) -> None:
     report = must_run("restore", "-host", single.address, source.path)
     assert f"Using metastore snapshot: {source.path}/meta.01" in report
@@ -285,6 +286,7 @@ def test_points_beyond_retention_policy_are_counted(source: Source, single: Daem
     assert "no rows were stored" in done.output
 
 
+@pytest.mark.slow
 def test_corrupt_file_is_reported_before_anything_is_restored(source: Source, single: Daemon, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     shutil.copytree(source.path, copy)
@@ -384,6 +386,7 @@ def test_backup_during_writes(source: Source, single: Daemon, tmp_path: Path) ->
     assert found <= set(written)
 
 
+@pytest.mark.slow
 def test_only_administrators_back_up_and_restore(source: Source, tmp_path: Path) -> None:
     cluster = InProcessCluster(tmp_path)
     try:
@@ -455,6 +458,7 @@ def test_interrupted_backup_leaves_no_files(source: Source, tmp_path: Path) -> N
     assert list((tmp_path / "x").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_backup_with_stale_replica_and_failing_owner(source: Source, tmp_path: Path) -> None:
     """The backup holds all acknowledged points, whichever owner it copies, even if that owner fails during the copy."""
     first, second, asked = source.cluster.daemons

@@ -50,6 +50,7 @@ def test_backups_warn_and_are_all_kept_until_a_lost_disk_is_acknowledged(cluster
     assert backup(node, path) == ("", [True])
 
 
+@pytest.mark.slow_except(is_heir_down=[False])
 @pytest.mark.parametrize("is_heir_down", [False, True])
 def test_dropping_the_last_replica_is_a_loss(cluster, tmp_path, is_heir_down):
     first, path = cluster.add().start(), tmp_path / "backups"

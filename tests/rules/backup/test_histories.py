@@ -201,6 +201,7 @@ def test_append_only_histories_are_never_refused(cluster, tmp_path, seed, count)
     assert set(history.outcomes()) == {(True, True)}
 
 
+@pytest.mark.slow_except(steps=["append mark repeat read delete_all"])
 @pytest.mark.parametrize(
     ("steps", "is_complete"),
     [
@@ -227,6 +228,7 @@ def test_restore_succeeds_exactly_if_the_files_have_the_values(cluster, tmp_path
     assert (done.code == 0) == ("verified" in done.output) == is_complete
 
 
+@pytest.mark.slow_except(is_policy=[True])
 @pytest.mark.parametrize("is_policy", [False, True])
 def test_shards_that_existed_only_between_two_backups_are_missed(cluster, tmp_path, is_policy):
     history = History([cluster.add().start()], tmp_path / "b").play("append backup")
@@ -258,6 +260,7 @@ def test_an_overwritten_value_that_the_copied_replica_never_had_is_missed(cluste
     assert history.outcomes() == [(False, False)]
 
 
+@pytest.mark.slow
 def test_restore_after_the_last_backup_succeeds_only_if_nothing_has_changed(cluster, tmp_path):
     history = History([cluster.add().start()], tmp_path / "b").play("append backup mark")
     assert history.outcomes() == [(True, True)]
@@ -265,6 +268,7 @@ def test_restore_after_the_last_backup_succeeds_only_if_nothing_has_changed(clus
     assert history.play("backup").outcomes() == [(True, True), (True, True)]
 
 
+@pytest.mark.slow
 def test_restore_into_the_original_database_reports_the_newer_values_that_remain(cluster, tmp_path):
     history = History([cluster.add().start()], tmp_path / "b").play("append backup mark append backup")
     assert history.restore(history.marks[0][0]).code == 0
@@ -272,6 +276,7 @@ def test_restore_into_the_original_database_reports_the_newer_values_that_remain
     assert (done.code, "written again after the -at time" in done.output, "verified" in done.output) == (1, True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("step", "code"), [("append", 0), ("repeat", 1)])
 def test_backups_of_older_releases_are_judged_by_their_timestamps(cluster, tmp_path, step, code):
     history = History([cluster.add().start()], tmp_path / "b")

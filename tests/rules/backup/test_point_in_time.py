@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
     from tests.live.daemons import Cluster
 
+pytestmark = pytest.mark.slow
+
 
 def now() -> str:
     daemons.timekeeper.sleep(0.005)  # versions have microsecond resolution; later writes must be newer
@@ -57,7 +59,6 @@ def test_point_in_time_restore(cluster: Cluster, tmp_path: Path) -> None:
     assert "files" in must_run("restore", "-verify", "-at", moment, path)
 
 
-@pytest.mark.slow
 def test_deletes_are_known_while_most_owners_remember_them(cluster: Cluster, tmp_path: Path) -> None:
     node, *others = cluster.grow(3)
     node.rows("CREATE DATABASE d WITH REPLICATION 3")

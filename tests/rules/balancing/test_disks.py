@@ -29,6 +29,7 @@ def set_free(monkeypatch):
     return lambda node, free: capacities.update({node.root: free + tree_bytes(node.root / "data")})
 
 
+@pytest.mark.slow
 def test_only_as_many_shards_leave_as_necessary_and_none_returns(set_free, cluster):
     world = Growing(cluster, 1, "WITH REPLICATION 1")
     world.write_weeks(16)
@@ -44,6 +45,7 @@ def test_only_as_many_shards_leave_as_necessary_and_none_returns(set_free, clust
     world.check_points()
 
 
+@pytest.mark.slow
 def test_full_nodes_report_the_missing_space_and_new_nodes_take_the_writes(set_free, cluster):
     world = Growing(cluster, 3, voters=3)
     world.write_weeks(3)
@@ -72,6 +74,7 @@ def test_shards_leave_a_disk_that_has_no_space_to_flush_them(set_free, cluster):
     world.check_points()
 
 
+@pytest.mark.slow
 def test_reserved_blocks_do_not_make_a_disk_look_full(cluster, monkeypatch):
     total, real = 100 << 30, os.statvfs
     blocks = total, total * 9 // 10, total // 10

@@ -38,6 +38,7 @@ def wait_for_end(world, groups=2):
     wait_until(lambda: len(world.groups()) >= groups, "the group ends", 120, 0.05)
 
 
+@pytest.mark.slow
 def test_future_points_do_not_delay_the_redistribution_of_writes(cluster):
     world = grown(cluster, 600, DAY_S, WEEK_S + DAY_S)
     world.wait()
@@ -73,6 +74,7 @@ def compare_databases(nodes, start_s):
             assert found.json[key] == expected.json[key] != [], params
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=10)))
 def test_an_ended_group_matches_a_group_that_never_ends(cluster, seed):
     world, rng = Growing(cluster, 2, "WITH REPLICATION 2"), random.Random(seed)
@@ -125,6 +127,7 @@ def test_a_query_that_chose_its_shards_before_the_end_finds_the_future_points(cl
     assert reading.result()[0][1] == query()[0][1] == 60
 
 
+@pytest.mark.slow
 def test_a_reader_that_listed_the_shards_before_the_end_is_told_so(cluster):
     world = grown(cluster, 600)
     wait_for_successor(world)
@@ -142,6 +145,7 @@ def test_a_reader_that_listed_the_shards_before_the_end_is_told_so(cluster):
     cluster.background(export.check, "d", "").result()
 
 
+@pytest.mark.slow
 def test_a_delete_that_chose_its_shards_before_the_end_removes_the_copies(cluster):
     world = grown(cluster, 600)
     wait_for_successor(world)
@@ -155,6 +159,7 @@ def test_a_delete_that_chose_its_shards_before_the_end_removes_the_copies(cluste
     world.check_points()
 
 
+@pytest.mark.slow
 def test_a_future_point_that_only_one_replica_has_is_copied(cluster):
     world = grown(cluster)
     wait_for_successor(world)
@@ -170,6 +175,7 @@ def test_a_future_point_that_only_one_replica_has_is_copied(cluster):
     assert world.first.rows("SELECT f FROM other", db="d", epoch="ns") == [[at_ns, 1.5]]
 
 
+@pytest.mark.slow
 def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
     world = Growing(cluster, 2, "WITH REPLICATION 1")
     world.write(0, 1800)
@@ -185,6 +191,7 @@ def test_the_future_points_of_a_dropped_shard_remain_restorable(cluster):
     world.check_points()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=3)))
 def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world, rng = grown(cluster), random.Random(seed)
@@ -205,6 +212,7 @@ def test_concurrent_writes_of_ever_later_points_are_all_found(cluster, seed):
     world.check_points()
 
 
+@pytest.mark.slow
 def test_the_attempt_of_a_dead_leader_is_abandoned_and_repeated(cluster, monkeypatch):
     monkeypatch.setattr("dsdbd.services.dropped_cleanup._INTERVAL_S", 5.0)
     world = grown(cluster, DAY_S, voters=3)
@@ -238,6 +246,7 @@ def test_a_cancelled_end_does_not_affect_other_databases(cluster):
     assert [row[1] for row in world.first.rows("SHOW SHARD GROUPS")] == ["d", "other", "other"]
 
 
+@pytest.mark.slow
 def test_a_node_that_forgot_the_end_in_a_crash_does_not_write_to_the_old_group(cluster):
     world = grown(cluster)
     second = world.nodes[1]
@@ -296,6 +305,7 @@ def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_gro
     assert world.first.rows("SELECT count(v) FROM m", db="d")[0][1] == 30
 
 
+@pytest.mark.slow
 def test_points_that_were_deleted_before_the_end_remain_deleted_after_a_restore(cluster, tmp_path):
     world = Growing(cluster, 2, "WITH REPLICATION 2")
     world.write(0, 600)

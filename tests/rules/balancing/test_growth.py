@@ -12,6 +12,7 @@ from tests.rules.balancing.growing import SURVEY, Growing, data_id
 FILES = "/internal/files"
 
 
+@pytest.mark.slow
 def test_three_nodes_grow_to_seven_under_writes(cluster):
     world = Growing(cluster, 3)
     world.write_weeks(20)
@@ -33,6 +34,7 @@ def test_three_nodes_grow_to_seven_under_writes(cluster):
     world.check_points()
 
 
+@pytest.mark.slow
 def test_the_checks_of_a_balanced_cluster_do_not_write_to_the_raft_log(cluster):
     world = Growing(cluster, 1, "WITH REPLICATION 1")
     world.write_weeks(4)
@@ -47,6 +49,7 @@ def test_the_checks_of_a_balanced_cluster_do_not_write_to_the_raft_log(cluster):
     assert 0 < cluster.network.count(SURVEY, target=world.nodes[1]) <= 11
 
 
+@pytest.mark.slow
 def test_replicas_stay_in_different_zones(cluster):
     world = Growing(cluster, 2, "WITH REPLICATION 2", zones="abaa")
     world.write_weeks(9)
@@ -70,6 +73,7 @@ def stall_moves(world):
     wait_until(lambda: fault.hits, "a move starts", 60)
 
 
+@pytest.mark.slow
 def test_one_command_turns_balancing_off_for_good(world, cluster):
     stall_moves(world)
     assert "balancing  moving: 0 of 4 moves complete" in world.dsdb("status").stdout
@@ -85,6 +89,7 @@ def test_one_command_turns_balancing_off_for_good(world, cluster):
     assert world.replicas() == [4, 4, 4]
 
 
+@pytest.mark.slow
 def test_a_new_leader_reports_no_progress_before_it_has_a_plan(world, cluster):
     stall_moves(world)
     world.first.stop()
@@ -102,6 +107,7 @@ def test_a_listed_file_of_a_shard_that_has_left_is_not_found(world):
     assert (response.status, "has left this node" in response.json["error"]) == (404, True)
 
 
+@pytest.mark.slow
 def test_a_cancelled_add_is_not_resumed(world, cluster):
     stall_moves(world)
     new = data_id(world.nodes[2])
@@ -114,6 +120,7 @@ def test_a_cancelled_add_is_not_resumed(world, cluster):
     assert "dsdb node add" not in str(world.status()["notices"])
 
 
+@pytest.mark.slow
 def test_a_drain_takes_precedence_and_is_not_undone(world, cluster):
     stall_moves(world)
     old = data_id(world.nodes[1])
@@ -126,6 +133,7 @@ def test_a_drain_takes_precedence_and_is_not_undone(world, cluster):
     assert world.replicas() == [6, 0, 6]
 
 
+@pytest.mark.slow
 def test_nothing_moves_during_an_outage_or_a_pause(world, cluster):
     second = world.nodes[1]
     second.kill()
@@ -141,6 +149,7 @@ def test_nothing_moves_during_an_outage_or_a_pause(world, cluster):
     assert world.replicas() == [4, 4, 4]
 
 
+@pytest.mark.slow
 def test_nothing_moves_to_a_slow_node(world, cluster):
     with cluster.network.delay(None, world.join(), 0.6):
         cluster.advance(25)
@@ -150,6 +159,7 @@ def test_nothing_moves_to_a_slow_node(world, cluster):
     assert world.replicas() == [4, 4, 4]
 
 
+@pytest.mark.slow
 def test_shrinking_lowers_only_automatic_replication_factors_after_a_confirmation(cluster):
     world = Growing(cluster, 3)
     world.write(0)

@@ -1,5 +1,7 @@
 """The successor of a shard group receives only the tombstones that apply to all of its points."""
 
+import pytest
+
 from dsdbd.coordinator.balancing.later_rows import common_tombstones
 from dsdbd.storage.blocks.tombstone import Tombstone
 from tests.rules.balancing.growing import Growing
@@ -12,6 +14,7 @@ def test_a_tombstone_is_common_if_every_shard_has_or_covers_it():
     assert common_tombstones([[shared, wide], []]) == []
 
 
+@pytest.mark.slow
 def test_the_tombstones_of_one_shard_do_not_hide_the_restored_points_of_another(cluster, tmp_path):
     world = Growing(cluster, 2, "WITH REPLICATION 1 PARTITION OFF")
     world.write(0, 600)

@@ -84,6 +84,7 @@ def exported(target: Path, name, columns):
     return sorted((list(row) for row in rows if "stale" not in row), key=lambda row: repr(list(map(_plain, row))))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output_format", ["csv", "parquet"])
 def test_export_has_the_buckets_and_import_stores_none(node, tmp_path, monkeypatch, output_format):
     monkeypatch.setattr(histograms, "_SLICE_CHARS", 100)
@@ -98,6 +99,7 @@ def test_export_has_the_buckets_and_import_stores_none(node, tmp_path, monkeypat
     assert stored_values([node], "d") == stored
 
 
+@pytest.mark.slow_except(form=["classic"], output_format=["csv"])
 @pytest.mark.parametrize("output_format", ["lines", "csv"])
 @pytest.mark.parametrize("form", ["native", "classic"])
 def test_one_form(node, tmp_path, output_format, form):
@@ -112,6 +114,7 @@ def test_one_form(node, tmp_path, output_format, form):
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output_format", ["lines", "csv", "parquet"])
 def test_classic_form_has_the_completed_bucket_fields(node, tmp_path, output_format):
     target, (columns, rows) = tmp_path / "out", queried(node, "latency")
@@ -127,6 +130,7 @@ def test_classic_form_has_the_completed_bucket_fields(node, tmp_path, output_for
         assert exported(target, "latency", columns) == rows
 
 
+@pytest.mark.slow
 def test_line_protocol_names_the_option_and_invalid_histograms_are_kept(node, tmp_path):
     assert "-histograms=classic" in export(node, tmp_path / "out.lp")
     assert node.write('wait_bucket,le=+Inf value=1,__native__="?" 5', db="d").status == 204

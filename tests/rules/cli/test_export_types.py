@@ -33,6 +33,7 @@ def export(node: Node, target: Path, output_format: str = "lines") -> str:
     return done.stderr
 
 
+@pytest.mark.slow
 @FORMATS
 def test_import_restores_every_type(node: Node, tmp_path: Path, output_format: str) -> None:
     target, options = tmp_path / "out", node.rows("SHOW OPTIONS")
@@ -47,6 +48,7 @@ def test_import_restores_every_type(node: Node, tmp_path: Path, output_format: s
         assert node.rows("SHOW OPTIONS") == options
 
 
+@pytest.mark.slow
 @FORMATS
 def test_existing_database_keeps_its_types_and_options(node: Node, tmp_path: Path, output_format: str) -> None:
     export(node, tmp_path / "out", output_format)
@@ -84,6 +86,7 @@ def test_statement_of_a_user_changes_a_database_in_use(node: Node, tmp_path: Pat
     assert node.rows("SHOW OPTIONS") == [["d", "r", "prometheus"]]
 
 
+@pytest.mark.slow
 def test_every_part_of_a_wide_measurement_has_the_stored_rows(node: Node, tmp_path: Path) -> None:
     fields = ",".join(f"f{number}=1" for number in range(1001))
     line = f"wide {fields},z=5,__summary_count_float__z=3i,__summary_firstage_float__z=2000000000i"
@@ -102,6 +105,7 @@ def older_node(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> No
     return node
 
 
+@pytest.mark.slow
 @FORMATS
 def test_types_in_different_shard_groups_need_no_upgrade(
     older_node: Node, cluster: InProcessCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output_format: str

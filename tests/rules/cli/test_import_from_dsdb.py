@@ -47,6 +47,7 @@ def run_advice(node, output):
             node.rows(line[line.index("ALTER ") :])
 
 
+@pytest.mark.slow
 @both_ways
 def test_options_are_copied_and_the_downsampling_rule_is_named(cluster, way):
     source, target = with_options(cluster), cluster.add().start()
@@ -58,6 +59,7 @@ def test_options_are_copied_and_the_downsampling_rule_is_named(cluster, way):
     assert settings(target) == expected
 
 
+@pytest.mark.slow_except(way=["url"])
 @both_ways
 def test_options_that_an_existing_database_keeps_are_named(cluster, way):
     source, target = with_options(cluster), cluster.add().start()
@@ -72,6 +74,7 @@ def test_options_that_an_existing_database_keeps_are_named(cluster, way):
     assert target.rows("SHOW OPTIONS") == expected
 
 
+@pytest.mark.slow
 @both_ways
 def test_every_type_in_a_shard_group_is_copied(cluster, way):
     source, target = cluster.add().start(), cluster.add().start()
@@ -81,7 +84,7 @@ def test_every_type_in_a_shard_group_is_copied(cluster, way):
     assert stored_values(target, "d") == VALUES
 
 
-@pytest.mark.slow_except(way=["directories"])
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["url", "directories", "directories without metadata"])
 def test_group_that_ended_early(cluster, way):
     world = Growing(cluster, 1, "WITH REPLICATION 1")
@@ -104,6 +107,7 @@ def test_group_that_ended_early(cluster, way):
     assert stored_values(target, "d") == expected
 
 
+@pytest.mark.slow
 @both_ways
 def test_markers_histograms_and_names_that_differ_in_case(cluster, way):
     source, target = cluster.add().start(), cluster.add().start()
@@ -142,6 +146,7 @@ def test_summaries_of_an_earlier_shard_duration_and_two_types(cluster, way):
     assert target.rows(statement, db="d") == expected
 
 
+@pytest.mark.slow
 def test_unreachable_shard_fails_the_import(cluster):
     first, _, last = cluster.grow(3)
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
@@ -150,7 +155,7 @@ def test_unreachable_shard_fails_the_import(cluster):
     assert "shard" in copy("url", [first], cluster.add().start(), code=1)
 
 
-@pytest.mark.slow_except(damage=["corrupt", "shard"])
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("damage", ["corrupt", "removed", "shard", "tombstones"])
 def test_damaged_shard_fails_the_import(cluster, way, damage):

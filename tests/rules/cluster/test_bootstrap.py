@@ -113,6 +113,7 @@ def test_other_join_lists_and_longer_start_delays(
     one_cluster(cluster)
 
 
+@pytest.mark.slow
 def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: InProcessCluster) -> None:
     daemons = [cluster.add() for _ in range(3)]
     set_join_lists("identical", daemons)
@@ -121,6 +122,7 @@ def test_lowest_address_bootstraps_when_join_lists_are_identical(cluster: InProc
     assert servers["meta_nodes"][0][:2] == [1, min(daemon.meta_address for daemon in daemons)]
 
 
+@pytest.mark.slow
 def test_unreachable_join_addresses_are_skipped(cluster: InProcessCluster, unknown_host: str) -> None:
     first = cluster.add().start()
     dead = f"127.0.0.1:{free_port()}"
@@ -150,6 +152,7 @@ def test_cluster_forms_after_kill_during_bootstrap(cluster: InProcessCluster, sy
     one_cluster(cluster)
 
 
+@pytest.mark.slow
 def test_joining_node_is_admitted_without_knowing_leader(cluster: InProcessCluster) -> None:
     """A node that crashed while joining knows only the voters of that time; a newer node may be the leader now."""
     nodes = cluster.grow(2)

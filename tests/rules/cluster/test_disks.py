@@ -124,6 +124,7 @@ def _short(daemon: Node) -> bool:
     return bool(daemon.status()["shards"]["under_replicated"])
 
 
+@pytest.mark.slow
 def test_temporarily_missing_disk_loses_no_points(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     victim = next(node for node in nodes if not node.is_leader())
@@ -150,6 +151,7 @@ def test_temporarily_missing_disk_loses_no_points(cluster: InProcessCluster) -> 
     wait_until(lambda: count(victim) == 23, "from its own files, alone")
 
 
+@pytest.mark.slow
 def test_older_directory_copy_is_used_only_after_accepting_loss(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
@@ -243,6 +245,7 @@ def test_restored_snapshot_is_detected_after_all_nodes_crash(cluster: InProcessC
     assert "older copies" in started_without_disk(victim)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["data", "wal", "hh"])
 def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: InProcessCluster, name: str) -> None:
     first = cluster.add().start()
@@ -282,7 +285,7 @@ def mount(node: Node, names: list[str]) -> None:
         (node.root / f"{name}-disk").rename(node.root / name)
 
 
-@pytest.mark.slow_except(ending=["kill"])
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [["meta"], ["meta", "data"]], ids="+".join)
 @pytest.mark.parametrize("ending", ["stop", "kill", "mount"])
 def test_member_returns_after_a_start_without_its_metadata(
@@ -311,6 +314,7 @@ def test_member_returns_after_a_start_without_its_metadata(
     assert not (node.root / "data/_internal").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 def test_points_of_a_start_without_the_metadata_are_kept(cluster: InProcessCluster, ending: str) -> None:
     node = cluster.grow(3)[2]

@@ -11,6 +11,8 @@ import pytest
 from dsdbd.errors import IdentityError
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.slow
+
 OPT_IN = {"DSDB_CLUSTER_REPLACE_LOST_NODE": "true"}
 LINES = "\n".join(f"m,host=h{number} v=1 {number}" for number in range(100))
 
@@ -47,7 +49,6 @@ def wait_reason(node, text):
     wait_until(is_reported, f"the node reports: {text}", 60)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_replacement_under_writes_has_every_acknowledged_point(cluster, is_leader):
     nodes = start_cluster(cluster, 3)
@@ -93,7 +94,6 @@ def test_rejected_replacement_lets_the_volume_return(cluster, replication, envir
     assert lost.rows("SELECT count(v) FROM m", db="d")[0][1] == 100
 
 
-@pytest.mark.slow
 def test_replacement_waits_while_all_replicas_of_a_shard_are_missing(cluster):
     nodes = start_cluster(cluster, 2, count=5)
     ids, pair = data_ids(nodes[0]), owners(nodes[0])[0]
@@ -111,7 +111,6 @@ def test_replacement_waits_while_all_replicas_of_a_shard_are_missing(cluster):
     assert other.rows("SELECT count(v) FROM m", db="d")[0][1] == 100
 
 
-@pytest.mark.slow
 def test_two_empty_nodes_of_three_do_not_form_a_second_cluster(cluster):
     one, other, intact = start_cluster(cluster, 3)
     intact.kill()

@@ -56,6 +56,7 @@ def test_fourth_and_fifth_nodes_join_through_followers(cluster: InProcessCluster
     no_traceback(cluster.daemons)
 
 
+@pytest.mark.slow
 def test_joining_while_the_leader_is_killed(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
@@ -87,6 +88,7 @@ def test_node_killed_while_joining_gets_one_pair_of_ids(cluster: InProcessCluste
     no_traceback(cluster.daemons)
 
 
+@pytest.mark.slow
 def test_dead_joiner_does_not_block_another_join(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.cluster.membership.voters.CATCH_UP_S", 3600.0)
     # With two members, a majority remains even if the joining node becomes a voter before it is killed.
@@ -102,6 +104,7 @@ def test_dead_joiner_does_not_block_another_join(cluster: InProcessCluster, monk
     assert other.get("/ready").status == 200
 
 
+@pytest.mark.slow
 def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: InProcessCluster) -> None:
     """A listed node that has no cluster yet is not a foreign cluster, so the half-joined node keeps waiting."""
     first = cluster.add().start()
@@ -122,6 +125,7 @@ def test_joiner_keeps_waiting_if_listed_node_has_no_cluster(cluster: InProcessCl
     assert "Traceback" not in joiner.log
 
 
+@pytest.mark.slow
 def test_concurrent_joins_through_different_members(cluster: InProcessCluster) -> None:
     cluster.grow(2)
     newcomers = [cluster.add(join=[daemon.meta_address]) for daemon in cluster.daemons[:2]]
@@ -133,6 +137,7 @@ def test_concurrent_joins_through_different_members(cluster: InProcessCluster) -
     assert numbers(newcomers[0]) == list(range(1, 9))
 
 
+@pytest.mark.slow
 def test_dropping_both_roles_removes_follower_permanently(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
@@ -158,6 +163,7 @@ def test_dropping_both_roles_removes_follower_permanently(cluster: InProcessClus
     no_traceback(cluster.daemons)
 
 
+@pytest.mark.slow
 def test_node_dropped_while_down_exits_on_restart(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
@@ -174,6 +180,7 @@ def test_node_dropped_while_down_exits_on_restart(cluster: InProcessCluster) -> 
     assert "Traceback" not in gone.log
 
 
+@pytest.mark.slow
 def test_leader_can_be_dropped(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
@@ -193,6 +200,7 @@ def test_leader_can_be_dropped(cluster: InProcessCluster) -> None:
     no_traceback(cluster.daemons)
 
 
+@pytest.mark.slow
 def test_node_continues_as_meta_node_after_losing_data_role(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     node = cluster.daemons[2]
@@ -330,6 +338,7 @@ def answers(daemon: Node, path: str, **params: str) -> bool:
         return False
 
 
+@pytest.mark.slow
 def test_nodes_with_one_role_are_dropped(cluster: InProcessCluster, mixed: list[Node]) -> None:
     meta, hybrid, data = mixed
     hybrid.rows(f"DROP META SERVER {meta_id(cluster, meta)}")
@@ -339,6 +348,7 @@ def test_nodes_with_one_role_are_dropped(cluster: InProcessCluster, mixed: list[
     no_traceback(cluster.daemons)
 
 
+@pytest.mark.slow
 def test_stopping_does_not_wait_for_long_polls(cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     for timeout in (
         "dsdbd.cluster.metadata_follower.LONG_POLL_S",

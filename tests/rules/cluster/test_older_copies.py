@@ -129,6 +129,7 @@ def test_intact_owner_receives_recent_points_but_not_deleted_ones(cluster: InPro
     assert rows_set_aside(older, "d") == 11
 
 
+@pytest.mark.slow
 def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: InProcessCluster) -> None:
     older, dead = two_owners(cluster)
     fill(older, 10)
@@ -146,6 +147,7 @@ def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: InProcessClu
     assert "lost" in checks(older)
 
 
+@pytest.mark.slow
 def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: InProcessCluster) -> None:
     older, empty = two_owners(cluster)
     fill_long_ago(older)
@@ -162,6 +164,7 @@ def test_owner_with_empty_disk_receives_all_points_of_older_copy(cluster: InProc
     wait_until(lambda: count(empty) == count(older) == 10, "the points are back")
 
 
+@pytest.mark.slow
 def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     for name in ("d", "dropped"):
@@ -184,6 +187,7 @@ def test_lost_warning_persists_until_acknowledged_or_shard_is_dropped(cluster: I
     assert "lost" not in checks(node.start())
 
 
+@pytest.mark.slow
 def test_lost_warning_clears_when_data_role_is_removed(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")

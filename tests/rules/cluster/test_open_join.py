@@ -84,6 +84,7 @@ def asks_for_renewal(node: Node, key: str = "problems") -> bool:
     return any("dsdb node renew-secret" in one for one in node.status()[key])
 
 
+@pytest.mark.slow
 def test_nodes_join_through_any_member(cluster: InProcessCluster) -> None:
     first = host(cluster).start()
     second = host(cluster, first, meta=["enabled = false"]).start()
@@ -104,7 +105,7 @@ def test_nodes_join_through_any_member(cluster: InProcessCluster) -> None:
     assert not any(secret_of(first).strip() in one.log for one in cluster.daemons)
 
 
-@pytest.mark.slow_except(has_run_alone=[True])
+@pytest.mark.slow
 @pytest.mark.parametrize("has_run_alone", [False, True])
 def test_nodes_with_the_same_join_list_form_one_cluster(cluster: InProcessCluster, has_run_alone: bool) -> None:
     nodes = [host(cluster) for _ in range(3)]
@@ -122,6 +123,7 @@ def test_nodes_with_the_same_join_list_form_one_cluster(cluster: InProcessCluste
     host(cluster, nodes[1]).start()
 
 
+@pytest.mark.slow
 def test_node_waits_for_its_member_and_trusts_nobody_meanwhile(cluster: InProcessCluster) -> None:
     first = host(cluster)
     second = host(cluster, first).start(wait=False)
@@ -133,6 +135,7 @@ def test_node_waits_for_its_member_and_trusts_nobody_meanwhile(cluster: InProces
     second.wait_ready()
 
 
+@pytest.mark.slow
 def test_single_node_joins_only_if_it_is_empty(cluster: InProcessCluster) -> None:
     first, unused, used = (host(cluster).start() for _ in range(3))
     used.rows("CREATE DATABASE kept")
@@ -143,6 +146,7 @@ def test_single_node_joins_only_if_it_is_empty(cluster: InProcessCluster) -> Non
     assert used.rows("SHOW DATABASES") == [["kept"]] and secret_of(used) != secret_of(first)
 
 
+@pytest.mark.slow
 def test_cluster_that_began_on_loopback_is_open_at_its_new_addresses(cluster: InProcessCluster) -> None:
     local = cluster.add().start()
     local.stop()
@@ -151,6 +155,7 @@ def test_cluster_that_began_on_loopback_is_open_at_its_new_addresses(cluster: In
     host(cluster, first.start()).start()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("environ", "reason"), [(CLOSED, "open-join = false"), (AUTHENTICATED, "authentication")])
 def test_setting_of_any_member_closes_the_cluster_permanently(
     cluster: InProcessCluster, environ: dict[str, str], reason: str
@@ -168,6 +173,7 @@ def test_setting_of_any_member_closes_the_cluster_permanently(
     assert len(held(first, "open_join")) == 1 and not asks_for_renewal(first)
 
 
+@pytest.mark.slow
 def test_user_closes_the_cluster(cluster: InProcessCluster) -> None:
     first = host(cluster).start()
     first.rows("CREATE USER ann WITH PASSWORD 'word'")
@@ -175,6 +181,7 @@ def test_user_closes_the_cluster(cluster: InProcessCluster) -> None:
     assert_closed(first, "a user was created")
 
 
+@pytest.mark.slow_except(source=["copy", "cluster file"])
 @pytest.mark.parametrize("has_run", [False, True])
 @pytest.mark.parametrize("source", ["copy", "setting", "variable", "cluster file"])
 def test_supplied_secret_is_never_given_away(cluster: InProcessCluster, source: str, has_run: bool) -> None:
@@ -195,6 +202,7 @@ def test_supplied_secret_is_never_given_away(cluster: InProcessCluster, source: 
     assert_closed(first.start(), SUPPLIED)
 
 
+@pytest.mark.slow
 def test_member_with_a_local_api_stays_closed(cluster: InProcessCluster) -> None:
     first = host(cluster)
     first.environ |= {"DSDB_HTTP_BIND_ADDRESS": first.address}
@@ -205,6 +213,7 @@ def test_member_with_a_local_api_stays_closed(cluster: InProcessCluster) -> None
     host(cluster, first, second.start()).start()
 
 
+@pytest.mark.slow
 def test_secret_is_requested_from_the_client_port(cluster: InProcessCluster) -> None:
     first, port = host(cluster), free_port()
     first.environ |= {"DSDB_META_BIND_ADDRESS": f":{port}"}
@@ -238,6 +247,7 @@ def test_https_admits_nodes_but_not_browsers(cluster: InProcessCluster) -> None:
         assert b"connection from a node" in response.read()
 
 
+@pytest.mark.slow_except(mode=["never"])
 @pytest.mark.parametrize("mode", ["never", "always"])
 def test_nodes_join_with_any_encryption_setting(cluster: InProcessCluster, mode: str) -> None:
     first, second = nodes = [host(cluster, environ={"DSDB_CLUSTER_ENCRYPTION": mode}) for _ in range(2)]
@@ -249,6 +259,7 @@ def test_nodes_join_with_any_encryption_setting(cluster: InProcessCluster, mode:
     assert secret_of(first) == secret_of(second)
 
 
+@pytest.mark.slow
 def test_node_with_certificates_verifies_the_member(cluster: InProcessCluster) -> None:
     make_certificate(pem := cluster.root / "nodes.pem")
     files = {"DSDB_CLUSTER_ENCRYPTION_CERTIFICATE": str(pem), "DSDB_CLUSTER_ENCRYPTION_AUTHORITY": str(pem)}
@@ -256,6 +267,7 @@ def test_node_with_certificates_verifies_the_member(cluster: InProcessCluster) -
     host(cluster, host(cluster, environ=files).start(), environ=files).start()
 
 
+@pytest.mark.slow_except(is_removed=[True])
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_status_asks_for_a_renewal_until_it_is_done(cluster: InProcessCluster, is_removed: bool) -> None:
     first = host(cluster).start()
@@ -273,6 +285,7 @@ def test_status_asks_for_a_renewal_until_it_is_done(cluster: InProcessCluster, i
     assert not asks_for_renewal(first) and not asks_for_renewal(first, "notices")
 
 
+@pytest.mark.slow
 def test_interrupted_join_needs_no_renewal_once_it_is_complete(cluster: InProcessCluster) -> None:
     first = host(cluster).start()
     second = host(cluster, first)
@@ -287,6 +300,7 @@ def test_interrupted_join_needs_no_renewal_once_it_is_complete(cluster: InProces
     assert not (second.root / "meta" / "cluster.secret.recipient").exists()
 
 
+@pytest.mark.slow
 def test_wiped_member_receives_the_secret_only_if_it_can_join(cluster: InProcessCluster) -> None:
     first = host(cluster).start()
     second = host(cluster, first, meta=["enabled = false"]).start()

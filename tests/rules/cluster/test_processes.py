@@ -37,6 +37,7 @@ def owners(node):
     return [place.shard.owners for place in lookups.all_shards(state_of(node))]
 
 
+@pytest.mark.slow
 def test_surplus_processes_drain_into_their_siblings_without_balancing(cluster):
     host, other = start_hosts(cluster, 3, 1)
     fill(host.first, "WITH REPLICATION 1")
@@ -106,6 +107,7 @@ def test_status_groups_processes_and_counts_hosts(cluster):
     assert count(b.first) == SERIES
 
 
+@pytest.mark.slow
 def test_processes_do_not_outvote_other_clocks(cluster):
     a, b, _ = start_hosts(cluster, 3, 1, 1)
     for node in a.processes:
@@ -115,6 +117,7 @@ def test_processes_do_not_outvote_other_clocks(cluster):
         assert abs(node.call(lambda services: services.detector.clocks.agreed_now_ns()) / 1e9 - time.time()) < 3600
 
 
+@pytest.mark.slow
 def test_hint_on_a_sibling_does_not_complete_a_quorum(cluster):
     a, b = start_hosts(cluster, 2, 1)
     fill(a.first, "WITH REPLICATION 2")
@@ -124,6 +127,7 @@ def test_hint_on_a_sibling_does_not_complete_a_quorum(cluster):
         assert node.write("m,host=h1 v=2 1", db="d", consistency="quorum").status >= 500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", [0, 1])
 def test_requests_fail_visibly_while_a_process_restarts(cluster, victim):
     (host,) = start_hosts(cluster, 3)
@@ -237,6 +241,7 @@ def test_host_changes_its_address(cluster, counts):
     assert count(host.first) == SERIES
 
 
+@pytest.mark.slow
 def test_further_processes_wait_for_the_upgrade(cluster):
     with pytest.MonkeyPatch.context() as patch:
         for module in ("startup.member", "cluster.membership.detection.failure_detector"):
@@ -265,6 +270,7 @@ def test_host_with_lost_volume_is_replaced(cluster):
     assert count(c.processes[1]) == SERIES
 
 
+@pytest.mark.slow
 def test_process_with_lost_directories_waits_until_it_is_dropped(cluster):
     (host,) = start_hosts(cluster, 2)
     second = host.processes[1]
@@ -294,6 +300,7 @@ def test_summaries_and_dropped_data_survive_lowering(cluster):
     assert count(host.first) == SERIES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_current", [False, True])
 def test_the_series_limit_applies_to_the_whole_host(cluster, is_current):
     (host,) = start_hosts(cluster, 3, settings={"data": [f"series-limit = {SERIES + 1}"]})

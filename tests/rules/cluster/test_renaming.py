@@ -117,6 +117,7 @@ def wait_known(cluster: InProcessCluster) -> None:
     wait_until(agreed, "the cluster knows all nodes by their new addresses", pause_s=0.1)
 
 
+@pytest.mark.slow
 def test_sole_voter_changes_address_and_peers_follow(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
@@ -228,6 +229,7 @@ def test_all_nodes_change_address_simultaneously(cluster: InProcessCluster) -> N
     wait_known(cluster)
 
 
+@pytest.mark.slow
 def test_member_becomes_data_node_when_data_role_is_enabled(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     member = cluster.add(join=[first.meta_address], settings={"data": ["enabled = false"]}).start()

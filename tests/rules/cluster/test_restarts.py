@@ -7,6 +7,8 @@ import pytest
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def three_with_lists(cluster: InProcessCluster) -> list[Node]:
     daemons = [cluster.add() for _ in range(3)]
@@ -32,7 +34,6 @@ def check(daemons: list[Node], count: int = 20) -> None:
         assert "Traceback" not in daemon.log, daemon.log
 
 
-@pytest.mark.slow
 def test_restart_all_with_join_still_set(cluster: InProcessCluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])
@@ -49,7 +50,6 @@ def test_restart_all_with_join_still_set(cluster: InProcessCluster) -> None:
     check(daemons)
 
 
-@pytest.mark.slow
 def test_restart_any_two_with_join_still_set(cluster: InProcessCluster) -> None:
     daemons = three_with_lists(cluster)
     fill(daemons[0])

@@ -50,6 +50,7 @@ def test_foreign_points_are_rejected_with_one_import_command(cluster: InProcessC
     assert node.log.splitlines()[-1].count("dsdb import") == 1
 
 
+@pytest.mark.slow
 def test_wiped_node_at_registered_address_is_rejected(cluster: InProcessCluster) -> None:
     first, second = cluster.grow(2)
     # A third node preserves the majority while the second is down.
@@ -84,6 +85,7 @@ def test_cloned_directories_at_same_address_are_rejected(cluster: InProcessClust
     assert first.get("/ready").status == 200
 
 
+@pytest.mark.slow
 def test_single_node_cluster_cannot_join_another_cluster(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     lone = cluster.add().start()
@@ -103,6 +105,7 @@ def test_join_list_spanning_two_clusters_is_rejected(cluster: InProcessCluster) 
     refused(lost, 12, first.status()["cluster_id"], second.status()["cluster_id"], "different clusters")
 
 
+@pytest.mark.slow
 def test_foreign_cluster_at_member_address_is_reported(cluster: InProcessCluster) -> None:
     first, second, third = cluster.grow(3)
     own = first.status()["cluster_id"]
@@ -182,6 +185,7 @@ def test_data_only_node_requires_join(cluster: InProcessCluster) -> None:
     refused(daemon, 2, "-join")
 
 
+@pytest.mark.slow
 def test_join_with_missing_or_wrong_secret_is_rejected(cluster: InProcessCluster, tmp_path: Path) -> None:
     right = write_secret(tmp_path / "right", "r" * 32)
     wrong = write_secret(tmp_path / "wrong", "w" * 32)
@@ -200,6 +204,7 @@ def test_short_or_world_readable_secret_is_rejected(
     refused(daemon, 15, word, str(tmp_path / "secret"))
 
 
+@pytest.mark.slow
 def test_wildcard_bind_generates_secret_that_joiners_can_copy(cluster: InProcessCluster) -> None:
     port, meta = free_port(), free_port()
     settings = {"": ['hostname = "127.0.0.1"'], "meta": []}

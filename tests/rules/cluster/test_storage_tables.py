@@ -68,7 +68,7 @@ def random_lines(chance, start):
             yield from (f"{name}{tags} {fields} {start + tick}" for tick in range(5))
 
 
-@pytest.mark.slow_except(count=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "count"), [(1, 1), (2, 3)])
 def test_counts_equal_those_of_queries(cluster, seed, count):
     nodes, chance, now = cluster.grow(count), random.Random(seed), int(time.time())
@@ -112,6 +112,7 @@ def test_overlapping_deletes_of_time_ranges(cluster):
         assert_exact(node, now)
 
 
+@pytest.mark.slow
 def test_cold_shards_stay_cold_and_a_new_tag_shows_at_once(cluster):
     (node,), now = cluster.grow(1), int(time.time())
     node.rows("CREATE DATABASE d")
@@ -153,6 +154,7 @@ def growth(node):
     return row["bytes_per_day"], disk["bytes_per_day"], disk["days_until_full"]
 
 
+@pytest.mark.slow
 def test_growth_needs_history_and_ignores_backfills(cluster):
     nodes = node, _ = cluster.grow(2, monitored=False)
     node.rows("CREATE DATABASE d WITH REPLICATION 2")
@@ -184,6 +186,7 @@ def test_retention_ends_growth(cluster, days, share):
     assert full is None and rate / (file_bytes([node]) / days) == pytest.approx(share, abs=0.1)
 
 
+@pytest.mark.slow
 def test_downsampling_leaves_the_growth_of_summaries(cluster):
     (node,) = cluster.grow(1, monitored=False, settings={"retention": ['check-interval = "1s"']})
     node.rows("CREATE DATABASE d WITH SHARD DURATION 1d NAME p")
@@ -211,6 +214,7 @@ def test_a_new_measurement_is_extrapolated_while_it_is_written(cluster):
     assert [factors[name] for name in ("runaway", "ended", "burst")] == pytest.approx([24, 1, 1], rel=0.05)
 
 
+@pytest.mark.slow
 def test_growth_is_unknown_until_every_replica_has_flushed(cluster):
     first, second = cluster.grow(2, monitored=False)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")
@@ -221,6 +225,7 @@ def test_growth_is_unknown_until_every_replica_has_flushed(cluster):
     assert growth(first)[0] > 0
 
 
+@pytest.mark.slow
 def test_whole_tables_need_no_worker_and_equal_the_results_of_a_worker(cluster, monkeypatch):
     starts = Mock(wraps=sql_workers.start_sql_worker)
     monkeypatch.setattr(sql_workers, "start_sql_worker", starts)

@@ -8,6 +8,8 @@ from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.slow
+
 STEP_S = 600.0
 SERIES = [f"s{number}" for number in range(8)]
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from dsdbd.cluster.clocks.version_clock import CeilingFile
 from tests.inprocess.cluster import InProcessCluster
 
 HOUR_NS = 3600 * 10**9
 
 
+@pytest.mark.slow
 def test_writes_after_restart_win_although_clock_was_set_back(cluster: InProcessCluster) -> None:
     """A stored version ceiling one hour in the future simulates a clock that was set back by an hour."""
     node = cluster.add()

@@ -16,6 +16,8 @@ from tests.live.daemons import DATA_ONLY, free_port, wait_until
 from tests.rules.cluster.test_renaming import wait_known
 from tests.rules.replication.test_read_failures import serves_queries
 
+pytestmark = pytest.mark.slow
+
 
 def snapshot(cluster, node):
     """Copy the directories of a running or stopped node to a new daemon with other ports."""
@@ -68,7 +70,6 @@ def test_generations_reach_peers_without_requests(cluster):
     assert announcements() == before
 
 
-@pytest.mark.slow
 def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
     first, second, third = cluster.grow(3)
     data = cluster.add(join=[first.meta_address], settings=DATA_ONLY).start()
@@ -117,7 +118,6 @@ def test_outdated_copies_are_rejected_and_current_directories_move(cluster):
     assert spare.rows("SELECT v FROM m", db="d", epoch="ns") == [[1, 1], [2, 2]]
 
 
-@pytest.mark.slow
 def test_copy_cannot_form_a_majority_with_a_voter_that_was_down(cluster):
     first, lagging, third = cluster.grow(3)
     first.rows("CREATE DATABASE d")
@@ -141,7 +141,6 @@ def test_copy_cannot_form_a_majority_with_a_voter_that_was_down(cluster):
 
 
 @pytest.mark.parametrize("is_leader", [False, True], ids=["data node", "leader"])
-@pytest.mark.slow
 def test_copy_is_rejected_when_a_witness_returns(cluster, is_leader):
     voter = cluster.add().start()
     lagging, other, node = (cluster.add(join=[voter.meta_address], settings=DATA_ONLY).start() for _ in range(3))
@@ -165,7 +164,6 @@ def test_copy_is_rejected_when_a_witness_returns(cluster, is_leader):
     assert "outdated copy" in rejection(copy)
 
 
-@pytest.mark.slow
 def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
     current, lagging, restored = cluster.grow(3)
 
@@ -206,7 +204,6 @@ def test_diverged_metadata_is_reported_and_the_points_can_be_imported(cluster):
 
 
 @pytest.mark.parametrize("is_copied", [False, True], ids=["in place", "copied"])
-@pytest.mark.slow
 def test_majority_moves_while_a_voter_is_lost(cluster, is_copied):
     nodes = cluster.grow(3)
     wait_until(lambda: all(record(node)["step"] for node in nodes), "the nodes report their steps")
@@ -227,7 +224,6 @@ def test_majority_moves_while_a_voter_is_lost(cluster, is_copied):
         node.wait_ready()
 
 
-@pytest.mark.slow
 def test_node_moves_while_another_member_has_lost_its_directories(cluster):
     voter = cluster.add().start()
     moved, emptied = (cluster.add(join=[voter.meta_address], settings=DATA_ONLY).start() for _ in range(2))
@@ -244,7 +240,6 @@ def test_node_moves_while_another_member_has_lost_its_directories(cluster):
     wait_until(lambda: moved.address in str(moved.rows("SHOW SERVERS")), "the address is registered")
 
 
-@pytest.mark.slow
 def test_all_directories_move_through_a_node_without_a_vote(cluster):
     nodes = [*cluster.grow(3)]
     nodes.append(cluster.add(join=[nodes[0].meta_address], settings=DATA_ONLY).start())
@@ -265,7 +260,6 @@ def test_all_directories_move_through_a_node_without_a_vote(cluster):
     assert "outdated copy" in rejection(nodes[2])
 
 
-@pytest.mark.slow
 def test_copies_of_all_nodes_stay_rejected_when_the_originals_stop(cluster):
     nodes = cluster.grow(2)
     copies = [snapshot(cluster, node) for node in nodes]
@@ -288,7 +282,6 @@ def test_copies_of_all_nodes_stay_rejected_when_the_originals_stop(cluster):
 
 
 @pytest.mark.parametrize("source", [0, 1], ids=["voter", "data only"])
-@pytest.mark.slow
 def test_detached_copy_is_independent(cluster, tmp_path, source):
     first = cluster.add().start()
     nodes = [first, cluster.add(join=[first.meta_address], settings=DATA_ONLY).start()]

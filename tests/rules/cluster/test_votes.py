@@ -15,13 +15,14 @@ from tests.inprocess.network import RAFT, Effect, Fault
 from tests.live.daemons import wait_until
 from tests.rules.cluster.test_bootstrap import no_traceback
 
+pytestmark = pytest.mark.slow
+
 
 def voters(daemon: Node) -> set[str]:
     """Return the addresses of the voters according to the cluster status."""
     return {node["tcp_addr"] for node in daemon.status()["nodes"] if node["votes"]}
 
 
-@pytest.mark.slow
 def test_lost_voter_is_replaced_and_role_follows_setting(cluster: InProcessCluster) -> None:
     quick = {"meta": ['replace-voter-after = "1s"']}
     first = cluster.grow(3, settings=quick)[0]

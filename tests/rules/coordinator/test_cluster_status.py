@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
@@ -13,6 +15,7 @@ def shown(daemon: Node) -> subprocess.CompletedProcess[str]:
     return run_cli("status", "-host", daemon.host, "-port", daemon.http_port)
 
 
+@pytest.mark.slow
 def test_status_distinguishes_healthy_and_degraded_cluster(cluster: InProcessCluster) -> None:
     first, second, third = cluster.grow(3)
     first.query("CREATE DATABASE one WITH REPLICATION 1")

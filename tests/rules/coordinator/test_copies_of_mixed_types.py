@@ -48,6 +48,7 @@ def test_select_into_still_conflicts_with_other_types(node: Node) -> None:
     assert "field type conflict" in error(node, "SELECT * INTO copy..pump FROM pump GROUP BY *")
 
 
+@pytest.mark.slow_except(omitted=[""])
 @pytest.mark.parametrize(
     ("select", "omitted"),
     [
@@ -72,6 +73,7 @@ def test_backfill_fails_if_it_omits_values(node: Node) -> None:
     assert "omits string and boolean values" in error(node, "BACKFILL CONTINUOUS QUERY q ON d FROM 0 TO 3600000000000")
 
 
+@pytest.mark.slow
 def test_renames_keep_every_type(node: Node) -> None:
     for change in ("door RENAME FIELD state TO s", "door RENAME TO gate", "gate RENAME FIELD s TO state"):
         node.rows(f"ALTER MEASUREMENT {change}", db="d")
@@ -105,6 +107,7 @@ def recreate(node: Node, clauses: str = "") -> None:
     write_values(node, "u")
 
 
+@pytest.mark.slow_except(most_values=[2])
 @pytest.mark.parametrize("most_values", [2, 1 << 20])
 def test_undrop_copies_every_type(node: Node, monkeypatch: pytest.MonkeyPatch, most_values: int) -> None:
     monkeypatch.setattr("dsdbd.coordinator.statements.copy_check.MAX_COMPARED_VALUES", most_values)
@@ -137,7 +140,7 @@ def test_undrop_names_missing_values_and_keeps_them(node: Node, monkeypatch: pyt
     assert stored_values(node, "u") == VALUES
 
 
-@pytest.mark.slow_except(replicas=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_undrop_keeps_a_source_that_it_cannot_verify(cluster: InProcessCluster, replicas: int) -> None:
     nodes = cluster.grow(3)

@@ -47,6 +47,7 @@ def test_invalid_statements(node):
     assert options(node, "e") == ["", "off"]
 
 
+@pytest.mark.slow
 def test_restore_and_undrop_keep_the_options(node, shared_cluster, tmp_path):
     node.rows(f"CREATE DATABASE saved WITH {BOTH}")
     assert node.write("m v=1", db="saved").status == 204

@@ -105,6 +105,7 @@ def test_downsampled_points_are_previewed_and_purged(nodes: list[Node]) -> None:
         assert node.get("/query", q="SHOW DROPPED", chunked=chunked).json["results"][0]["series"][0]["values"] == []
 
 
+@pytest.mark.slow
 def test_mistyped_time_bounds(nodes: list[Node]) -> None:
     node = nodes[0]
     create(nodes, "dates", "REPLICATION 2")
@@ -127,6 +128,7 @@ def test_mistyped_time_bounds(nodes: list[Node]) -> None:
     assert points(node, "dates") == {(("m",), START), (("small",), 0)}
 
 
+@pytest.mark.slow
 def test_a_delete_without_enough_owners_removes_nothing(nodes: list[Node]) -> None:
     # Each database has its options, a level that needs the stopped node, and a level that does not.
     cases = {"three": ("3", "all", "quorum"), "two": ("2", "quorum", "any"), "strict": ("3 CONSISTENCY all", "", "one")}

@@ -9,6 +9,8 @@ from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 from tests.live.digests import are_equal
 
+pytestmark = pytest.mark.slow
+
 HOUR_NS = 3600 * 10**9
 DONE = {"results": [{"statement_id": 0}]}
 
@@ -25,7 +27,6 @@ def counts(node: Node, database: str) -> dict[str, int]:
     return {one["tags"]["host"]: one["values"][0][1] for one in series}
 
 
-@pytest.mark.slow
 def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     for replication in (1, 3):
@@ -68,7 +69,6 @@ def test_deletes_are_visible_on_all_nodes_and_survive_restart(cluster: InProcess
         assert nodes[0].rows("SHOW SERIES", db=name) == [["cpu,host=h9"], ["mem,host=h0"]]
 
 
-@pytest.mark.slow
 def test_owner_applies_missed_delete_after_restart(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings={"hinted-handoff": ['retry-interval = "100ms"', 'retry-max-interval = "500ms"']})
     create(nodes, "d", "REPLICATION 3")

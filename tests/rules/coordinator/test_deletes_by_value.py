@@ -81,6 +81,7 @@ def test_points_without_the_field_survive_everywhere(db: Database, source: str) 
         assert db.values("SELECT mean FROM years.pump") == [5]
 
 
+@pytest.mark.slow
 def test_every_type_of_a_field_is_compared(db: Database) -> None:
     values = ["1.5", "2i", '"unavailable"', "true"]
     db.write(
@@ -92,6 +93,7 @@ def test_every_type_of_a_field_is_compared(db: Database) -> None:
     assert db.rows("SHOW FIELD KEYS") == [["v", "float"], ["v", "string"]]
 
 
+@pytest.mark.slow
 def test_large_delete_keeps_interleaved_points_of_other_type(db: Database) -> None:
     db.write(*(f"m,s=a v=1 {week * WEEK_S + at}" for week in (0, 2) for at in range(6_000)), f'm,s=a v="x" {WEEK_S}')
     db.write("m,s=a other=7 -1", "m v=0 5")
@@ -101,6 +103,7 @@ def test_large_delete_keeps_interleaved_points_of_other_type(db: Database) -> No
     assert db.values("SELECT other FROM m") == [7]
 
 
+@pytest.mark.slow
 def test_a_deleted_field_no_longer_hides_a_tag(db: Database) -> None:
     db.write("m,entity=a v=1 1", "m,entity=b v=2,entity=10 2", "m,entity=c v=3 3")
     assert "both a tag and a field" in db.error("DELETE FROM m WHERE entity != 'a'")
@@ -112,6 +115,7 @@ def test_a_deleted_field_no_longer_hides_a_tag(db: Database) -> None:
     assert db.values("SELECT v FROM m") == [3]
 
 
+@pytest.mark.slow
 def test_all_nodes_accept_new_type_after_last_value_is_deleted(db: Database) -> None:
     db.write("m other=1 0")
     for value, wrong in (("1", '"a"'), ('"a"', "1"), ("true", '"a"'), ("1", "true")):
@@ -166,6 +170,7 @@ def test_rename_accepts_name_used_in_other_retention_policy(db: Database) -> Non
     assert (db.values("SELECT v FROM room"), db.values("SELECT v FROM years.room")) == ([1], [2])
 
 
+@pytest.mark.slow
 def test_v2_delete_keeps_the_points_that_influxdb_2_keeps(db: Database) -> None:
     db.write('m v=1,status="a" 0', "m v=2 2", "m,host=a v=3 3", "m,host=a--b v=4 4")
     times = {"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z"}
@@ -183,6 +188,7 @@ def test_v2_delete_keeps_the_points_that_influxdb_2_keeps(db: Database) -> None:
     assert db.values("SELECT v FROM m") == [1, 2, 3]
 
 
+@pytest.mark.slow
 def test_a_field_without_values_is_not_read_as_a_tag_after_a_rename(db: Database) -> None:
     db.write('m status="bad" 1', "m v=1 2")
     db.run(

@@ -51,7 +51,7 @@ def wait_for_queries(node: Node, count: int) -> None:
     wait_until(lambda: node.call(lambda services: services.queries.stats()["queriesActive"]) == count, "queries wait")
 
 
-@pytest.mark.slow_except(is_remote=[False])
+@pytest.mark.slow
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_a_panel_overtakes_the_reports_of_another_user(cluster: InProcessCluster, is_remote: bool) -> None:
     owner = start(cluster)

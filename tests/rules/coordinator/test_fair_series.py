@@ -58,6 +58,7 @@ def test_unused_shares_go_to_the_other_databases(used: dict[str, int], expected:
     assert over_fair_share(used, 100) == set(expected)
 
 
+@pytest.mark.slow
 def test_only_the_flooding_database_is_limited(cluster: InProcessCluster) -> None:
     nodes = start(cluster, 2)
     error = flood(nodes[0], "noisy")
@@ -75,6 +76,7 @@ def test_only_the_flooding_database_is_limited(cluster: InProcessCluster) -> Non
     assert [stored(nodes[1], name, "cpu") for name in ("quiet", "later", "noisy")] == [7, 6, 1]
 
 
+@pytest.mark.slow
 def test_a_second_database_gets_half_of_a_full_index(cluster: InProcessCluster) -> None:
     (node,) = start(cluster, 1)
     flood(node, "noisy")
@@ -84,6 +86,7 @@ def test_a_second_database_gets_half_of_a_full_index(cluster: InProcessCluster) 
     wait_until(lambda: add_series(node, "quiet").status == 204, "the remaining database may use everything")
 
 
+@pytest.mark.slow
 def test_a_burst_far_beyond_the_limit_delays_only_its_database(cluster: InProcessCluster) -> None:
     (node,) = start(cluster, 1)
     node.call(lambda services: services.storage.require().index.release.stop())
@@ -92,6 +95,7 @@ def test_a_burst_far_beyond_the_limit_delays_only_its_database(cluster: InProces
     assert [add_series(node, name).status for name in ("noisy", "quiet")] == [503, 204]
 
 
+@pytest.mark.slow
 def test_a_database_within_its_share_retries_when_the_headroom_is_used(cluster: InProcessCluster) -> None:
     (node,) = start(cluster, 1)
     node.rows("CREATE DATABASE second")

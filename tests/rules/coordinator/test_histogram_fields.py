@@ -35,6 +35,7 @@ def values(node, database, statement):
     return [row[1] for row in node.rows(statement, db=database)]
 
 
+@pytest.mark.slow
 def test_sums_count_the_observations(node):
     choose, observed = random.Random(1), {}
     for minute in range(1, 240, 7):

@@ -16,6 +16,8 @@ from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import request, wait_until
 from tests.rules.coordinator.test_series_limit import lines, series_count, write
 
+pytestmark = pytest.mark.slow
+
 NEXT_GROUP_S = 1_000_000
 HOSTS = range(10)
 
@@ -45,7 +47,6 @@ def owner_and_coordinator(cluster: InProcessCluster, limit: int = len(HOSTS)) ->
     return owner, coordinator
 
 
-@pytest.mark.slow_except(hosts=[range(30)])
 @pytest.mark.parametrize("hosts", [range(30), range(3000)])
 def test_each_coordinator_checks_a_series_once_per_shard_group(cluster: InProcessCluster, hosts: range) -> None:
     nodes = start(cluster, 10_000)
@@ -59,7 +60,6 @@ def test_each_coordinator_checks_a_series_once_per_shard_group(cluster: InProces
     assert 1 <= checks(nodes[0], lines(range(len(hosts) + 1))) <= 2, "only the new series' shard is checked"
 
 
-@pytest.mark.slow_except(deleter=[0])
 @pytest.mark.parametrize("statement", ["DROP SERIES FROM cpu", "DELETE WHERE time < 5s", "DROP MEASUREMENT cpu"])
 @pytest.mark.parametrize("deleter", [0, 1])
 def test_deleted_series_are_new_immediately(cluster: InProcessCluster, statement: str, deleter: int) -> None:
@@ -125,7 +125,6 @@ def move_shards(node: Node) -> None:
         wait_until(lambda body=body: request("POST", node.url("/cluster/apply"), body).json["done"], "moved", 120, 0.5)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=10)))
 def test_the_same_points_are_dropped_as_with_a_full_check(cluster: InProcessCluster, seed: int) -> None:
     rng, nodes = random.Random(seed), start(cluster, 4)

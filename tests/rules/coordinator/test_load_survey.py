@@ -7,6 +7,7 @@ import pytest
 from dsdbd.coordinator.reads.local import load_survey
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sampled", [False, True])
 @pytest.mark.parametrize("has_stray_points", [False, True])
 def test_share_of_a_busy_host(cluster, monkeypatch, is_sampled, has_stray_points):

@@ -96,6 +96,7 @@ def test_functions_skip_measurements_whose_type_they_do_not_accept(nodes: list[N
     }
 
 
+@pytest.mark.slow
 def test_casts_select_one_type(nodes: list[Node]) -> None:
     found = by_name(result(nodes[-1], "SELECT last(value::string), last(value::boolean) FROM /.*/"))
     assert found == {name: [["on", None]] for name in NAMES[1::4]} | {name: [[None, True]] for name in NAMES[3::4]}
@@ -118,6 +119,7 @@ def test_name_can_be_tag_in_one_measurement_and_field_in_another(nodes: list[Nod
     assert by_name(found) == {"room_a": [["hall", 1]], "room_b": [["attic", 2]]}
 
 
+@pytest.mark.slow
 def test_field_with_changed_type_is_counted_fully_and_omissions_are_reported(nodes: list[Node]) -> None:
     write(nodes[0], "power value=1.5 10", f"power value=2i {2 * WEEK_S}", f'power value="off" {4 * WEEK_S}')
     for node in nodes * 4:  # repeated statements use cached plans and schemas
@@ -189,6 +191,7 @@ def test_select_into_downsamples_numbers_despite_string_fields(nodes: list[Node]
     assert nodes[0].rows("SHOW FIELD KEYS FROM hourly.raw_c", db="e") == [["max", "integer"], ["sum", "integer"]]
 
 
+@pytest.mark.slow
 def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Node]) -> None:
     write(nodes[0], 'has_a f=1,status="ok" 1', 'has_a f=2,status="bad" 2', "has_b f=3 1", 'has_c f="on" 1')
     write(nodes[0], f'has_a f="off" {WEEK_S}')

@@ -17,6 +17,7 @@ def nodes(shared_cluster: InProcessCluster) -> list[Node]:
     return nodes
 
 
+@pytest.mark.slow
 def test_exact_casts_return_every_value_once(nodes: list[Node]) -> None:
     assert [stored_values(node, "d") for node in nodes] == [VALUES] * 2
     for node in nodes:
@@ -65,6 +66,7 @@ def test_exact_cast_is_refused_where_values_are_converted(nodes: list[Node], sta
     assert "level::exact_float" in nodes[0].query(statement, db="d")["results"][0]["error"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others", [0, 200], ids=["one table", "many tables"])
 def test_only_declared_types_share_a_group(nodes: list[Node], others: int) -> None:
     def write(line: str, **params: str) -> bytes:

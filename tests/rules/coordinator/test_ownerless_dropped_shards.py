@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 HOSTS = [f"h{number:02}" for number in range(12)]
 
 
+@pytest.mark.slow
 def test_drop_field_does_not_hide_series_from_pruned_reads(cluster):
     node = cluster.add().start()
     lost = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()

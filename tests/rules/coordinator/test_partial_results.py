@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import META_ONLY
 
@@ -30,6 +32,7 @@ def write(node: Node, step_ns: int, offset_ns: int) -> int:
     return len(lines)
 
 
+@pytest.mark.slow
 def test_coordinator_receives_partial_results_instead_of_points(cluster: InProcessCluster) -> None:
     owner = cluster.add().start()
     asker = cluster.add(join=[owner.meta_address], settings=META_ONLY).start()

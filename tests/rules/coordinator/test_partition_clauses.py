@@ -36,6 +36,7 @@ def must_run(command, node, *words):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_clauses_apply_to_new_groups_only(node):
     node.rows("CREATE DATABASE d WITH REPLICATION 1 PARTITION BY rack")
     for week, (clauses, shown) in enumerate(
@@ -97,6 +98,7 @@ def test_write_that_needs_too_many_shards_is_rejected(node):
     assert layouts(node, "wide") == []
 
 
+@pytest.mark.slow
 def test_write_creates_more_groups_than_fit_in_one_command(node):
     node.rows("CREATE DATABASE long WITH REPLICATION 1")
     lines = "\n".join(f"m,host=a v=1 {week * WEEK_S}" for week in range(200))
@@ -117,6 +119,7 @@ def create_policies(node, database):
     write_week(node, database, 0)
 
 
+@pytest.mark.slow
 def test_restore_keeps_the_clauses(node, tmp_path):
     create_policies(node, "saved")
     must_run("backup", node, "-database", "saved", tmp_path / "backup")
@@ -125,6 +128,7 @@ def test_restore_keeps_the_clauses(node, tmp_path):
     assert layouts(node, "restored") == layouts(node, "saved")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["lines", "csv", "parquet"])
 def test_export_keeps_the_clauses(node, form, tmp_path):
     create_policies(node, form)
@@ -137,6 +141,7 @@ def test_export_keeps_the_clauses(node, form, tmp_path):
         assert sum("PARTITION" not in line and "SHARDS" not in line for line in portable) == len(POLICIES)
 
 
+@pytest.mark.slow
 def test_offline_import_keeps_the_clauses(node, shared_cluster):
     source = shared_cluster.add().start()
     create_policies(source, "offline")
@@ -145,6 +150,7 @@ def test_offline_import_keeps_the_clauses(node, shared_cluster):
     assert settings(node, "offline") == POLICIES
 
 
+@pytest.mark.slow
 def test_clauses_wait_for_feature_level_5(node, shared_cluster, tmp_path):
     create_policies(node, "early")
     must_run("backup", node, "-database", "early", tmp_path / "backup")

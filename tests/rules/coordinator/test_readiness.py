@@ -10,6 +10,8 @@ from tests.live.daemons import wait_until
 from tests.rules.cluster.test_disks import flag_of, started_without_disk
 from tests.rules.cluster.test_lost_volume import LINES, data_ids, detach_volume, owners, start_cluster
 
+pytestmark = pytest.mark.slow
+
 TRANSFERS = "/internal/files"
 DATA_ONLY = {"meta": ["enabled = false"]}
 
@@ -29,7 +31,6 @@ def block_requests(cluster, source, target):
     return cluster.network.block(source, target, route="/")
 
 
-@pytest.mark.slow_except(count=[3])
 @pytest.mark.parametrize(("count", "blocked"), [(2, 1), (3, 2), (5, 2)])
 def test_node_that_cannot_reach_a_quorum_of_running_owners_is_not_ready(cluster, count, blocked):
     nodes = start_cluster(cluster, min(3, count), count)
@@ -46,7 +47,6 @@ def test_node_that_cannot_reach_a_quorum_of_running_owners_is_not_ready(cluster,
     node.wait_ready()
 
 
-@pytest.mark.slow_except(replication=[2])
 @pytest.mark.parametrize("replication", [1, 2, 3])
 def test_peer_that_nobody_can_reach_leaves_the_others_ready(cluster, replication):
     *others, peer = start_cluster(cluster, replication)
@@ -55,14 +55,12 @@ def test_peer_that_nobody_can_reach_leaves_the_others_ready(cluster, replication
     assert fault.hits
 
 
-@pytest.mark.slow
 def test_one_broken_link_leaves_all_nodes_ready(cluster):
     nodes = start_cluster(cluster, 3)
     cluster.network.partition([nodes[1]], [nodes[2]])
     assert_stay_ready(cluster, nodes)
 
 
-@pytest.mark.slow_except(survivors=[1])
 @pytest.mark.parametrize("survivors", [1, 2])
 def test_dead_and_hung_owners_leave_the_others_ready(cluster, survivors):
     nodes = cluster.grow(survivors)
@@ -74,7 +72,6 @@ def test_dead_and_hung_owners_leave_the_others_ready(cluster, survivors):
         assert_stay_ready(cluster, nodes[:survivors])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("count", "loss"), [(3, "volume"), (4, "volume"), (3, "data")])
 def test_replacement_is_not_restored_until_all_replicas_exist(cluster, count, loss):
     *others, node = start_cluster(cluster, 3, count)
@@ -97,7 +94,6 @@ def test_replacement_is_not_restored_until_all_replicas_exist(cluster, count, lo
     assert {len(shard) for shard in owners(node)} == {3}
 
 
-@pytest.mark.slow
 def test_later_transfers_leave_replaced_and_additional_nodes_ready(cluster):
     first, second, replaced = start_cluster(cluster, 3)
     detach_volume(replaced)
@@ -112,7 +108,6 @@ def test_later_transfers_leave_replaced_and_additional_nodes_ready(cluster):
     assert first.get("/ready", restored="yes").status == 400
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, DATA_ONLY], ids=["voters", "one_voter"])
 def test_nodes_that_all_respond_too_late_are_not_all_unready(cluster, settings):
     """Nodes that are short of CPU still send requests, which must not look like a firewall to all of them."""

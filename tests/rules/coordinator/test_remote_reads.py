@@ -150,6 +150,7 @@ def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Node, Node])
     assert requests[1] > 10 and requests[2] > 10
 
 
+@pytest.mark.slow
 def test_read_fails_over_to_other_replica_immediately(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     other = cluster.add(join=[nodes[0].meta_address], settings=META_ONLY).start()

@@ -61,6 +61,7 @@ def test_subquery_results_are_equal_on_all_nodes(nodes: list[Node], statement: s
     assert same(answers[2], answers[0])
 
 
+@pytest.mark.slow
 def test_points_written_through_one_node_are_read_through_all(nodes: list[Node]) -> None:
     for number, node in enumerate(nodes):
         count = written(node, f"SELECT load, jobs INTO other.autogen.copy{number} FROM sys GROUP BY *")
@@ -83,6 +84,7 @@ def test_aggregates_of_subqueries_are_written(nodes: list[Node]) -> None:
     assert same(_without_names(found), _without_names(expected))
 
 
+@pytest.mark.slow
 def test_select_into_writes_multiple_batches(nodes: list[Node]) -> None:
     lines = "\n".join(f"many,host=h{row % 7} v={row}i {row * 1_000_000}" for row in range(50_000))
     # The next query reads from another owner, which must have the points.
@@ -116,6 +118,7 @@ def test_select_into_over_get_returns_deprecation_warning(nodes: list[Node]) -> 
     assert answer["results"][0]["series"][0]["values"] == [["1970-01-01T00:00:00Z", 1]]
 
 
+@pytest.mark.slow
 def test_a_field_that_changed_its_type_is_copied_with_each_of_its_types(nodes: list[Node]) -> None:
     assert "error" not in str(nodes[0].query("CREATE DATABASE changed; CREATE DATABASE whole"))
     wait_until(lambda: all(["whole"] in node.rows("SHOW DATABASES") for node in nodes), "all know the databases")

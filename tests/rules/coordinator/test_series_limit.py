@@ -31,6 +31,7 @@ def series_count(node: Node) -> int:
     return len(node.rows("SHOW SERIES", db="d"))
 
 
+@pytest.mark.slow
 def test_limit_applies_to_new_series_of_one_database(cluster: InProcessCluster) -> None:
     node = cluster.add(settings={"data": ["series-limit = 10", "max-series-per-database = 1"]}).start()
     node.rows("CREATE DATABASE d; CREATE DATABASE other")
@@ -57,6 +58,7 @@ def test_limit_applies_to_new_series_of_one_database(cluster: InProcessCluster) 
     assert write(node, lines(range(200, 211))) == 1
 
 
+@pytest.mark.slow
 def test_ended_series_do_not_count_and_continuing_series_keep_their_place(cluster: InProcessCluster) -> None:
     node = cluster.add(settings={"data": ["series-limit = 10"]}).start()
     node.rows("CREATE DATABASE d; CREATE RETENTION POLICY other ON d DURATION INF REPLICATION 1")
@@ -119,6 +121,7 @@ def test_replicas_store_the_same_points_and_hints_are_not_rejected(cluster: InPr
     assert second.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 5 + 5 + 8 + 8
 
 
+@pytest.mark.slow
 def test_concurrent_coordinators_fill_the_limit_exactly(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings={"data": ["series-limit = 101"]})
     nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")

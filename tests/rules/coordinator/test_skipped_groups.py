@@ -40,6 +40,7 @@ def test_result_equals_the_result_without_skipping(cluster, statement):
         assert count_exports("plain") >= 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("holder", [0, 1, 2])
 def test_rows_of_a_single_replica_are_renamed(cluster, holder):
     replicas = Replicas(cluster, 3)

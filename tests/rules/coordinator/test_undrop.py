@@ -87,6 +87,7 @@ def test_undrop_restores_database_on_every_replica(cluster: InProcessCluster) ->
         wait_until(lambda node=node: not has_files(node, "d"), f"no files of d at {node.root}")
 
 
+@pytest.mark.slow
 def test_dropped_data_is_transferred_before_node_removal(cluster: InProcessCluster) -> None:
     first, leaving = cluster.grow(2)
     must(first, "CREATE DATABASE d WITH REPLICATION 1")
@@ -131,6 +132,7 @@ def test_undrop_preserves_points_written_after_drop(cluster: InProcessCluster) -
     assert must(node, "SELECT v FROM fresh") == [[4, "text"]], "what was deleted meanwhile stays so"
 
 
+@pytest.mark.slow
 def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: InProcessCluster) -> None:
     node = cluster.add(settings={"data": ['keep-dropped = "1h"']}).start()
     must(node, "CREATE DATABASE d")
@@ -152,6 +154,7 @@ def test_dropped_objects_survive_restarts_and_are_deleted_in_time(cluster: InPro
     wait_until(lambda: not has_files(node, "d"), "no files")
 
 
+@pytest.mark.slow
 def test_oldest_dropped_data_is_deleted_first_on_low_disk_space(
     cluster: InProcessCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,8 @@ from dsdbd.system.process.query_job import QueryJob, Tenant, current_job
 from tests.inprocess.cluster import Background, InProcessCluster, Node
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.slow
+
 BACKLOG = 100
 QUERIES = {
     "select": ("/query", {"db": "d", "q": "SELECT value FROM m"}),

@@ -83,6 +83,7 @@ def test_error_identifies_shard_whose_only_owner_is_down(cluster: InProcessClust
     assert times == set(range(30)) | set(stored)
 
 
+@pytest.mark.slow
 def test_reads_fail_over_when_owner_is_down(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2 SHARD DURATION 1h")

@@ -98,6 +98,7 @@ def check_rows_of_table(cluster, target, directory, states, seed):
     check_database(source, source.nodes, "db")
 
 
+@pytest.mark.slow_except(state=["summaries"])
 @guarantee("never read as empty", "either copy every stored value")
 @pytest.mark.parametrize(
     "state", [one if one in FAST_STATES else pytest.param(one, marks=pytest.mark.slow) for one in STATES]

@@ -153,7 +153,7 @@ def test_unknown_result_is_an_error(node, text):
     assert "needs raw points" in result(node, text % RANGE)["error"]
 
 
-@pytest.mark.slow_except(dialect=["duckdb"])
+@pytest.mark.slow
 @with_each_dialect
 @pytest.mark.parametrize(
     "calls",
@@ -174,6 +174,7 @@ def test_sql_chart_keeps_its_level_and_its_gaps(node, calls, dialect):
         assert_same_chart(found["rows"], raw["rows"])
 
 
+@pytest.mark.slow_except(is_silent=[True], dialect=["duckdb"])
 @with_each_dialect
 @pytest.mark.parametrize(
     ("text", "is_silent"),
@@ -225,6 +226,7 @@ def test_unknown_sql_result_is_an_error(node, text, dialect):
     assert "needs raw points" in str(sql(node, text, "d", dialect)[0])
 
 
+@pytest.mark.slow_except(text=["m_code == 0"])
 @pytest.mark.parametrize(
     "text",
     [

@@ -40,6 +40,7 @@ def db(address):
         yield client
 
 
+@pytest.mark.slow_except(language=["influxql"])
 @pytest.mark.parametrize(
     ("language", "text"),
     [

@@ -69,6 +69,7 @@ def scope(node, database="d"):
     return "-host", node.address, "-database", database
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "replication"), [(1, 1), (3, 2)])
 def test_only_colliding_points_are_rejected_and_undrop_keeps_the_others(cluster, size, replication):
     nodes = downsampled(cluster, size, replication)
@@ -86,6 +87,7 @@ def test_only_colliding_points_are_rejected_and_undrop_keeps_the_others(cluster,
     assert_undrop_is_exact(nodes[-1])
 
 
+@pytest.mark.slow
 def test_replica_that_was_down_gets_only_the_accepted_points(cluster):
     first, second, third = downsampled(cluster, 3, 3)
     third.kill()
@@ -100,6 +102,7 @@ def test_replica_that_was_down_gets_only_the_accepted_points(cluster):
     assert_undrop_is_exact(third)
 
 
+@pytest.mark.slow
 def test_write_is_retryable_if_no_replica_can_be_asked(cluster):
     first, *_ = downsampled(cluster, 3)
     lines = "\n".join(f"m,host={host} v=99 {START + 5}" for host in "abcdefghijkl")
@@ -110,6 +113,7 @@ def test_write_is_retryable_if_no_replica_can_be_asked(cluster):
     assert_equal_to_raw(first)
 
 
+@pytest.mark.slow
 def test_write_cancels_an_attempt(cluster):
     node, _ = loaded(cluster, 2)
     with cluster.network.delay(None, None, 1, route="/internal/downsample"):
@@ -134,6 +138,7 @@ def test_write_that_downsampling_overtakes_is_retryable_and_leaves_no_hint(clust
     assert sorted(one.result().status for one in writes) == [204, 503]
 
 
+@pytest.mark.slow
 def test_copies_are_repeatable_and_protected_in_raw_groups(cluster):
     first, second = loaded(cluster, 2)
     history.downsample(first, second, interval="2h")
@@ -268,6 +273,7 @@ def test_present_gets_its_raw_points_back_when_the_clock_is_corrected(cluster):
     assert result(node, text) == result(node, text, "raw")
 
 
+@pytest.mark.slow
 def test_deletes_remove_raw_points_and_whole_summaries(cluster):
     (node,) = downsampled(cluster)
     write_both(node, [f'm,host=c v={n * 50},s="{n}" {START + n}' for n in range(9)])

@@ -105,6 +105,7 @@ def test_schema_changes_keep_the_summaries(cluster):
     assert_equal_to_raw(nodes[1], "SELECT * FROM /.*/")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dropped", ["DATABASE d", "RETENTION POLICY autogen ON d"])
 def test_successor_does_not_change_the_raw_points_of_a_dropped_object(cluster, dropped):
     (node,) = cluster.grow(1, settings=history.SETTINGS)
@@ -125,6 +126,7 @@ def test_successor_does_not_change_the_raw_points_of_a_dropped_object(cluster, d
     assert_equal_to_raw(node, "SELECT * FROM m")
 
 
+@pytest.mark.slow
 def test_job_waits_for_a_replica_that_missed_writes(cluster):
     first, second, third = loaded(cluster, 3)
     third.kill()
@@ -140,6 +142,7 @@ def test_job_waits_for_a_replica_that_missed_writes(cluster):
     assert_equal_to_raw(third)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_crashes_during_an_attempt_lose_nothing(cluster, size):
     nodes, rng = loaded(cluster, size), random.Random(size)
@@ -234,6 +237,7 @@ def test_row_count_after_dropping_a_field_is_exact(cluster):
     assert count("*", "sparse")["rows"] == [[500]]
 
 
+@pytest.mark.slow
 def test_undrop_never_merges_summaries_with_raw_points(cluster):
     (node,) = loaded(cluster)
     shard = next(row[0] for row in node.rows("SHOW SHARDS") if row[1] == "d")
@@ -252,6 +256,7 @@ def test_undrop_never_merges_summaries_with_raw_points(cluster):
     assert_equal_to_raw(node, "SELECT * FROM m")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("select", ["median(v) INTO results.o FROM m", "last(v) INTO results.o FROM (SELECT * FROM m)"])
 def test_backfill_passes_downsampled_windows_without_matching_points(cluster, select):
     (node,) = loaded(cluster, databases=["d"])
@@ -276,6 +281,7 @@ def test_group_keeps_its_files_if_the_new_files_are_larger(cluster, monkeypatch)
     history.write(node, [f"m v=1 {START}"])
 
 
+@pytest.mark.slow
 def test_expression_with_a_field_that_was_added_later_is_an_error(cluster):
     (node,) = loaded(cluster, databases=["d"])
     history.downsample(node)

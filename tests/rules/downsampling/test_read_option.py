@@ -33,6 +33,7 @@ def points(found):
     return [(row[0], row[-1]) for row in found["series"][0]["values"]]
 
 
+@pytest.mark.slow
 def test_every_route_returns_the_stored_points(node):
     expected = points(result(node, STORED_ROWS))
     assert set(expected) < set(points(result(node, "SELECT v FROM m WHERE host = 'a'", "raw")))

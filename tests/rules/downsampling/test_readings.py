@@ -122,7 +122,7 @@ def assert_real(found, names, points):
     assert [(at, name, value) for at, name, value in readings if points.get(at, {}).get(name) != value] == []
 
 
-@pytest.mark.slow_except(name=["a", "door", "code"])
+@pytest.mark.slow_except(name=["door"], database=["old"])
 @with_each_format
 @pytest.mark.parametrize("name", ["a", "total", *STATES])
 def test_first_and_last_are_real_points(node, database, name):
@@ -149,7 +149,7 @@ def test_first_and_last_are_real_next_to_other_aggregates(node, database):
         assert real >= set(sql_rows(node, database, f"SELECT avg(a), first(a), last(a) FROM m WHERE {in_sql}")[0][1:])
 
 
-@pytest.mark.slow_except(others=["", "max(a), stddev(b), mean(total)"])
+@pytest.mark.slow
 @with_each_format
 @pytest.mark.parametrize("others", ["", "sum(a), count(mode)", "max(a), stddev(b), mean(total)", "integral(a)"])
 @pytest.mark.parametrize("length", ["2m", "100m"])
@@ -166,7 +166,7 @@ def test_first_and_last_of_a_subquery_equal_those_of_the_measurement(node, datab
             assert [row[:7] for row in rows(node, database, text % source)] == expected, source
 
 
-@pytest.mark.slow_except(others=["1", "max(a), stddev(a), count(*)"])
+@pytest.mark.slow
 @with_each_format
 @pytest.mark.parametrize(
     ("dialect", "others"), [("duckdb", "1"), ("postgresql", "sum(a)"), ("duckdb", "max(a), stddev(a), count(*)")]
@@ -213,6 +213,7 @@ def test_statements_with_first_and_last_keep_their_meaning(node, text):
     assert is_close(found["rows"], raw["rows"])
 
 
+@pytest.mark.slow_except(database=["old"])
 @with_each_format
 def test_shown_reading_is_real_next_to_a_difference(node, database):
     bucket = "time_bucket(INTERVAL 30 MINUTE, time)"
@@ -233,7 +234,7 @@ def test_shown_reading_is_real_next_to_a_difference(node, database):
                     assert {row[0]: row[at] for row in found if row[at] is not None} == expected, (text, other)
 
 
-@pytest.mark.slow_except(dialect=["duckdb"])
+@pytest.mark.slow_except(dialect=["duckdb"], database=["old"])
 @with_each_format
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
 @pytest.mark.parametrize(
@@ -259,6 +260,7 @@ def test_other_forms_of_last_return_its_point(node, database, dialect, text):
         assert [row[0] for row in found["rows"]] == [pytest.approx(expected, abs=0.001 * ("numeric" in text))]
 
 
+@pytest.mark.slow
 @with_each_format
 def test_first_and_last_do_not_change_other_aggregates(node, database):
     for _, where, in_sql in ranges():
@@ -272,6 +274,7 @@ def test_first_and_last_do_not_change_other_aggregates(node, database):
             assert is_close(alone, combined)
 
 
+@pytest.mark.slow_except(database=["old"])
 @with_each_format
 def test_difference_of_last_and_first_is_the_increase_of_a_counter(node, database):
     for _, where, in_sql in ranges():
@@ -287,6 +290,7 @@ def test_difference_of_last_and_first_is_the_increase_of_a_counter(node, databas
             assert found == pytest.approx(raw, rel=0.15, abs=2_000), text
 
 
+@pytest.mark.slow
 @with_each_format
 def test_first_and_last_are_real_in_other_dialects(node, database):
     for points, _, in_sql in ranges():
@@ -300,6 +304,7 @@ def test_first_and_last_are_real_in_other_dialects(node, database):
             assert found <= real
 
 
+@pytest.mark.slow_except(name=["mode"], database=["old"])
 @with_each_format
 @pytest.mark.parametrize("name", ["a", *STATES])
 def test_short_buckets_have_only_their_own_readings(node, database, name):
@@ -313,6 +318,7 @@ def test_short_buckets_have_only_their_own_readings(node, database, name):
             assert value in [None, *(one[name] for at, one in points.items() if start <= at < start + 120)]
 
 
+@pytest.mark.slow_except(names=[("mode",)])
 @with_each_format
 @pytest.mark.parametrize("names", [*zip(STATES), STATES])
 def test_states_are_real_readings(node, database, names):
@@ -332,6 +338,7 @@ def test_states_are_real_next_to_estimates(node, database):
         assert_real(found, ["door", "mode"], points)
 
 
+@pytest.mark.slow
 @with_each_format
 def test_conditions_on_states_select_real_readings(node, database):
     for host, points in POINTS.items():
@@ -359,6 +366,7 @@ def test_aggregate_with_a_condition_on_lost_transitions_fails(node):
     assert "needs raw samples" in promql(node, "count(m_relay == 1)", "old", HOUR, (START, END))["error"]
 
 
+@pytest.mark.slow_except(tags=["host = 'even' AND"], database=["old"])
 @with_each_format
 @pytest.mark.parametrize(
     "source",
@@ -384,6 +392,7 @@ def test_current_summaries_keep_every_regular_reading(node):
     assert rows(node, "d", text) == rows(node, "raw", text)
 
 
+@pytest.mark.slow_except(name=["door"])
 @with_each_format
 @pytest.mark.parametrize("name", ["door", "relay", "valve", "code"])
 def test_promql_returns_real_samples_of_states(node, database, name):
@@ -395,6 +404,7 @@ def test_promql_returns_real_samples_of_states(node, database, name):
             assert value in [points[at][name] for at in range(second - 300, second + 1) if at in points]
 
 
+@pytest.mark.slow_except(name=["valve"])
 @with_each_format
 @pytest.mark.parametrize("name", ["relay", "valve", "code", "target"])
 def test_sums_and_counts_of_short_buckets_add_up(node, database, name):
@@ -409,6 +419,7 @@ def test_sums_and_counts_of_short_buckets_add_up(node, database, name):
         assert [sum(row[at] or 0 for row in found) for at in (1, 2)] == pytest.approx([sum(values), len(values)])
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", range(3))
 def test_totals_of_a_switch_have_only_its_values_and_transitions(node, seed):
     rng, name, seconds = random.Random(seed), f"switch{seed}", range(START, START + HOUR, 20)
@@ -443,6 +454,7 @@ def test_aggregates_of_whole_states_are_exact(node, database):
         assert is_close(*(promql(node, text, name, HOUR, (START + HOUR, END))["data"] for name in (database, "raw")))
 
 
+@pytest.mark.slow_except(name=["mode"])
 @with_each_format
 @pytest.mark.parametrize("name", STATES)
 def test_count_of_transitions_is_true_or_fails(node, database, name):
@@ -455,6 +467,7 @@ def test_count_of_transitions_is_true_or_fails(node, database, name):
         assert found.get("series") == raw["series"] or (database == "old" and "needs raw points" in found["error"])
 
 
+@pytest.mark.slow_except(database=["old"])
 @with_each_format
 @pytest.mark.parametrize(
     "text",

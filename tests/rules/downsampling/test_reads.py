@@ -84,6 +84,7 @@ def test_cumulative_sum_includes_the_removed_points(node):
 # --- SQL
 
 
+@pytest.mark.slow_except(dialect=["postgresql"])
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
 @pytest.mark.parametrize(
     "text",
@@ -188,6 +189,7 @@ def test_misleading_promql_fails(node, text):
 # --- copies
 
 
+@pytest.mark.slow
 def test_select_into_copies_whole_summaries_or_fails(node):
     history.create(node, database="copied")
     assert "would store estimated points" in result(node, "SELECT v INTO copied..m FROM m GROUP BY *")["error"]

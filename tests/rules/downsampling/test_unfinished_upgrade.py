@@ -10,6 +10,8 @@ from tests.live.daemons import wait_until
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import HOUR, START, promql, result, sql
 
+pytestmark = pytest.mark.slow
+
 RANGE = f"time >= {START}s AND time < {START + HOUR}s"
 HALVES = f"SELECT count(v) FROM m WHERE {RANGE} GROUP BY time(30m)"
 

@@ -151,6 +151,7 @@ def test_summaries_include_the_points_of_every_replica(cluster):
     assert counters(leader).items() >= {"errors": 0, "groupsDownsampled": 1}.items()
 
 
+@pytest.mark.slow_except(change=[{2: 9}])
 @pytest.mark.parametrize(("change", "reason"), [({2: 3, 3: 2}, "differ"), ({2: 9}, "do not match")])
 def test_an_attempt_is_discarded_if_one_replica_changes(cluster, change, reason):
     leader, other = start(cluster, 2)
@@ -165,6 +166,7 @@ def test_an_attempt_is_discarded_if_one_replica_changes(cluster, change, reason)
     wait_downsampled(leader)
 
 
+@pytest.mark.slow
 def test_failed_attempts_reopen_the_group_and_are_retried_less_and_less_often(cluster):
     leader, other = start(cluster, 2)
     cluster.network.drop(None, None, EXPORT_PATH)

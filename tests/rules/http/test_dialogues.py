@@ -38,6 +38,7 @@ def check_influxd(name: str, address: str) -> None:
     assert not wrong
 
 
+@pytest.mark.slow_except(name=["auth", "query"])
 @pytest.mark.parametrize("name", NAMES)
 def test_daemon_responds_as_recorded(name: str, cluster) -> None:
     check_ours(name, cluster.add(settings=dsdbd_settings(auth=name == "auth")).start())

@@ -75,6 +75,7 @@ def test_a_larger_form_needs_credentials_outside_the_body(node: Daemon) -> None:
         assert b"MAX_LOGIN_FORM_BYTES" in response.read()
 
 
+@pytest.mark.slow
 def test_unfinished_forms_have_a_budget_and_do_not_block_small_forms(node: Daemon) -> None:
     def status(padding_bytes: int) -> int:
         return request("POST", node.url("/query"), form("/query", padding_bytes, **ROOT), {"Content-Type": FORM}).status

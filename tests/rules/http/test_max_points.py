@@ -99,6 +99,7 @@ def test_every_format_has_the_same_rows(daemon: Daemon) -> None:
     assert all(chunk["messages"] == [MESSAGE] and len(chunk["series"][0]["values"]) <= 30 for chunk in chunks)
 
 
+@pytest.mark.slow
 def test_repeated_small_queries_are_downsampled(daemon: Daemon) -> None:
     """Repeated statements use a cached plan."""
     statement = "SELECT v FROM small"

@@ -57,6 +57,7 @@ def is_relayed(first, second, text):
     return started_queries(second) > before
 
 
+@pytest.mark.slow
 def test_responses_equal_those_without_the_relay(start):
     rng, (first, second, _) = random.Random(56), start()
     texts = [SUM, CHART + "(10s)", CHART + "(3ms)", SUM.replace("sum(v)", "*"), SUM.replace("sum", "nothing")]
@@ -75,6 +76,7 @@ def test_responses_equal_those_without_the_relay(start):
     assert started_queries(second) > 10
 
 
+@pytest.mark.slow
 def test_v3_queries_keep_their_format(start):
     first, second, remote = start()
     before = started_queries(second)
@@ -83,6 +85,7 @@ def test_v3_queries_keep_their_format(start):
     assert started_queries(second) > before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_misrouted", [False, True])
 def test_only_reads_are_relayed(start, monkeypatch, is_misrouted):
     first, second, remote = start()
@@ -93,6 +96,7 @@ def test_only_reads_are_relayed(start, monkeypatch, is_misrouted):
     assert started_queries(second) == before
 
 
+@pytest.mark.slow
 def test_a_process_with_older_metadata_declines(start, monkeypatch):
     (first, second, remote), ask = start(), asking.AskingLink.ask
     monkeypatch.setattr(asking.AskingLink, "ask", lambda *given, **named: ask(*given[:-1], given[-1] + 1000, **named))
@@ -105,6 +109,7 @@ def test_each_process_keeps_its_share_of_a_query_limit(start):
     assert not is_relayed(first, second, SUM.format(remote))
 
 
+@pytest.mark.slow
 def test_a_crowded_process_declines(start, monkeypatch):
     first, second, remote = start()
     monkeypatch.setattr(running_queries, "MAX_RUNNING_QUERIES", 2)

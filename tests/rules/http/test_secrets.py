@@ -9,6 +9,8 @@ import pytest
 
 from tests.live.daemons import free_port, request, wait_until
 
+pytestmark = pytest.mark.slow
+
 MARK = "tulip4711"
 SETTINGS = {"cluster": ['log-queries-after = "1us"']}
 PASSWORDS = [

@@ -46,6 +46,7 @@ def nodes(shared_cluster) -> dict[str, Daemon]:
     return {"owner0": first, "owner1": second, "stranger": stranger}
 
 
+@pytest.mark.slow
 def test_csv_escapes_formulas_on_request(nodes: dict[str, Daemon]) -> None:
     node, accept = nodes["owner0"], {"Accept": "text/csv"}
     node.query("CREATE DATABASE formulas")
@@ -64,6 +65,7 @@ def test_csv_escapes_formulas_on_request(nodes: dict[str, Daemon]) -> None:
         assert request("GET", node.url("/query", **params), None, accept).body == escaped.replace(b"'", b"")
 
 
+@pytest.mark.slow
 def test_every_format_has_the_same_rows(nodes: dict[str, Daemon]) -> None:
     text = "SELECT time, host, v, n, s FROM cpu ORDER BY time"
     expected = [[f"2026-01-01T00:00:0{n}Z", f"h{n % 2}", n + 0.5, n, f'a,"{n}'] for n in range(4)]
@@ -144,6 +146,7 @@ MISTAKES: dict[str, tuple[str, int]] = {
 }
 
 
+@pytest.mark.slow
 def test_errors_include_their_position(nodes: dict[str, Daemon]) -> None:
     for text, (reason, position) in MISTAKES.items():
         answer = ask(nodes["owner0"], text, db="d")
@@ -176,6 +179,7 @@ def test_late_error_aborts_response(nodes: dict[str, Daemon]) -> None:
     assert (early.status, early.json) == (400, {"error": "boom", "code": "sql_error"})
 
 
+@pytest.mark.slow
 def test_scans_that_end_early_do_not_cancel_the_statement(nodes: dict[str, Daemon]) -> None:
     parts = " UNION ALL ".join(["(SELECT s FROM big LIMIT 1)"] * 6)
     for node in nodes.values():
@@ -190,6 +194,7 @@ def running(node: Daemon, text: str) -> list[list[Any]]:
     return [row for row in rows if row[2] == text]
 
 
+@pytest.mark.slow
 def test_statement_stops_when_killed_or_client_disconnects(nodes: dict[str, Daemon]) -> None:
     answers: list[Answer] = []
     thread = threading.Thread(target=lambda: answers.append(ask(nodes["owner0"], ENDLESS)))
@@ -203,6 +208,7 @@ def test_statement_stops_when_killed_or_client_disconnects(nodes: dict[str, Daem
     wait_until(lambda: not running(nodes["stranger"], ENDLESS), "the statement has ended")
 
 
+@pytest.mark.slow
 def test_owner_failure_never_truncates_result_silently(nodes: dict[str, Daemon]) -> None:
     asked = nodes["stranger"]
     with Stalled(asked.host, asked.http_port, WHOLE, "/sql", format="csv") as client:
@@ -215,6 +221,7 @@ def test_owner_failure_never_truncates_result_silently(nodes: dict[str, Daemon])
     assert (lost.status, lost.json["code"]) == (503, "shard_unavailable"), lost.body
 
 
+@pytest.mark.slow
 def test_users_see_what_they_may_read(cluster: Cluster) -> None:
     node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     assert node.get("/sql", q="SELECT 1").status == 403

@@ -36,6 +36,7 @@ def ask(node, route, text, headers=(), **fields):
     return request("POST", node.url(route), body, {"Authorization": "Bearer root:Sesame", **dict(headers)})
 
 
+@pytest.mark.slow_except(route=["/api/v3/query_influxql"])
 @pytest.mark.parametrize("route", ROUTES)
 def test_json_and_parquet(node, route):
     text, params = "SELECT time, host, v, n FROM m WHERE v > $least ORDER BY time", {"least": 1, "unused": "x"}
@@ -50,6 +51,7 @@ def test_json_and_parquet(node, route):
         assert ask(node, route, text, params={"least": 9}, format=kind).body == empty
 
 
+@pytest.mark.slow
 def test_text_formats(node):
     response = ask(node, INFLUXQL, "SELECT v, s FROM m", {"Accept": "text/csv"})
     assert response.body.decode() == f'{NAME},time,v,s\nm,{FIRST},2.0,"é,\r"\nm,{SECOND},1.5,\n'
@@ -91,6 +93,7 @@ def test_influxql_columns(node, text, expected):
     assert ask(node, INFLUXQL, text, format="csv").body.decode().split() == expected.split()
 
 
+@pytest.mark.slow_except(expression=["selector_min(v, time)"])
 @pytest.mark.parametrize(
     ("expression", "expected"),
     [
@@ -173,6 +176,7 @@ def test_time_parameters(node):
     assert ask(node, SQL, text, params={"width": "1 month", "t": SECOND}).json == [{"x": "1969-12-15T00:00:00"}]
 
 
+@pytest.mark.slow
 def test_user_functions_take_precedence(tmp_path):
     names = ("tz", "var", "signum", "to_timestamp_nanos", "selector_max")
     (file := tmp_path / "functions.py").write_text("".join(f"def {one}(x: int) -> int: return x\n" for one in names))
@@ -211,6 +215,7 @@ def test_sql_names_and_listings(node):
     assert node.get("/sql", q="SELECT 7 / 2", **ROOT).json["rows"] == [[3.5]]
 
 
+@pytest.mark.slow_except(route=["/api/v3/query_influxql"])
 @pytest.mark.parametrize("route", ROUTES)
 def test_statuses(node, route):
     text = "SELECT v FROM m"

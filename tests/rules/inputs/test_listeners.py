@@ -6,6 +6,8 @@ import json
 import socket
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
@@ -61,6 +63,7 @@ def test_port_in_use_prevents_startup(cluster: Cluster) -> None:
     assert f"[[udp]] cannot listen on 127.0.0.1:{port}: the port is in use" in daemon.log
 
 
+@pytest.mark.slow
 def test_points_are_buffered_while_cluster_is_unavailable(cluster: Cluster) -> None:
     port = free_port()
     first = cluster.add(settings=settings(port, **{"batch-timeout": '"10ms"'})).start()

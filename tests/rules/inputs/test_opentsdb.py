@@ -130,6 +130,7 @@ def test_rejected_data_points_are_reported(daemon: Daemon, http: HTTPConnection)
     assert (status, json.loads(text)) == (200, {"success": 1, "failed": 0})
 
 
+@pytest.mark.slow
 def test_body_bomb(cluster: Cluster, port: int) -> None:
     daemon = start(cluster, port)
     http = HTTPConnection("127.0.0.1", port, timeout=20)

@@ -9,6 +9,7 @@ import urllib.parse
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
+import pytest
 
 from dsdbd.model.metric_storage import original_label
 from tests.helpers.captures import read_capture
@@ -33,6 +34,7 @@ def post(node: Daemon, route: str, body: bytes, headers: dict[str, str], **param
     return request("POST", node.url(f"/api/v1/prom/{route}?{query}"), body, headers)
 
 
+@pytest.mark.slow
 def test_recorded_requests_work_through_every_node(cluster: Cluster) -> None:
     first, second, _ = cluster.grow(3)
     first.query("CREATE DATABASE prometheus")
@@ -71,6 +73,7 @@ def test_remote_write_status_codes_and_headers(cluster: Cluster) -> None:
     assert statuses == [204, 415, 400, 400, 413, 415, 415, 404]
 
 
+@pytest.mark.slow
 def test_markers_and_labels_survive_flush_and_restart(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE prometheus")

@@ -71,6 +71,7 @@ def test_counts_describe_what_was_stored(cluster: Cluster, headers: dict[str, st
     assert post(node, encode(*valid), headers | {"Content-Encoding": "zstd"})[0] == (415, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [FIRST, SECOND, SECOND | {"Connection": "close"}], ids=["1", "2", "2-aiohttp"])
 def test_classic_storage_has_the_same_buckets_as_ordinary_series(cluster, headers):
     (node,) = cluster.grow(1)
@@ -134,6 +135,7 @@ def test_malformed_labels_are_named_and_the_rest_is_stored(cluster: Cluster) -> 
     assert node.rows("SHOW MEASUREMENTS", db="d") == [["up"]]
 
 
+@pytest.mark.slow
 def test_a_float_stale_marker_ends_a_histogram(cluster: Cluster) -> None:
     first, second, _ = cluster.grow(3)
     first.query("CREATE DATABASE d WITH REPLICATION 3 SHARD DURATION 1d")

@@ -121,6 +121,7 @@ def test_cursor_with_a_complete_result_is_not_a_running_query(node: Daemon, wire
     assert running(node) == 0
 
 
+@pytest.mark.slow
 def test_disconnected_clients_release_their_slots(one_slot: Daemon) -> None:
     for _ in range(by_profile(quick=2, full=8)):
         with Wire(one_slot) as wire:

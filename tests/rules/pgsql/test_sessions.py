@@ -70,6 +70,7 @@ def session(node: Daemon) -> Iterator[psycopg.Connection[Any]]:
         yield connection
 
 
+@pytest.mark.slow
 def test_transactions_restore_settings(session: psycopg.Connection[Any]) -> None:
     for script, zone in ZONE_SCRIPTS:
         for message in script:

@@ -27,6 +27,7 @@ def result(kind, value):
     return {"resultType": kind, "result": value}
 
 
+@pytest.mark.slow
 def test_responses(api):
     api.write(DATA)
     for route, params, data in [
@@ -83,6 +84,7 @@ def test_path_selects_database_and_retention_policy(node, api):
         assert database_api(node.url(""), path).instant("1", 1).status == 404
 
 
+@pytest.mark.slow
 def test_large_response_is_compressed(api):
     api.write((labels_of(A | {"n": str(number)}), [(0, number)]) for number in range(30))
     url = f"{api.url}/api/v1/query_range?query=up&start=0&end=100&step=0.01"
@@ -91,6 +93,7 @@ def test_large_response_is_compressed(api):
     assert [len(one["values"]) for one in plain.json["data"]["result"]] == [10_001] * 30
 
 
+@pytest.mark.slow
 def test_every_route_requires_the_read_privilege(cluster):
     node = cluster.add(settings={"http": ["auth-enabled = true"]}).start()
     node.rows("CREATE USER root WITH PASSWORD 'secret' WITH ALL PRIVILEGES")

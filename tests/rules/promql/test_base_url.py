@@ -45,6 +45,7 @@ def test_slashes_are_optional(api):
     assert [request("GET", api.url + end).status for end in ("x/", "/missing", "/api/v1/missing")] == [404] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [HEADERS, {}], ids=["fast", "aiohttp"])
 def test_path_chooses_the_policy_of_a_write(node, api, headers):
     node.rows(f'CREATE RETENTION POLICY "a é" ON {api.database} DURATION INF REPLICATION 1')
@@ -110,6 +111,7 @@ def test_pair_counts_once(node, api):
     assert api.get("status/tsdb").json["data"]["headStats"]["numSeries"] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "at_once"), [(1, 50_000), (2, 10)])
 def test_status_counts_each_series_once(node, shared_cluster, monkeypatch, replicas, at_once):
     def status(one=node, **params):

@@ -58,6 +58,7 @@ def test_random_expressions(cluster, start, monkeypatch, seed):
     assert batched_reads > 3 * plain_reads
 
 
+@pytest.mark.slow
 def test_aggregations_across_batches(start):
     apis = start(30)
     values = {"cancel": (1e100, 1, 2, -1e100), "huge": (1e308,) * 4, "odd": (float("nan"), float("inf"), 1, 1)}
@@ -70,7 +71,7 @@ def test_aggregations_across_batches(start):
     assert_same(apis, 'sum(count_over_time({n=~".+"}[1m]))', 1, status=422)
 
 
-@pytest.mark.slow_except(seed=[0], write=[write_native])
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [write_native, write_exponential])
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_sparse_histograms_get_the_bounds_of_all_batches(cluster, start, write, seed):
@@ -171,6 +172,7 @@ def test_short_lived_series(start):
     assert_same(apis, "count(count_over_time(x[30d]))", 12 * day_ms)
 
 
+@pytest.mark.slow
 def test_excessive_queries_fail_early(cluster, start):
     _, api = start(600, max_samples=1500, max_cells=1500, settings={"cluster": ["max-select-series = 700"]})
     api.write([counter(2000, "long"), *(counter(1, pod=f"p{n}") for n in range(1000))])

@@ -15,6 +15,7 @@ def total(node, database):
     return database_api(node.url(""), database).instant(TOTAL, 3 * WEEK_MS)
 
 
+@pytest.mark.slow
 def test_node_failure(cluster):
     *survivors, failing = cluster.grow(3)
     for replicas in (1, 2, 3):

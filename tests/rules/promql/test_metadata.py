@@ -63,6 +63,7 @@ def test_parameters(cluster):
     assert node.get("/prometheus/d/api/v1/metadata", limit="x").status == 400
 
 
+@pytest.mark.slow
 def test_disagreeing_senders_cause_no_further_changes(cluster):
     def send_all():
         for number in range(MAX_DESCRIPTIONS_PER_METRIC + 2):
@@ -91,6 +92,7 @@ def test_size_is_bounded(cluster, monkeypatch):
     assert "reached their size limit" in node.log
 
 
+@pytest.mark.slow
 def test_descriptions_are_dropped_with_their_data(cluster):
     (node,) = started(cluster)
     for _ in range(2):

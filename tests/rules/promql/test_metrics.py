@@ -110,6 +110,7 @@ def write_exponential(node, api, pod, time_ms, observed, scale):
     write_otlp(node, api, {"name": "rpc", "exponentialHistogram": {"dataPoints": [point]}})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [write_native, write_exponential])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (1, 2, 3))])
 def test_sums_of_sparse_buckets_count_the_observations(node, api, write, seed):
@@ -218,6 +219,7 @@ def test_unrelated_series_does_not_lower_the_resolution(node, api):
         assert values_by("pod", api.instant(query, 1))["a"] == pytest.approx((2 ** (-14 / 8) + 2 ** (-13 / 8)) / 2)
 
 
+@pytest.mark.slow
 def test_every_way_of_adding_histograms_aligns_them(node, api):
     write_native(node, api, "a", 1, [1.5] * 10, 0)
     write_native(node, api, "b", 1, [100] * 10, 0)

@@ -24,6 +24,7 @@ def of_count(count):
     return Histogram(count, count * 1.5, positive={1: count})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [write_native, write_exponential])
 def test_quantiles_have_the_resolution_of_the_sender(node, api, write):
     choose = random.Random(0)

@@ -35,7 +35,7 @@ def assert_constant(api, query, expected, start_s=600):
         )
 
 
-@pytest.mark.slow_except(window=["30s"])
+@pytest.mark.slow
 @pytest.mark.parametrize("window", ["30s", "1m", "75s", "5m"])
 def test_short_windows(node, api, window):
     write_pair(node, api, float, le="1")

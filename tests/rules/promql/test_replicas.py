@@ -74,6 +74,7 @@ def test_remote_read_equals_that_of_a_single_server(node, pair):
     assert b"replica" in post(node, "read", body, FIRST, db=pair.database, dedup="false").body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [write_native, write_exponential])
 def test_sparse_histograms(node, api, write):
     node.rows(f"ALTER DATABASE {api.database} REPLICA LABEL pod")
@@ -88,6 +89,7 @@ def test_sparse_histograms(node, api, write):
     assert set(values(api.instant("resets(rpc_bucket[5m])", 200_000))) == {0}
 
 
+@pytest.mark.slow
 def test_slices_and_batches(cluster, start):  # noqa: F811
     apis = start(1500)
     for node in cluster.daemons:
@@ -101,6 +103,7 @@ def test_slices_and_batches(cluster, start):  # noqa: F811
     assert batched_reads > 3 * plain_reads
 
 
+@pytest.mark.slow
 def test_downsampled_pair(cluster):
     node = cluster.add(settings=history.SETTINGS).start()
     history.create(node)

@@ -101,6 +101,7 @@ def compare(case, node, database):
     return is_ok, is_ok and requests < all_requests
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", PERCENTAGES)
 def test_random_statements(nodes, kind):
     rng, outcomes = Statements(f"{SEED} {kind}"), []
@@ -119,6 +120,7 @@ def test_influxql_pitfall(nodes, text):
     compare(Case(clients.influxql, text), nodes[0], "plain")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", [clients.sql, clients.postgresql])
 def test_sql_pitfalls(nodes, client):
     for text in SQL_PITFALLS:

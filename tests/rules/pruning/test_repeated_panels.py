@@ -67,7 +67,7 @@ def count_results(monkeypatch, counts, owner, name):
     monkeypatch.setattr(owner, name, counted)
 
 
-@pytest.mark.slow_except(size=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 def test_panels_match_the_plain_path_while_the_data_changes(cluster, monkeypatch, size):
     rng, nodes, used = random.Random(size), data.start(cluster, size), Counter()
@@ -92,7 +92,7 @@ def test_panels_match_the_plain_path_while_the_data_changes(cluster, monkeypatch
     assert min(used["plan"], used["cached_schema"]) > 20, used
 
 
-@pytest.mark.slow_except(size=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_refreshed_panel_notices_each_new_or_removed_column(cluster, monkeypatch, size):
     rng, nodes, kept = random.Random(size), data.start(cluster, size), Counter()

@@ -73,6 +73,7 @@ def test_host_query(nodes, case):
     assert [requests(nodes, node, case) for node in (nodes[0], nodes[-1])] == [1, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "client",
     [clients.sql, partial(clients.postgresql, dialect="duckdb"), clients.postgresql],
@@ -85,6 +86,7 @@ def test_sql_host_panel(nodes, client):
     assert requests(nodes, nodes[0], Case(client, "SELECT sum(value) FROM rare WHERE host = 'a'")) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", [clients.postgresql, partial(clients.postgresql, dialect="duckdb")])
 def test_sql_explain_lists_the_shards(nodes, client):
     def explain(text, parameters=(), prune="true"):
@@ -171,6 +173,7 @@ def test_sql_reads_many_rows_of_a_host_in_slices(nodes, monkeypatch):
     assert requests(nodes, nodes[0], Case(clients.postgresql, *SQL_PANELS[0])) > 3
 
 
+@pytest.mark.slow_except(statement=["DROP SERIES FROM cpu WHERE"])
 @pytest.mark.parametrize(
     "statement", ["DELETE FROM cpu WHERE", "DROP SERIES FROM cpu WHERE", "DELETE FROM cpu WHERE value = 0 AND"]
 )

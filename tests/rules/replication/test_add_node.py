@@ -150,6 +150,7 @@ def is_settled(nodes: Sequence[Daemon]) -> bool:
     return not moves(nodes[0]) and all(node["former"] == 0 for node in held if node["state"] != "down")
 
 
+@pytest.mark.slow
 def test_add_and_remove_nodes_during_writes(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")

@@ -66,6 +66,7 @@ def away_and_others(nodes: list[Daemon]) -> tuple[Daemon, Daemon, Daemon]:
     return away, first, second
 
 
+@pytest.mark.slow
 def test_repair_delivers_missed_writes_and_deletes_without_hints(nodes: list[Daemon]) -> None:
     create(nodes, "d")
     write_everywhere(nodes[0], lines(range(100)), "d")
@@ -97,6 +98,7 @@ def test_repair_delivers_missed_writes_and_deletes_without_hints(nodes: list[Dae
         node.wait_ready()
 
 
+@pytest.mark.slow
 def test_lost_or_corrupt_replica_is_repaired(nodes: list[Daemon]) -> None:
     create(nodes, "lost")
     write_everywhere(nodes[0], lines(range(120)), "lost")

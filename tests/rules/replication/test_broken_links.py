@@ -56,6 +56,7 @@ def cut(cluster: InProcessCluster, source: Daemon, target: Daemon, *, both: bool
     cluster.advance(DETECTION_S)
 
 
+@pytest.mark.slow_except(both=[True], reject=[False])
 @guarantee("silently miss the newest points for at most three seconds", "it returns the right result, warns or fails")
 @pytest.mark.parametrize(
     ("from_leader", "both", "reject"), [(False, True, False), (False, False, False), (True, True, True)]
@@ -82,6 +83,7 @@ def test_every_node_returns_the_right_result(
     wait_until(lambda: points.is_exact(target) and not points.writer.metric("dsdb_hints_bytes"), "the hints", 60)
 
 
+@pytest.mark.slow
 def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(cluster: InProcessCluster) -> None:
     cluster.grow(3)
     leader = cluster.leader()
@@ -107,6 +109,7 @@ def test_two_replicas_warn_across_a_broken_link_but_not_for_a_dead_node(cluster:
     points.wait_exact()
 
 
+@pytest.mark.slow
 def test_data_node_cut_off_from_the_only_meta_node_which_keeps_no_hints(cluster: InProcessCluster) -> None:
     meta = cluster.add(settings={**META_ONLY, "hinted-handoff": ["enabled = false"]}).start()
     target, *_ = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]
@@ -144,6 +147,7 @@ def test_stale_majority_and_isolated_node(cluster: InProcessCluster) -> None:
     points.wait_exact()
 
 
+@pytest.mark.slow
 def test_stale_majority_keeps_warning_after_the_writer_has_stopped(cluster: InProcessCluster) -> None:
     meta = cluster.add(settings=META_ONLY).start()
     writer, *others = [cluster.add(join=[meta.meta_address], settings=DATA_ONLY).start() for _ in range(3)]

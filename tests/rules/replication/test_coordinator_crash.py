@@ -9,6 +9,7 @@ import time
 from typing import TYPE_CHECKING
 
 import numpy as np
+import pytest
 
 from dsdbd.model.columns import Batch, Column, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
@@ -57,6 +58,7 @@ def wait_known(node: Daemon, gone: Daemon, *, down: bool) -> None:
     )
 
 
+@pytest.mark.slow
 def test_reads_include_writes_acknowledged_by_crashed_coordinator(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=SETTINGS)
     gone = next(node for node in nodes if not node.is_leader())

@@ -7,6 +7,7 @@ import urllib.request
 from typing import TYPE_CHECKING
 
 import pyarrow.parquet as pq
+import pytest
 
 from dsdbd.errors import STALE_RESULT
 from dsdbd.storage.scan.block_reader import DEFAULT_BATCH_ROWS
@@ -135,6 +136,7 @@ def is_warned(node: Daemon) -> bool:
     return STALE_RESULT in node.get("/query", q="SELECT v FROM m", db="d").body.decode()
 
 
+@pytest.mark.slow
 def test_replicas_heal_in_turn_but_not_if_both_are_corrupt(cluster: InProcessCluster) -> None:
     first = cluster.add(settings=SETTINGS).start()
     second = cluster.add(join=[first.meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
@@ -168,6 +170,7 @@ def test_each_shard_is_read_from_its_intact_replica_without_repair(cluster: InPr
         wait_for_health(node, "has not restored")
 
 
+@pytest.mark.slow
 def test_corrupt_wal_heals_and_a_copy_of_a_corrupt_replica_does_not(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     fill(first, "d", 1)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.helpers.databases import create, data_id
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import Daemon, wait_until
@@ -15,6 +17,7 @@ def stat(node: Daemon, name: str) -> int:
     return dict(zip(series["columns"], series["values"][0], strict=True))[name]
 
 
+@pytest.mark.slow
 def test_hints_are_delivered_after_owner_recovers(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 3")
@@ -47,6 +50,7 @@ def test_hints_are_delivered_after_owner_recovers(cluster: InProcessCluster) -> 
     assert values(away) == set(range(40))
 
 
+@pytest.mark.slow
 def test_consistency_any_needs_no_owner_and_hint_survives_crash(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=QUICK)
     create(nodes, "d", "REPLICATION 1")

@@ -57,6 +57,7 @@ def assert_never_served(cluster, client, node, *, is_prompt=False):
         cluster.advance(1)
 
 
+@pytest.mark.slow_except(absence=[stall])
 @guarantee("needs no comparison")
 @pytest.mark.parametrize("absence", [restart, crash, stall])
 def test_last_replica_is_served_again(cluster, absence):
@@ -84,6 +85,7 @@ def test_short_stall_needs_no_third_node(cluster):
     client.read(last, "promql")
 
 
+@pytest.mark.slow
 def test_reads_stop_waiting_for_hints_that_do_not_arrive(cluster):
     client, first, second, _ = start(cluster)
     with cluster.network.drop(first, second, route="/internal/shards"):
@@ -106,6 +108,7 @@ def doubt(node, database, partner):
     node.call(suspect)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("absence", "size"), [(crash, 3), (stall, 3), (stall, 2)])
 def test_replica_that_was_behind_does_not_affect_the_others(cluster, absence, size):
     *_, last, dead = cluster.grow(size)
@@ -125,6 +128,7 @@ def test_replica_that_was_behind_does_not_affect_the_others(cluster, absence, si
     assert cluster.now_s - began_s < PROMPT_S
 
 
+@pytest.mark.slow
 def test_replica_that_is_behind_does_not_affect_others_in_the_same_request(cluster):
     client, first, second, _ = start(cluster)
     cluster.network.drop(None, None, route="/internal/repair/summaries")
@@ -134,6 +138,7 @@ def test_replica_that_is_behind_does_not_affect_others_in_the_same_request(clust
         client.read(node, "promql")
 
 
+@pytest.mark.slow
 def test_restart_needs_a_third_node_because_the_other_owner_can_write_alone(cluster):
     client, last, dead = start(cluster, 2)
     last.stop()
@@ -146,6 +151,7 @@ def test_restart_needs_a_third_node_because_the_other_owner_can_write_alone(clus
     assert_never_served(cluster, client, last)
 
 
+@pytest.mark.slow
 def test_meta_node_can_be_the_third_node(cluster):
     last, dead = cluster.grow(2)
     cluster.add(join=[last.meta_address], settings=META_ONLY).start()
@@ -157,6 +163,7 @@ def test_meta_node_can_be_the_third_node(cluster):
     client.read(last, "promql")
 
 
+@pytest.mark.slow
 def test_owner_that_dies_right_after_setting_the_other_aside_may_have_more(cluster):
     _, last, dead = cluster.grow(3)
     client = Client(cluster, last, 2)
@@ -172,6 +179,7 @@ def test_owner_that_dies_right_after_setting_the_other_aside_may_have_more(clust
     assert_never_served(cluster, client, last, is_prompt=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("absence", "size"), [(crash, 3), (stall, 3), (stall, 2)])
 def test_owner_that_ran_longer_may_have_more(cluster, absence, size):
     *_, last, longer = cluster.grow(size)
@@ -183,6 +191,7 @@ def test_owner_that_ran_longer_may_have_more(cluster, absence, size):
     assert_never_served(cluster, client, last)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("absence", [crash, stall])
 @pytest.mark.parametrize("witness_restarts", [False, True])
 def test_owner_that_returned_meanwhile_may_have_more(cluster, absence, witness_restarts):
@@ -198,6 +207,7 @@ def test_owner_that_returned_meanwhile_may_have_more(cluster, absence, witness_r
     assert_never_served(cluster, client, last)
 
 
+@pytest.mark.slow
 def test_replica_that_lost_its_files_is_not_trusted(cluster):
     client, _, last, _ = start(cluster)
     with restart(last):

@@ -82,6 +82,7 @@ def test_a_query_succeeds_although_shards_move_during_each_request(cluster):
     assert slow_reads.hits > 2
 
 
+@pytest.mark.slow
 def test_a_rename_reads_a_shard_again_if_it_has_moved(cluster):
     replicas = Replicas(cluster, 1)
     source = replicas.meta

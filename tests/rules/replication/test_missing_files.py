@@ -23,6 +23,7 @@ def close_files(node):
         file.close()
 
 
+@pytest.mark.slow_except(count=[1], finder=["query"])
 @pytest.mark.parametrize("finder", ["query", "scrub", "restart"])
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_removed_file_is_reported_and_restored(cluster, count, finder):
@@ -44,6 +45,7 @@ def test_a_removed_file_is_reported_and_restored(cluster, count, finder):
     assert count == 1 or replicas.stored(node) == times
 
 
+@pytest.mark.slow_except(count=[1])
 @pytest.mark.parametrize("count", [1, 2])
 def test_an_unreadable_file_excludes_only_its_shard(cluster, count):
     replicas = Replicas(cluster, count)
@@ -62,6 +64,7 @@ def test_an_unreadable_file_excludes_only_its_shard(cluster, count):
     assert not (path.parent / "corrupt").exists()
 
 
+@pytest.mark.slow_except(is_upgraded=[False], count=[1])
 @pytest.mark.parametrize("count", [1, 2])
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_a_removed_shard_is_reported_and_restored(cluster, count, is_upgraded):
@@ -146,6 +149,7 @@ def test_a_dropped_shard_is_not_listed(cluster):
     assert not entry.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [("m",), ("m", "n")], ids=["dedicated", "shared"])
 def test_a_running_node_reads_a_file_that_is_put_back(cluster, tmp_path, names):
     replicas = Replicas(cluster, 1)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import wait_until
@@ -15,6 +17,7 @@ SETTINGS = {
 }
 
 
+@pytest.mark.slow
 def test_no_read_from_a_paused_owner_misses_points(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3, settings=SETTINGS)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")

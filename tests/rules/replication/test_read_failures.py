@@ -128,6 +128,7 @@ def damage_files(node, cases):
                 file.write(bytes(path.stat().st_size))
 
 
+@pytest.mark.slow_except(fail=[dead_owner])
 @pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file, broken_link])
 @guarantee("the read uses another replica")
 @in_two_tiers(LANGUAGES)
@@ -171,6 +172,7 @@ def damage_wal(node):
         path.write_bytes(path.read_bytes().replace(b"host=h", b"host=X"))
 
 
+@pytest.mark.slow_except(damaged=["wal"])
 @pytest.mark.parametrize("damaged", ["local", "remote", pytest.param("both", marks=pytest.mark.slow), "wal"])
 @guarantee("If no intact replica is reachable")
 @in_two_tiers(LANGUAGES)
@@ -266,6 +268,7 @@ def test_every_reader_warns_or_fails_if_it_may_not_know_a_shard(cluster):
     )
 
 
+@pytest.mark.slow
 def test_every_reader_honours_or_rejects_its_options(cluster):
     node = cluster.add(pgsql_port=free_port()).start()
     other = cluster.add(join=[node.meta_address], settings={"meta": ["enabled = false"]}).start()

@@ -13,6 +13,7 @@ from tests.rules.guarantees.statements import guarantee
 from tests.rules.replication.replicas import NO_HINTS, RARELY, READ_PATH, Replicas, select, statistics
 
 
+@pytest.mark.slow_except(count=[2])
 @pytest.mark.parametrize("count", [2, 3, 4])
 def test_quorum_read_needs_exactly_a_majority(cluster, count):
     replicas = Replicas(cluster, count)

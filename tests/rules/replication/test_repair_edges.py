@@ -33,6 +33,7 @@ def corrupt(node):
     node.start()
 
 
+@pytest.mark.slow
 def test_reads_avoid_a_paused_owner_and_an_owner_with_pending_hints(cluster):
     replicas = Replicas(cluster, 2, separate_meta=True)
     usual, other = serving_owners(replicas)
@@ -73,6 +74,7 @@ def test_read_follows_a_shard_that_moves_while_the_request_is_in_transit(cluster
         old.call(lambda services: services.repair.read_repair.answer(body))
 
 
+@pytest.mark.slow
 def test_rows_are_lost_only_if_every_other_replica_is_corrupt(cluster):
     replicas = Replicas(cluster, 3, separate_meta=True)
     first, second, intact = replicas.owners

@@ -44,6 +44,7 @@ def lost_requests(node):
     return stack
 
 
+@pytest.mark.slow_except(failure=[crash])
 @guarantee("all replicas of a shard converge automatically within 30 seconds")
 @pytest.mark.parametrize("failure", [crash, partition, lost_requests])
 def test_replicas_converge_without_hints(cluster, failure):
@@ -66,6 +67,7 @@ def test_equal_replicas_exchange_one_summary_per_interval(cluster):
     assert is_all_clean(first) and first.rows("SHOW REPAIRS") == []
 
 
+@pytest.mark.slow
 def test_one_repair_fetches_every_measurement_and_reports_it(cluster):
     replicas = Replicas(cluster, 2, OFTEN)
     first, second = replicas.owners
@@ -108,6 +110,7 @@ def test_writes_that_may_be_in_flight_are_not_repaired(cluster):
     wait_stored(replicas, first, list(range(6)))
 
 
+@pytest.mark.slow_except(route=["/internal/repair/digests"])
 @pytest.mark.parametrize("route", [SUMMARIES_PATH, DIGESTS_PATH, EXPORT_PATH])
 def test_failed_repair_is_counted_and_retried_after_a_pause(cluster, route):
     replicas = Replicas(cluster, 2, OFTEN)
@@ -153,6 +156,7 @@ def test_rate_limit_applies_to_background_repair_but_not_to_reads(cluster):
     assert select(first, consistency="quorum", timeout_s=2) == ([0, 1], "")
 
 
+@pytest.mark.slow
 def test_tombstone_is_kept_until_every_owner_has_it(cluster):
     replicas = Replicas(cluster, 2, OFTEN | NO_HINTS)
     first, second = replicas.owners
@@ -184,6 +188,7 @@ def test_disabled_repair_blocks_neither_reads_nor_purging(cluster):
     assert select(second, consistency="quorum") == ([0, 1], "")
 
 
+@pytest.mark.slow
 def test_owner_whose_hints_were_lost_pulls_from_every_other_owner(cluster):
     replicas = Replicas(cluster, 3, RARELY | {"hinted-handoff": ["max-size = 4096"]})
     first, second, away = replicas.owners

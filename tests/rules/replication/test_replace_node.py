@@ -19,6 +19,8 @@ from tests.rules.replication.test_add_node import SETTLE_S, Writer, done, fill, 
 if TYPE_CHECKING:
     from pathlib import Path
 
+pytestmark = pytest.mark.slow
+
 SLOWLY = {"transfer": ['max-throughput = "1m"', 'retry-interval = "100ms"', "max-shards = 1"]}
 ROWS = 45_000
 
@@ -53,7 +55,6 @@ def parts(node: Daemon) -> list[Path]:
     return list(node.root.glob("data/*/*/*/transfer.tmp/*.part"))
 
 
-@pytest.mark.slow
 def test_node_replacement_survives_crash_during_transfer(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     create(nodes, "d", "REPLICATION 2")

@@ -20,6 +20,7 @@ def decay(path):
     os.utime(path, ns=(stat.st_atime_ns, stat.st_mtime_ns))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [("m",), ("m", "n")], ids=["dedicated", "shared"])
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_decayed_file_is_quarantined_and_restored_from_a_replica(cluster, count, names):
@@ -40,6 +41,7 @@ def test_a_decayed_file_is_quarantined_and_restored_from_a_replica(cluster, coun
         assert replicas.stored(node) == times and select(node) == (times, "")
 
 
+@pytest.mark.slow
 def test_a_crashed_replica_does_not_read_the_files_that_it_had_flushed(cluster):
     replicas = Replicas(cluster, 2)
     node = replicas.owners[1]
@@ -68,6 +70,7 @@ def test_a_restart_continues_the_pass(cluster):
     assert statistics(node, "scrub")["files"] == len(others) == 2
 
 
+@pytest.mark.slow
 def test_status_warns_until_a_restarted_replica_is_compared(cluster):
     replicas = Replicas(cluster, 2)
     first, second = replicas.owners

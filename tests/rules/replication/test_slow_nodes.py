@@ -86,6 +86,7 @@ def wait_for_recovery(nodes):
     wait_until(lambda: nodes[0].status()["status"] == "pass", "the hints are delivered", 30, 0.5)
 
 
+@pytest.mark.slow_except(fault=[slow_disk])
 @guarantee("does not wait for a slow owner")
 @pytest.mark.parametrize("fault", [slow_disk, slow_network, slow_inbound])
 @pytest.mark.parametrize(
@@ -119,6 +120,7 @@ def test_slow_node_is_set_aside_and_returns(cluster, fault, size, replicas, posi
     assert not list(slow.root.glob("wal/.sync*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [slow_disk, slow_inbound])
 def test_slow_node_returns_every_write_while_it_leaves_and_returns(cluster, fault):
     first, _, slow = cluster.grow(3)
@@ -137,6 +139,7 @@ def test_slow_node_returns_every_write_while_it_leaves_and_returns(cluster, faul
             assert (taken_s > PROMPT_S) == waits
 
 
+@pytest.mark.slow_except(fault=[slow_network])
 @pytest.mark.parametrize("fault", [slow_disk, slow_network])
 def test_new_shard_does_not_wait_for_the_slow_node_but_is_visible_there(cluster, fault):
     *others, slow = cluster.grow(3)
@@ -148,6 +151,7 @@ def test_new_shard_does_not_wait_for_the_slow_node_but_is_visible_there(cluster,
         client.read(slow)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [slow_disk, slow_network])
 def test_writes_through_the_slow_node_do_not_delay_reads_elsewhere(cluster, fault):
     *others, slow = cluster.grow(3)
@@ -166,6 +170,7 @@ def test_writes_through_the_slow_node_do_not_delay_reads_elsewhere(cluster, faul
         assert {write.result() for write in writes} == {204}
 
 
+@pytest.mark.slow
 def test_backlog_becomes_hints_that_drain(cluster):
     *others, slow = nodes = cluster.grow(3)
     client = Client(cluster, others[0], 3)
@@ -178,6 +183,7 @@ def test_backlog_becomes_hints_that_drain(cluster):
     assert are_equal(nodes, "d")
 
 
+@pytest.mark.slow
 def test_writes_survive_the_crash_of_the_coordinator_that_set_a_node_aside(cluster):
     *others, slow = cluster.grow(3)
     client = Client(cluster, others[0], 3)
@@ -191,6 +197,7 @@ def test_writes_survive_the_crash_of_the_coordinator_that_set_a_node_aside(clust
         cluster.advance(0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [slow_disk, slow_inbound])
 def test_no_node_is_set_aside_if_all_are_slow(cluster, fault):
     nodes = cluster.grow(3)
@@ -203,6 +210,7 @@ def test_no_node_is_set_aside_if_all_are_slow(cluster, fault):
     assert not any("set aside" in node.log for node in nodes)
 
 
+@pytest.mark.slow
 def test_busy_event_loop_and_large_batches_are_not_slowness(cluster):
     first, _, busy = nodes = cluster.grow(3)
     client = Client(cluster, first, 3)
@@ -213,6 +221,7 @@ def test_busy_event_loop_and_large_batches_are_not_slowness(cluster):
     assert not any("set aside" in node.log for node in nodes)
 
 
+@pytest.mark.slow
 def test_last_running_owner_is_not_set_aside(cluster):
     first, dead, slow = cluster.grow(3)
     client = Client(cluster, first, 2)
@@ -243,6 +252,7 @@ def hedges(node, counter="sent"):
     return node.call(lambda services: services.reader.health.hedging.counters[counter])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("language", ["influxql", "promql", "sql_scan", "sql_aggregate"])
 def test_second_replica_is_asked_if_the_first_is_late(cluster, remote_reads, language):
     client, reader, owners = remote_reads
@@ -255,6 +265,7 @@ def test_second_replica_is_asked_if_the_first_is_late(cluster, remote_reads, lan
         wait_until(is_hedged, "the second replica responds", 120)
 
 
+@pytest.mark.slow
 def test_late_replica_is_avoided(cluster, remote_reads):
     client, reader, owners = remote_reads
     with cluster.network.delay(reader, owners[0], 2, "/internal/read"):
@@ -262,6 +273,7 @@ def test_late_replica_is_avoided(cluster, remote_reads):
     assert taken_s[-2] < PROMPT_S < taken_s[-1] < 0.5
 
 
+@pytest.mark.slow
 def test_failed_hedge_does_not_fail_the_read(cluster, remote_reads):
     client, reader, owners = remote_reads
     cluster.network.delay(reader, owners[1], 0.05, "/cluster/pulse")
@@ -272,6 +284,7 @@ def test_failed_hedge_does_not_fail_the_read(cluster, remote_reads):
     assert fault.hits and hedges(reader)
 
 
+@pytest.mark.slow
 def test_reads_prefer_the_replica_with_the_shorter_round_trip(cluster, remote_reads):
     client, reader, owners = remote_reads
     with cluster.network.delay(reader, owners[0], 0.05):
@@ -282,6 +295,7 @@ def test_reads_prefer_the_replica_with_the_shorter_round_trip(cluster, remote_re
         assert not cluster.network.count("/internal/read", target=owners[0]) and not slow_ids(reader)
 
 
+@pytest.mark.slow
 def test_reads_that_are_slow_everywhere_are_rarely_repeated(cluster, remote_reads):
     client, reader, _ = remote_reads
     with cluster.network.delay(reader, None, 1, "/internal/read"):
@@ -290,6 +304,7 @@ def test_reads_that_are_slow_everywhere_are_rarely_repeated(cluster, remote_read
     assert 0 < hedges(reader) <= 6
 
 
+@pytest.mark.slow
 def test_the_status_reports_a_slow_replica_whose_partner_has_died(cluster):
     first, second, slow = cluster.grow(3)
     client = Client(cluster, first, 2)

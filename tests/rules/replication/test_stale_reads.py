@@ -128,6 +128,7 @@ def test_every_format_and_client_reports_a_stale_result(cluster: InProcessCluste
         client.influxql("SELECT v FROM m0")
 
 
+@pytest.mark.slow
 def test_stale_replica_is_exported_only_on_request(cluster: InProcessCluster, tmp_path: Path) -> None:
     stale, *_ = start_stale_replica(cluster)
     target = tmp_path / "d.lp"

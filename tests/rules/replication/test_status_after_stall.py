@@ -1,9 +1,12 @@
 """After a stall, the status does not pass while the node distrusts its replicas."""
 
+import pytest
+
 from dsdbd.replication.repair.messages import SUMMARIES_PATH
 from tests.live.daemons import wait_until
 
 
+@pytest.mark.slow
 def test_status_lists_the_replicas_that_await_comparison(cluster):
     first, _, stalled = cluster.grow(3)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")

@@ -55,6 +55,7 @@ def test_the_intact_replica_is_surplus(cluster):
     assert select(decayed) == (TIMES, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_shard_moves(cluster, count):
     replicas = with_decayed_first_owner(cluster, count)
@@ -69,6 +70,7 @@ def test_a_shard_moves(cluster, count):
         assert "corrupt file" in select(new)[1] and any(leaving.root.rglob("corrupt/*.parquet"))
 
 
+@pytest.mark.slow_except(count=[1], flags=[("-quick",)])
 @pytest.mark.parametrize("flags", [(), ("-quick",)], ids=["regular", "quick"])
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_backup_is_complete_or_fails(cluster, tmp_path, count, flags):

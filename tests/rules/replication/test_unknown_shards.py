@@ -43,6 +43,7 @@ def show_series(node, database, options):
     return 7 * len(node.rows("SHOW SERIES", db=database, **options)), ""
 
 
+@pytest.mark.slow_except(reader=["promql"])
 @guarantee("first confirms its list of shards with the leader")
 @pytest.mark.parametrize(
     ("reader", "by_policy"),
@@ -56,6 +57,7 @@ def test_lagging_node_finds_the_new_shard(cluster, reader, by_policy):
         assert READERS.get(reader, show_series)(lagging, "d", {} if by_policy else QUORUM) == (7, "")
 
 
+@pytest.mark.slow_except(replicas=[3])
 @pytest.mark.parametrize(("nodes", "replicas"), [(3, 3), (4, 2)])
 def test_isolated_node_fails_from_the_moment_of_the_write(cluster, nodes, replicas):
     writer, *_, isolated = cluster.grow(nodes)
@@ -69,6 +71,7 @@ def test_isolated_node_fails_from_the_moment_of_the_write(cluster, nodes, replic
         assert READERS["influxql"](isolated, "d", {}) == (0, "")
 
 
+@pytest.mark.slow_except(replicas=[2], dead=[1])
 @guarantee("Without a leader, it asks the other data nodes")
 @pytest.mark.parametrize(("replicas", "dead", "status"), [(3, 1, 200), (3, 2, 503), (2, 0, 200), (2, 1, 503)])
 def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas, dead, status):
@@ -83,6 +86,7 @@ def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas
         cluster.advance(DETECTION_S)
 
 
+@pytest.mark.slow_except(reader=[1], is_killed=[False])
 @pytest.mark.parametrize("is_killed", [True, False])
 @pytest.mark.parametrize("reader", [1, 3], ids=["voter", "non-voter"])
 def test_read_that_needs_a_leader_waits_for_the_election(cluster, reader, is_killed):
@@ -95,6 +99,7 @@ def test_read_that_needs_a_leader_waits_for_the_election(cluster, reader, is_kil
             cluster.advance(0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "status", "retries"), [(3, 200, False), (2, 503, True)])
 def test_read_waits_for_an_election_only_if_it_must_and_gives_up(cluster, replicas, status, retries):
     leader, *_, reader = with_non_voter(cluster)

@@ -55,6 +55,7 @@ def test_every_reader_fails_or_uses_another_replica(cluster, tmp_path, count, le
     assert READERS["influxql"](node, "d", {}) == (7, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [OFTEN, OFTEN | NO_HINTS], ids=["hints", "repair"])
 def test_writes_and_deletes_reach_the_disk_when_it_returns(cluster, settings):
     replicas = Replicas(cluster, 3, settings)
@@ -75,6 +76,7 @@ def test_the_only_replica_refuses_writes_and_deletes(cluster):
     assert select(node) == ([0], "")
 
 
+@pytest.mark.slow
 def test_nothing_is_downsampled(cluster):
     replicas = Replicas(cluster, 1, history.SETTINGS)
     with without_disk(node := replicas.meta):
@@ -85,6 +87,7 @@ def test_nothing_is_downsampled(cluster):
     assert node.rows("SELECT count(v) FROM m", db="d")[0][1] == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("choose", [min, max], ids=["dropped", "newer"])
 def test_undrop_loses_nothing(cluster, choose):
     node = Replicas(cluster, 1).meta
@@ -108,6 +111,7 @@ def test_undrop_keeps_the_summaries_of_unreachable_raw_points(cluster):
         assert node.rows("SELECT count(v) FROM m", db="d")[0][1] == 1
 
 
+@pytest.mark.slow
 def test_a_new_replica_waits_for_the_disk(cluster):
     replicas = Replicas(cluster, 1, OFTEN)
     with without_disk(node := replicas.meta):

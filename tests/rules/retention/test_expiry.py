@@ -79,6 +79,7 @@ def test_the_record_of_a_deleted_group_is_removed_after_two_weeks(cluster):
         assert len(policy.deleted_groups) == records
 
 
+@pytest.mark.slow_except(count=[2])
 @pytest.mark.parametrize("count", [2, 3])
 def test_only_a_majority_of_clocks_expires_points(cluster, count):
     nodes = start(cluster, 1, count)

@@ -140,6 +140,7 @@ def test_no_query_runs_when_service_is_disabled(cluster: InProcessCluster) -> No
     assert node.query("SHOW STATS FOR 'cq'") == {"results": [{"statement_id": 0}]}
 
 
+@pytest.mark.slow
 def test_run_is_retried_until_shards_are_available(cluster: InProcessCluster) -> None:
     cluster.grow(3, settings=SETTINGS)
     leader = cluster.leader()

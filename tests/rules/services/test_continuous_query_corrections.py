@@ -51,6 +51,7 @@ def hours_ago(hours: int) -> int:
     return (int(time.time()) // HOUR - hours) * HOUR
 
 
+@pytest.mark.slow
 def test_only_windows_with_late_points_are_recomputed(cluster: InProcessCluster) -> None:
     node, early, late = start(cluster), hours_ago(20), hours_ago(2)
     create(node, "hours", "SELECT sum(v) AS v INTO hours FROM minutes GROUP BY time(1h)")
@@ -168,6 +169,7 @@ def test_partly_expired_windows_keep_their_results(cluster: InProcessCluster) ->
     wait_for(node, "SELECT sum FROM n", {end_s - 6 * HOUR: 100, end_s: 2})
 
 
+@pytest.mark.slow
 def test_backfill_computes_whole_windows_within_query_limits(cluster: InProcessCluster) -> None:
     node = start(cluster, cluster=["max-select-buckets = 12"])
     node.rows("ALTER RETENTION POLICY autogen ON d SHARD DURATION 100d")

@@ -46,6 +46,7 @@ def test_notice_lasts_on_all_nodes_until_the_backfill(cluster: InProcessCluster)
     assert values(successor, "SELECT sum FROM o") == {START: 1, START + DAY: 3}
 
 
+@pytest.mark.slow
 def test_notice_survives_a_crash_and_an_earlier_backfill(cluster: InProcessCluster) -> None:
     node = start(cluster)
     create(node, "q", HOURLY)
@@ -63,6 +64,7 @@ def test_notice_survives_a_crash_and_an_earlier_backfill(cluster: InProcessClust
     assert values(node, "SELECT sum FROM o") == {START: 1}
 
 
+@pytest.mark.slow
 def test_notice_omits_the_windows_between_late_points(cluster: InProcessCluster) -> None:
     node = start(cluster)
     create(node, "q", HOURLY)

@@ -42,6 +42,7 @@ def stored(node: Daemon, source: str = "o") -> set[tuple]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("select", "resample"),
     [
@@ -113,6 +114,7 @@ def test_results_of_deleted_points_are_removed_only_on_request(cluster: InProces
     assert stored(node) == {("a", 0, "sum", 1), ("b", 9 * HOUR, "sum", 2)}
 
 
+@pytest.mark.slow_except(select=["sum(*) INTO o FROM m GROUP BY time(1h)"])
 @pytest.mark.parametrize(
     ("select", "resample"),
     [
@@ -151,6 +153,7 @@ def test_history_survives_the_delete_of_its_source(cluster: InProcessCluster, se
     assert before - after, "the window with all its points is recomputed"
 
 
+@pytest.mark.slow_except(route=["influxql"])
 @pytest.mark.parametrize("route", ["influxql", "v2"])
 def test_a_stray_point_does_not_replace_the_only_pruned_window(cluster: InProcessCluster, route: str) -> None:
     node = start(cluster)
@@ -172,6 +175,7 @@ def test_a_stray_point_does_not_replace_the_only_pruned_window(cluster: InProces
     assert (0, "sum", 1) in stored(node)
 
 
+@pytest.mark.slow_except(fill=["linear"])
 @pytest.mark.parametrize(("fill", "expected"), [("previous", [4, 4, 4, 7]), ("linear", [4, 5, 6, 7])])
 def test_filled_windows_follow_their_neighbors(cluster: InProcessCluster, fill: str, expected: list[int]) -> None:
     (node,) = cluster.grow(1)
@@ -244,6 +248,7 @@ def test_corrections_remove_shared_and_chained_results(cluster: InProcessCluster
     wait_until(lambda: not stored(node, "o, total"), "the results are removed")
 
 
+@pytest.mark.slow
 def test_concurrent_backfills_remove_fields_of_one_point(cluster: InProcessCluster) -> None:
     nodes, calls = cluster.grow(3), ("count", "max", "min")
     history.create(nodes[0], 3)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import wait_until
 
@@ -31,6 +33,7 @@ def days(daemon: Daemon) -> list[int]:
     return sorted(row[1] for row in daemon.rows("SELECT day FROM m", db="d"))
 
 
+@pytest.mark.slow
 def test_leader_with_wrong_clock_expires_only_old_points(cluster: InProcessCluster) -> None:
     leader = cluster.add(settings=SETTINGS).start()
     others = [cluster.add(join=[leader.meta_address]).start() for _ in range(2)]

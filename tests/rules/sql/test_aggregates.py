@@ -62,6 +62,7 @@ def sql_rows(node: Daemon, text: str, shards: str = "") -> list[dict[str, Any]]:
         return reader.read_all().to_pylist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group", GROUPS)
 def test_sql_and_influxql_aggregates_match(nodes: tuple[Daemon, Daemon], group: str) -> None:
     compared, keys = 0, GROUPS[group]
@@ -100,6 +101,7 @@ def test_sql_and_influxql_aggregates_match(nodes: tuple[Daemon, Daemon], group: 
     assert compared >= len(cases) * len(nodes)
 
 
+@pytest.mark.slow
 def test_per_shard_queries_return_every_row_once(nodes: tuple[Daemon, Daemon]) -> None:
     shards = [str(row["shard_id"]) for row in sql_rows(nodes[0], "SELECT * FROM system.shards WHERE database = 'db'")]
     for node in nodes:

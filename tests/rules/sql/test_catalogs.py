@@ -37,6 +37,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asker]:
         yield Asker(ask)
 
 
+@pytest.mark.slow
 def test_catalog_results_match_postgresql(server: Asker) -> None:
     for path in sorted(QUESTIONS.glob("*.txt")):
         for question in read_questions(path):

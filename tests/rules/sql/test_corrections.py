@@ -36,6 +36,7 @@ def session(node):
         yield opened
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -86,6 +87,7 @@ def test_first_follows_a_correlated_subquery(session, rows):
         assert sorted(session.execute(text).fetchall()) == expected
 
 
+@pytest.mark.slow_except(rows=[[("x", 4)]])
 @pytest.mark.parametrize(
     ("text", "rows"),
     [
@@ -138,6 +140,7 @@ ITEMS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dialect", ["duckdb", "postgresql"])
 @pytest.mark.parametrize("item", [ITEMS[0], *(pytest.param(one, marks=pytest.mark.slow) for one in ITEMS[1:])])
 def test_equal_intervals_give_the_same_results_together_as_alone(session, dialect, item):

@@ -44,6 +44,7 @@ def session(node, request):
         yield opened
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_filling_matches_influxql(node, session, seed):
     source = random.Random(seed)
@@ -68,6 +69,7 @@ def test_filling_matches_influxql(node, session, seed):
     assert [row.get("interpolate(avg(m.v))") for row in node.get("/api/v3/query_sql", q=text, db="d").json] == linear
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("width", "days", "months"), [("1 day", 1, 0), ("1 day 12 hours", 1.5, 0), ("1 week", 7, 0), ("5 months", 0, 5)]
 )
@@ -85,6 +87,7 @@ def test_buckets_start_at_the_epoch_in_utc(session, width, days, months):
         assert [(time.astimezone(UTC), count) for time, count in found] == rows
 
 
+@pytest.mark.slow_except(months=[1], origin=["2001-01-01 00:00Z"])
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin", "America/New_York"])
 @pytest.mark.parametrize("origin", ["1970-01-15", "2020-01-31", "2001-03-01", "1960-02-29 12:30", "2001-01-01 00:00Z"])
 @pytest.mark.parametrize("months", [1, 5, 12])
@@ -109,6 +112,7 @@ def test_aggregates_are_pushed_down(session, name):
     assert "partial:" in str(plan.fetchall())
 
 
+@pytest.mark.slow_except(expected=[[]])
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
@@ -145,6 +149,7 @@ def test_duckdb_syntax_and_column_names(node):
     assert [column["name"] for column in result["columns"]] == ["t", "host", "locf(avg(v))"]
 
 
+@pytest.mark.slow_except(message=["a lower and an upper bound"])
 @pytest.mark.parametrize(
     ("text", "message"),
     [

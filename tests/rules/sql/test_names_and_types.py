@@ -56,6 +56,7 @@ def result(node, text, db="d"):
     return [column["name"] for column in found["columns"]], found["rows"]
 
 
+@pytest.mark.slow
 def test_any_name_resolves_to_correct_table(node):
     for number, database in enumerate(DATABASES):
         text = "SELECT " + ", ".join(f"(SELECT v FROM {quoted(name)})" for name in MEASUREMENTS)
@@ -65,6 +66,7 @@ def test_any_name_resolves_to_correct_table(node):
         assert result(node, text)[1] == [[number * 100 + 1 for number in range(len(DATABASES))]]
 
 
+@pytest.mark.slow_except(names=["s"])
 @pytest.mark.parametrize(
     ("text", "names", "rows"),
     [
@@ -193,5 +195,6 @@ def test_prefetched_table_does_not_affect_statements_that_do_not_read_it(node):
     assert result(node, "SELECT temp FROM floor")[1] == [[20]]
 
 
+@pytest.mark.slow
 def test_row_size_limit(node):
     assert "limit of 64 MB" in ask(node, "SELECT repeat('x', 68000000 + range) FROM range(1)").json["error"]

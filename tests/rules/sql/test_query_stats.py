@@ -17,6 +17,7 @@ def stats(node, columns, condition="shape LIKE '%cpu%'", **login):
     return json.loads(response.body)["rows"]
 
 
+@pytest.mark.slow
 def test_all_nodes_and_languages_are_counted(cluster):
     first, second, third = nodes = cluster.grow(3)
     first.rows("CREATE DATABASE d WITH REPLICATION 2")
@@ -45,6 +46,7 @@ def test_all_nodes_and_languages_are_counted(cluster):
     assert stats(first, "calls, unreachable", "shape LIKE 'cpu_v%'") == [[2, third.address]]
 
 
+@pytest.mark.slow
 def test_users_see_only_their_own_statements(cluster):
     node = roles.start(cluster)
     for user in ("reader", "writer", "admin"):
@@ -63,6 +65,7 @@ def test_denied_promql_requests_are_errors(cluster):
     assert counted == [["admin", 1, 1], ["reader", 1, 0], ["writer", 1, 1]]
 
 
+@pytest.mark.slow
 def test_failed_statements_are_listed_as_failed_slow_queries(cluster, monkeypatch):
     monkeypatch.setattr(slow_queries, "SLOW_S", -1)
     (node,) = cluster.grow(1, monitored=False)
@@ -86,6 +89,7 @@ def test_failed_statements_are_listed_as_failed_slow_queries(cluster, monkeypatc
     assert {text: ends[text] for text in expected} == expected
 
 
+@pytest.mark.slow
 def test_postgresql_statements_count_once_with_their_late_errors(cluster):
     node = roles.start(cluster)
     with connect(node, "reader", "d") as (wire, _):
@@ -103,6 +107,7 @@ def test_postgresql_statements_count_once_with_their_late_errors(cluster):
     ]
 
 
+@pytest.mark.slow
 def test_totals_survive_a_restart_and_expire_after_the_next_day(cluster):
     cluster.shift_wall_clocks(86_400 - time.time() % 86_400 + 3600)
     (node,) = cluster.grow(1, monitored=False)

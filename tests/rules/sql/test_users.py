@@ -30,6 +30,7 @@ def node(tmp_path_factory):
         assert "Traceback" not in daemon.log
 
 
+@pytest.mark.slow
 def test_no_state_passes_between_users(node):
     def remembered(value, user):
         return ask(node, f"SELECT remember('{value}')", **user).json["rows"][0][0]

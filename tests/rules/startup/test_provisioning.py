@@ -44,6 +44,7 @@ def test_cluster_has_its_users_before_it_serves_any_client(cluster, tmp_path):
     assert renewal.returncode and "reads the secret from" in renewal.stderr
 
 
+@pytest.mark.slow
 def test_restart_keeps_later_changes(cluster):
     node = cluster.add(environ=AUTH | {"DSDB_ADMIN_PASSWORD": PASSWORD, "DSDB_DB": "d"}).start()
     node.rows("DROP DATABASE d; SET PASSWORD FOR root = 'new'", **ADMIN)
@@ -63,6 +64,7 @@ def test_administrator_is_created_when_authentication_is_enabled_later(cluster):
     assert node.start().rows("SHOW USERS", **ADMIN) == [["root", True]]
 
 
+@pytest.mark.slow_except(reason=["cannot read /missing"])
 @pytest.mark.parametrize(
     ("environ", "error", "reason"),
     [

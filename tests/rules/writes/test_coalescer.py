@@ -120,6 +120,7 @@ def test_combined_writes_equal_separate_writes(cluster: InProcessCluster, route:
     assert "h2" in str(combined.query(SELECT))
 
 
+@pytest.mark.slow_except(has_time_to_retry=[False])
 @pytest.mark.parametrize("has_time_to_retry", [True, False])
 @pytest.mark.parametrize("route", ROUTES)
 def test_unknown_outcome_is_never_reported_as_not_stored(

@@ -36,6 +36,7 @@ def groups(node, db):
     return node.call(lambda services: services.node.metadata.state.databases[db].policies["autogen"].shard_groups)
 
 
+@pytest.mark.slow
 def test_agent_write_reaches_two_nodes_and_a_week_is_read_from_one(shared_cluster, nodes, db):
     network, hosts = shared_cluster.network, [f"h{n}" for n in range(6)]
     for day, host in itertools.product(range(7), hosts):
@@ -51,6 +52,7 @@ def test_agent_write_reaches_two_nodes_and_a_week_is_read_from_one(shared_cluste
         assert network.count("/internal/read") <= 1
 
 
+@pytest.mark.slow
 def test_replicas_share_the_reads_of_one_panel(shared_cluster, nodes, db):
     report(nodes[0], db, ["a"], 0)
     shared_cluster.network.requests.clear()
@@ -79,6 +81,7 @@ def test_write_keeps_the_previous_partition_if_the_load_cannot_be_read(shared_cl
     assert [group.partition for group in groups(nodes[0], db)] == [Partition("host")] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stray", [0, 1])
 def test_first_group_ends_early_so_that_a_wrong_guess_is_corrected(shared_cluster, nodes, db, stray):
     assert not stray or nodes[0].write("old v=1 1", db=db).status == 204

@@ -60,6 +60,7 @@ def node(nodes):
     nodes[0].rows("DROP DATABASE d NOW")
 
 
+@pytest.mark.slow_except(cause=["retention"])
 @guarantee("A batch that accept_partial=false")
 @pytest.mark.parametrize("width", [0, 10], ids=["tables", "samples"])
 @pytest.mark.parametrize("cause", CAUSES)
@@ -102,6 +103,7 @@ def test_conflict_between_rows_with_different_fields(node):
     assert (response.status, count(node)) == (400, 1)
 
 
+@pytest.mark.slow_except(sent=["0"])
 @pytest.mark.parametrize(("sent", "stored"), [("0", 1), ("False", 1), ("flase", 1), ("1", 2), ("true", 2)])
 def test_values_of_accept_partial(node, sent, stored):
     now = create(node)
@@ -109,6 +111,7 @@ def test_values_of_accept_partial(node, sent, stored):
     assert count(node) == stored
 
 
+@pytest.mark.slow_except(seed=[0])
 @pytest.mark.parametrize("seed", range(by_profile(quick=4, full=40)))
 def test_partial_write_lists_exactly_the_lines_that_it_did_not_store(node, seed):
     rng, now = random.Random(seed), create(node)

@@ -94,6 +94,7 @@ def test_the_wait_for_memory_ends(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_worker_that_exits_by_itself_is_not_reported_as_killed(tmp_path):
     async def scenario():
         async with small_pool(tmp_path) as (pool, _):

@@ -61,6 +61,7 @@ def test_every_type_is_encoded_in_json_and_csv(name: str) -> None:
     assert lines.endswith(f"{as_csv}\n\n")
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

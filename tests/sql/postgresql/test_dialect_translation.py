@@ -106,6 +106,7 @@ def test_excessive_nesting_is_an_error(text: str) -> None:
         translated(text)
 
 
+@pytest.mark.slow
 def test_long_lists_are_not_nesting() -> None:
     conditions = " OR ".join(f"n = -{number}" for number in range(3000))
     assert translated(f"SELECT 1 FROM cpu WHERE {conditions}").count(" OR ") == 2999

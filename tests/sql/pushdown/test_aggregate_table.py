@@ -62,6 +62,7 @@ def run(shards: list[ShardSet], text: str, *, owners_can: bool) -> tuple[list[An
         return connection.execute(edited(text, found.edits)).fetchall(), bool(scans)
 
 
+@pytest.mark.slow_except(expected=[[(3, 1.5)]])
 @pytest.mark.parametrize(
     ("text", "expected", "needs_points"),
     [

@@ -9,6 +9,7 @@ from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.row_order import keep_row_order
 
 
+@pytest.mark.slow
 def test_order_is_kept_with_several_threads():
     with duckdb.connect(config={"threads": 4, "preserve_insertion_order": False}) as connection:
 

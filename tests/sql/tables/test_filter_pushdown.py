@@ -92,6 +92,7 @@ def test_conditions_become_scan_filters(pushed: Any, condition: str, expected: S
     assert pushed(condition) == expected
 
 
+@pytest.mark.slow
 def test_long_and_deep_conditions_do_not_exceed_the_recursion_limit(pushed: Any) -> None:
     found = pushed(" OR ".join(f"host = 'h{number}'" for number in range(600)))
     assert found.is_exact and len(found.predicate.parts) == 600

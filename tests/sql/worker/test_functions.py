@@ -50,6 +50,7 @@ def asked(path: Path, text: str) -> Any:
         return connection.execute(text).fetchall()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("future", ["", "from __future__ import annotations"])
 def test_annotated_functions_are_available_in_sql(tmp_path: Path, future: str) -> None:
     path = tmp_path / "functions.py"

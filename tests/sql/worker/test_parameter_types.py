@@ -92,6 +92,7 @@ def test_declared_types_determine_the_other_parameters(instance: Instance) -> No
     assert types_of(instance, "time > $1 - $2", p1=TIMESTAMPTZ) == ["TIMESTAMPTZ", "INTERVAL"]
 
 
+@pytest.mark.slow_except(term=["v > ${}"])
 @pytest.mark.parametrize("term", ["v > ${}", "v * ${} > 1", "(v + {0}) * ${0} > 1"])
 def test_work_is_bounded_for_many_parameters(instance: Instance, term: str, monkeypatch: pytest.MonkeyPatch) -> None:
     bound: list[str] = []

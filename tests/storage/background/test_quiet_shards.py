@@ -65,6 +65,7 @@ class Scraper:
         return rows == dict.fromkeys(self.names, self.rows)
 
 
+@pytest.mark.slow_except(wait_s=[205], count=[5])
 @pytest.mark.parametrize(("count", "tag"), [(5, "__name__"), (33, "host")])
 @pytest.mark.parametrize(("flush_age_s", "wait_s"), [(1, 10), (200, 205)])
 @simulated
@@ -107,6 +108,7 @@ def test_a_restart_completes_the_files_unless_writes_resume(
         assert (scraper.is_complete(), len(scraper.files())) == ((False, 5) if resumes else (True, 10))
 
 
+@pytest.mark.slow_except(separations=[2])
 @pytest.mark.parametrize(("flush_age_s", "interval_s", "separations"), [(3600, 60, 0), (1, 15, 2), (10, 60, 3)])
 @simulated
 def test_scrapes_do_not_cause_a_file_for_each_metric(

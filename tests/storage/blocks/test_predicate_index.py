@@ -30,6 +30,7 @@ def random_predicate(random: Random, depth: int = 2) -> TagPredicate:
     return kind(random.choice("xxyyz"), random.choice(texts), random.random() < 0.2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=5, full=20)))
 def test_index_agrees_with_testing_each_tombstone(seed: int) -> None:
     random, index = Random(seed), SeriesIndex()
@@ -70,6 +71,7 @@ def test_other_series_and_times_are_skipped(predicate: Callable[[int], TagPredic
     assert tombstones.predicates(5, 5) == [predicate(5)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=3, full=10)))
 def test_summary_and_tombstones_follow_each_delete(tmp_path: Path, seed: int) -> None:
     random, added = Random(seed), []

@@ -39,6 +39,7 @@ def visible(rows: Rows) -> list[tuple]:
     return sorted(found, key=lambda row: (row[0].key(), row[1]))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(80))
 @given(batches)
 def test_newest_version_of_each_field_wins(written: list) -> None:
@@ -48,6 +49,7 @@ def test_newest_version_of_each_field_wins(written: list) -> None:
     assert visible(concat_rows([make_rows(*one, HOSTS) for one in written], TYPES)) == model.rows()
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(80))
 @given(batches, st.integers(0, 6), st.integers(0, 6))
 def test_folding_is_independent_of_grouping(written: list, first: int, second: int) -> None:
@@ -102,6 +104,7 @@ def parts(draw: st.DrawFn) -> list[tuple[int, dict[str, list]]]:
     return found
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(150))
 @given(parts(), st.booleans())
 def test_concatenated_fields_preserve_value_order(written: list, other_type: bool) -> None:
@@ -133,6 +136,7 @@ def test_fields_that_were_written_together_are_joined() -> None:
     ]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(200))
 @given(batches, st.sets(st.sampled_from(sorted(TYPES))))
 def test_folding_a_subset_of_fields_preserves_every_point(written: list, keys: set[str]) -> None:

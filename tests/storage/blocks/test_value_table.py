@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 import pyarrow as pa
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -46,6 +47,7 @@ def table_of(numbers: FieldNumbers, rows: list) -> ValueTable:
     return concat_values(tables)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(150))
 @given(st.lists(st.lists(values, max_size=8), max_size=4))
 def test_newest_value_per_field_series_and_timestamp_wins(written: list) -> None:

@@ -44,6 +44,7 @@ def test_concurrent_threads_get_the_same_ids() -> None:
         assert all(numbers == by_key[0] for numbers in by_key) and sorted(by_key[0].values()) == list(range(len(KEYS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shapes", [1, 3])
 def test_series_ids_are_stable_when_index_is_built(shapes: int) -> None:
     entry = CatalogEntry()

@@ -90,6 +90,7 @@ def change(stores: list[Store], chance: random.Random, version: int) -> None:
             put(store, version, rows, measurement=name)
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=40)))
 def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatch, seed: int) -> None:
     chance, plain = random.Random(seed), open_store(tmp_path / "plain")
@@ -124,6 +125,7 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
         plain.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=40)))
 def test_combined_reads_equal_separate_reads(store: Store, tmp_path: Path, monkeypatch, seed: int) -> None:
     chance, combined_rows = random.Random(seed), 0
@@ -196,6 +198,7 @@ def readers(store: Store) -> list[ColdShard | ShardSet]:
     return ShardReaders(store, [(one, one.shard_id, one.shard_id + 1) for one in store.shards()]).open()
 
 
+@pytest.mark.slow
 def test_queries_do_not_index_large_old_shards(store: Store) -> None:
     write_weeks(store, 4, 1_500)
     for predicate, rows in ((TagEquals("host", "db"), 4), (EVERY_SERIES, 4 * 1_501)):
@@ -247,6 +250,7 @@ def test_late_write_is_checked_against_the_stored_types(store: Store) -> None:
     assert [row[2] for row in scan(cold(store))] == [{"f": 1}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flush_s", [0, 60])
 def test_late_writes_survive_a_restart_without_loading_old_shards(tmp_path: Path, flush_s: int) -> None:
     with closing(open_store(tmp_path)) as store:
@@ -267,6 +271,7 @@ def test_shard_that_receives_many_writes_is_indexed_again(store: Store) -> None:
     assert [type(one) for one in readers(store)] == [ShardSet]
 
 
+@pytest.mark.slow
 def test_small_shards_are_indexed_until_their_series_churn(store: Store) -> None:
     write_weeks(store, 8, 500, width=2_000)
     *old, indexed = readers(store)
@@ -311,6 +316,7 @@ def test_corrupt_page_is_quarantined(store: Store, rows: int) -> None:
     assert store.quarantine.may_lack(1, ["m"]) and store.shard(1).damages == 1
 
 
+@pytest.mark.slow
 def test_selection_beyond_the_budget_is_a_permanent_error(store: Store) -> None:
     write_weeks(store, 1, 1_500, width=2_000)
     memory = QueryMemory(MemoryBudget())

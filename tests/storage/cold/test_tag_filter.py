@@ -31,6 +31,7 @@ def is_true(predicate, series):
     return (all if isinstance(predicate, AllOf) else any)(is_true(part, series) for part in predicate.parts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 10, 300])
 def test_random_predicates(count):
     chance, tags = random.Random(count), {}

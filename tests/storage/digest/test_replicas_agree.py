@@ -175,6 +175,7 @@ def cells_of(copy: Copy, **chosen: Any) -> list[int]:
     return [0] * CELLS if grid is None else grid.cells.tolist()
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(25))
 @given(steps, st.sampled_from([1, 3, 65_536]), st.data())
 def test_content_is_independent_of_delivery_order_and_repeats(

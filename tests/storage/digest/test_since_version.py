@@ -54,6 +54,7 @@ def take(source: Replica, target: Store, **chosen: int) -> int:
     return sent
 
 
+@pytest.mark.slow
 @settings(max_examples=10, deadline=None)
 @given(steps, st.integers(0, 32))
 def test_older_and_newer_versions_together_are_all_rows(
@@ -104,6 +105,7 @@ def test_files_of_older_rows_are_not_read(tmp_path: Path) -> None:
     store.close()
 
 
+@pytest.mark.slow
 @settings(max_examples=10, deadline=None)
 @given(steps, st.integers(0, 20), st.integers(1, 3))
 def test_rows_can_be_selected_by_their_coordinator(

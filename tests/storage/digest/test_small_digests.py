@@ -24,6 +24,7 @@ asked = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(30))
 @given(written, asked, st.booleans(), st.sampled_from([2, 1 << 20]))
 def test_bulk_digests_match_per_measurement_digests(

@@ -25,6 +25,7 @@ def one_by_one(replica: Replica, rows: RowFilter) -> dict[str, int]:
     return {name: grid.total for one in NAMES for name, grid in replica.grids([one], rows).items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=6)))
 def test_sums_equal_the_digests_of_single_measurements(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)

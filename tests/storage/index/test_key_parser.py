@@ -26,6 +26,7 @@ def series_of(group: ParsedKeys) -> dict[int, Series]:
     }
 
 
+@pytest.mark.slow
 @given(st.lists(SERIES, min_size=40, max_size=60, unique=True))
 def test_bulk_parsing_matches_individual_parsing(series: list[Series]) -> None:
     keys = [one.key() for one in series]

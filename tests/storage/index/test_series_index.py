@@ -93,6 +93,7 @@ def test_single_series_agree_with_the_reference(
     check(index, keys, predicate)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(
     st.lists(st.tuples(st.lists(tags_of(VALUES), max_size=4), st.sampled_from([1, 20, 40])), max_size=4),
@@ -110,6 +111,7 @@ def test_bulk_added_series_agree_with_the_reference(
     check(index, keys, predicate)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(
     st.lists(st.tuples(tags_of(st.one_of(PLAIN_VALUES, VALUES)), st.sampled_from([1, 30])), max_size=6),
@@ -198,6 +200,7 @@ def test_non_canonical_keys_are_returned_verbatim(odd: bytes, times: int) -> Non
     assert [index.keys[number] for number in ordered] == sorted([*keys, b"m,a=1"])
 
 
+@pytest.mark.slow
 def test_ids_and_order_are_stable_with_mixed_tag_sets() -> None:
     index = SeriesIndex()
     keys = [b"cpu,host=h%d,region=r%d" % (n * 7919 % 100_003, n % 7) for n in range(60_000)]

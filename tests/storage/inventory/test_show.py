@@ -236,7 +236,7 @@ class History:
             assert all(show(text, shards, caches) == expected for caches in self.caches), text
 
 
-@pytest.mark.slow_except(seed=[3])
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
 def test_results_equal_the_model(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 4 > 1:
@@ -384,6 +384,7 @@ def test_memory_is_bounded(tmp_path: Path) -> None:
     assert large.resident.inventories.size_bytes() == 0
 
 
+@pytest.mark.slow
 def test_concurrent_readers_see_every_acknowledged_series(store: Store) -> None:
     failures: list[BaseException] = []
     caches = Caches()

@@ -75,6 +75,7 @@ def portions_of(table: ValueTable, catalog: SeriesCatalog, fields_each: int = 99
     return [table.take(np.isin(table.fields, some)).in_order(some) for some in portions]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(values, max_size=40), st.lists(values, max_size=5), st.integers(1, 50))
 def test_values_round_trip_between_catalogs(written: list[Value], known: list[Value], group_rows: int) -> None:
@@ -94,6 +95,7 @@ def test_values_round_trip_between_catalogs(written: list[Value], known: list[Va
             assert found_in(concat_values(parts), reader) == found_in(table, writer)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group_rows", [7, 40, 1000])
 def test_selected_series_are_read_from_file_and_cache(tmp_path, monkeypatch, group_rows):
     choose, writer, reader = random.Random(group_rows), SeriesCatalog(), SeriesCatalog()

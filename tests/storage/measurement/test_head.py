@@ -48,6 +48,7 @@ def held_bytes(blocks: Iterable[MemoryBlock]) -> int:
     return sum(block.size_bytes for block in blocks)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(batches, st.lists(st.booleans(), min_size=6, max_size=6))
 def test_rows_can_be_sorted_at_any_time(written: list, seals: list[bool]) -> None:
@@ -82,6 +83,7 @@ def one_field(count: int, time_ns: np.ndarray, names: Iterable[str] = ("f",)) ->
     return Points("m", (b"m,a=1", b"m,a=2"), (np.arange(count) % 2).astype(np.int32), time_ns, fields)
 
 
+@pytest.mark.slow
 def test_many_tiny_writes_leave_few_parts_and_few_blocks() -> None:
     index, table, lock = ShardSeries(CatalogEntry()), HeadTable(), threading.Lock()
     sealed = 0
@@ -182,6 +184,7 @@ def test_sorting_and_merging_release_the_gil() -> None:
     assert len(rows) == 300_000 and turns > 3
 
 
+@pytest.mark.slow
 def test_sparse_rows_use_memory_proportional_to_values(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     count = 3_000

@@ -71,6 +71,7 @@ def some_rows(chance: random.Random, shard_id: int) -> list[Row]:
     return [(chance.choice(["a", "b", "c", ""]), time_ns, chance.choice(cells)) for time_ns in times]
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=6)))
 def test_shard_set_matches_model(tmp_path: Path, seed: int) -> None:
     store = open_store(tmp_path, merge_files=3)
@@ -119,6 +120,7 @@ def test_shard_set_matches_model(tmp_path: Path, seed: int) -> None:
     store.close()
 
 
+@pytest.mark.slow_except(seed=[1])
 @pytest.mark.parametrize("seed", range(4))
 def test_fields_that_are_written_together_match_model(store: Store, seed: int) -> None:
     chance, model = random.Random(seed), Model()

@@ -83,6 +83,7 @@ def random_request(rng):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=4)))
 def test_kernel_equals_numpy_and_model(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(columns, "SPAN_GROUPS", 2)

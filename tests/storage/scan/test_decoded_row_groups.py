@@ -14,6 +14,7 @@ from dsdbd.storage.segment.columns import ColumnReader
 from tests.storage.storage_model import Model, open_store, put, scan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hosts", ["a", "abc"])
 def test_short_range_of_long_series(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hosts: str) -> None:
     monkeypatch.setattr(block_reader, "_LONG_RUN_ROWS", 10)

@@ -88,6 +88,7 @@ def expected_rows(
     return sorted(kept, key=lambda row: (row[0].key(), row[1]))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(rows_written, min_size=1, max_size=7), chosen_hosts, bounds, bounds, field_choices, limits)
 def test_scan_returns_each_series_and_timestamp_once(
@@ -98,6 +99,7 @@ def test_scan_returns_each_series_and_timestamp_once(
     assert found_by(scan) == expected_rows(written, hosts, low, high, fields)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(st.lists(rows_written, min_size=1, max_size=7), chosen_hosts, bounds, bounds, field_choices, limits, edges)
 def test_edge_hint_returns_all_required_rows(
@@ -114,6 +116,7 @@ def test_edge_hint_returns_all_required_rows(
         assert all(row in found for row in needed)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(60))
 @given(
     st.lists(rows_written, min_size=1, max_size=6),

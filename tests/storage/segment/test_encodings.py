@@ -57,6 +57,7 @@ def assert_nearly_smallest(path: Path, name: str) -> None:
     assert stored_bytes(path, name) <= 1.15 * min(sizes) + 0.1 * len(table), (name, sizes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1_000, 5_000, 20_000, pytest.param(100_000, marks=pytest.mark.slow)])
 def test_flush_chooses_nearly_the_smallest_encoding(tmp_path: Path, count: int) -> None:
     fields = {key: Column.from_arrow(pa.array(values)) for key, values in typical_columns(count).items()}
@@ -92,10 +93,12 @@ def test_dsdb_reads_every_encoding_exactly(tmp_path: Path) -> None:
         assert values.time_ns.tolist() == ROWS.time_ns.tolist() * 2
 
 
+@pytest.mark.slow
 def test_duckdb_reads_every_encoding_exactly(tmp_path: Path) -> None:
     with duckdb.connect() as connection:
         check_reader(tmp_path, lambda path: pa.table(connection.read_parquet(str(path))))
 
 
+@pytest.mark.slow
 def test_polars_reads_every_encoding_exactly(tmp_path: Path) -> None:
     check_reader(tmp_path, lambda path: polars.read_parquet(path).to_arrow())

@@ -100,6 +100,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(steps)
 @settings(max_examples=by_profile(quick=20, full=60), deadline=None)
 def test_cached_digests_equal_recomputed_ones(tmp_path_factory: pytest.TempPathFactory, doing: list[tuple]) -> None:

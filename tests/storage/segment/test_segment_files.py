@@ -129,6 +129,7 @@ def assert_equal_columns(one: Column, other: Column) -> None:
     assert one.to_arrow().equals(other.to_arrow())
 
 
+@pytest.mark.slow
 def test_a_segment_is_plain_parquet(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     rows = write_sample(path)
@@ -188,6 +189,7 @@ def test_a_segment_has_its_runs_and_tags(tmp_path: Path) -> None:
     assert block.rows == 150_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("few_ranges", [0, 32])
 def test_ranges_of_rows_read_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few_ranges: int) -> None:
     monkeypatch.setattr(segment_columns, "_MAX_RANGES_FOR_PYTHON_LOOP", few_ranges)
@@ -263,6 +265,7 @@ def rows_of_length(starts: list[tuple[int, int, int]]) -> Rows:
     return Rows(series, time_ns, np.ones(len(series), dtype=np.int64), {"v": values})
 
 
+@pytest.mark.slow
 def test_file_is_independent_of_append_batch_size(tmp_path: Path) -> None:
     rows = rows_of_length([(0, 0, 70_000), (1, 5, 10), (2, -9, 40_000)])
     files = []
@@ -304,6 +307,7 @@ def test_long_strings_produce_small_row_groups(tmp_path: Path) -> None:
     assert_equal_columns(open_sample(tmp_path / "1.parquet").column("s", *ranges((0, 41))), texts)
 
 
+@pytest.mark.slow
 def test_series_without_tags_and_many_short_runs(tmp_path: Path) -> None:
     write_segment(tmp_path / "1.parquet", SeriesSet.of("m", [Series("m", ())]), sample_rows(1, 10))
     segment = open_sample(tmp_path / "1.parquet")
@@ -378,6 +382,7 @@ def raising(error: BaseException) -> Callable[..., None]:
     return call
 
 
+@pytest.mark.slow
 def test_corrupt_run_table_is_detected(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     write_sample(path, 3, 40)

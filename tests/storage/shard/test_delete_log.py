@@ -15,6 +15,7 @@ from tests.helpers.examples import by_profile
 from tests.storage.storage_model import KEY, open_store, put
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_removals_cover_the_deleted_values(tmp_path, seed):
     rng, stored, written = random.Random(seed), {}, []

@@ -18,6 +18,7 @@ def covers(records, version, by):
     return any(one.first <= version <= one.last and by <= one.until for one in records)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_values", [0, 12, 100_000])
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=2)))
 def test_each_value_is_stored_or_recorded(tmp_path, seed, shared_values):

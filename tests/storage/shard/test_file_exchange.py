@@ -220,6 +220,7 @@ def test_tombstones_are_retained_while_unknown_segment_exists(tmp_path: Path) ->
     store.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reopened", [False, True])
 def test_small_measurements_are_copied_in_one_file(tmp_path: Path, reopened: bool) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
@@ -253,6 +254,7 @@ def test_small_measurements_are_copied_in_one_file(tmp_path: Path, reopened: boo
     target.close()
 
 
+@pytest.mark.slow
 def test_corrupt_shared_segment_is_rejected_or_quarantined(tmp_path: Path) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     for number in range(10):

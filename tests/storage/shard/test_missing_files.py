@@ -37,6 +37,7 @@ def verify(shard: Shard) -> None:
     shard.files.verify()
 
 
+@pytest.mark.slow_except(notice=[cold_times, export], state=["loaded"])
 @LAYOUTS
 @pytest.mark.parametrize("state", ["stopped", "cold", "loaded", "unloaded"])
 @pytest.mark.parametrize("notice", [cold_times, list_for_copy, export, verify])
@@ -145,6 +146,7 @@ def test_nothing_is_recorded_while_the_whole_disk_is_missing(tmp_path: Path) -> 
     assert cold_times(shard) == [1] and not shard.damages
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", by_profile(quick=[0, 1, 2, 3, 4, 16], full=range(17)))
 def test_no_earlier_manifest_causes_a_false_alarm(tmp_path: Path, seed: int) -> None:
     chance, home, problems = random.Random(seed), tmp_path / "shard", list[str]()

@@ -100,6 +100,7 @@ def test_many_large_measurements_are_separated_in_batches(tmp_path: Path, reason
     metrics.check(restarted)
 
 
+@pytest.mark.slow
 def test_the_number_of_shared_files_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.shard.shared_flush._MAX_COMPACTION_VALUES", 1)
     metrics = Metrics(tmp_path, shared_values=100_000)
@@ -125,6 +126,7 @@ def test_a_corrupt_input_is_quarantined_and_the_others_are_separated(tmp_path: P
     assert len(metrics.problems) == 1 and metrics.rows_on_disk() == dict.fromkeys("abc", 32)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_flushes_and_deletes_during_a_separation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr("dsdbd.storage.segment.shared_segment.GROUP_ROWS", 32)

@@ -14,6 +14,7 @@ from dsdbd.storage import Store
 from tests.storage.storage_model import KEY, open_store, scan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("tag_keys", "fields"), [(1, 1_500), (1_500, 1)])
 def test_rows_with_thousands_of_columns_share_a_file(tmp_path: Path, tag_keys: int, fields: int) -> None:
     store = open_store(tmp_path)

@@ -38,6 +38,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(40))
 @given(steps)
 def test_random_sequences_with_deletes_match_model(tmp_path_factory: pytest.TempPathFactory, sequence: list) -> None:
@@ -116,6 +117,7 @@ def test_flush_omits_deleted_rows(tmp_path: Path) -> None:
     store.close()
 
 
+@pytest.mark.slow
 def test_thousands_of_single_values_are_deleted(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", at, {"i": at}) for at in range(8_000)])
@@ -157,6 +159,7 @@ def test_corrupt_tombstone_file_is_quarantined_and_reported(tmp_path: Path) -> N
     store.close()
 
 
+@pytest.mark.slow
 def test_the_number_of_tombstones_is_bounded(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     put(store, 1, [("a", 1, {"i": 1})], key=KEY)
@@ -196,6 +199,7 @@ tombstones = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(tombstones, max_size=5))
 def test_tombstones_are_decoded_as_encoded(many: list[Tombstone]) -> None:
     assert decode_tombstones(encode_tombstones(many)) == tuple(many)
@@ -215,6 +219,7 @@ def test_adding_a_tombstone_never_shows_a_hidden_row(many: list[Tombstone], new:
     assert any(new.files <= one.files for one in kept if one.covers(new))
 
 
+@pytest.mark.slow
 @given(st.lists(tombstones, max_size=9), st.lists(tombstones, max_size=9))
 def test_bulk_add_matches_adding_one_at_a_time(many: list[Tombstone], more: list[Tombstone]) -> None:
     one_by_one = known = add_tombstones((), many)

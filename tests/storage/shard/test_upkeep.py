@@ -80,6 +80,7 @@ def test_old_shards_are_compacted_and_purged_after_a_restart(tmp_path: Path, mon
         assert is_untouched(store, 3) and not store.problems()
 
 
+@pytest.mark.slow_except(seed=[3])
 @pytest.mark.parametrize("seed", range(by_profile(quick=4, full=12)))
 def test_deletes_in_unloaded_shards_match_the_model(tmp_path: Path, seed: int) -> None:
     random, model, store = Random(seed), Model(), open_store(tmp_path)

@@ -16,6 +16,7 @@ def sketched(series):
     return Sketches.of([str(at) for at in range(measurements.max() + 1)], measurements, TagTable().plus_keys(keys))
 
 
+@pytest.mark.slow
 def test_unions_have_the_documented_accuracy():
     sizes = [60_000, 16_384, *[1_500] * 30, *[1_200] * 20, 1_024, 256, 1]
     every = [(at, n) for at, size in enumerate(sizes) for n in range(size)]

@@ -27,6 +27,7 @@ def damage(path):
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_values", [0, 100_000])
 def test_flushes_and_compactions_lose_no_series(tmp_path, shared_values):
     with closing(open_store(tmp_path, shared_values=shared_values)) as store, ThreadPoolExecutor(1) as threads:
@@ -39,6 +40,7 @@ def test_flushes_and_compactions_lose_no_series(tmp_path, shared_values):
             assert counts(store) == (5 * step * (step + 1), 10 * step)
 
 
+@pytest.mark.slow
 def test_a_large_shard_is_counted_at_shutdown(tmp_path):
     store = open_store(tmp_path, shared_values=0)
     add(store, 1, range(9_000))

@@ -74,6 +74,7 @@ def times_in(store: Store, key: ShardKey = KEY) -> list[int]:
     return [time_ns for _, time_ns, _ in scan(store.shard(key.shard_id))]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40), deadline=None)
 @given(st.lists(STEPS, max_size=14))
 def test_flushes_before_a_crash_lose_no_row_and_restore_none(

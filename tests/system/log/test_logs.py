@@ -205,6 +205,7 @@ def test_a_long_traceback_keeps_its_last_error() -> None:
     assert len(text) < MAX_TEXT_CHARACTERS + 100
 
 
+@pytest.mark.slow
 def test_request_lines_equal_the_lines_of_other_loggers() -> None:
     stream, rng = io.StringIO(), random.Random(56)
     set_up_logging({}, stream)

@@ -40,6 +40,7 @@ def test_shares_sum_to_budget():
     assert sum(map(MemoryBudget(512 << 20).limit_bytes, Share)) == pytest.approx((512 << 20) - PROGRAM_BYTES, abs=10)
 
 
+@pytest.mark.slow
 def test_consumers_release_memory_before_the_budget_is_exhausted():
     budget = half_used_budget()
     cache = fill(budget, 0.9)
@@ -48,6 +49,7 @@ def test_consumers_release_memory_before_the_budget_is_exhausted():
     assert cache.closed and budget.releases == 1 and not budget.problems()
 
 
+@pytest.mark.slow
 def test_writes_wait_for_memory_and_are_then_rejected(tmp_path):
     async def scenario():
         node = lone_node(tmp_path, state_of())
@@ -68,6 +70,7 @@ def test_writes_wait_for_memory_and_are_then_rejected(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_queries_are_rejected_by_size():
     budget = half_used_budget()
     memory = query_memory.QueryMemory(budget)

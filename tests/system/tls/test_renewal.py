@@ -29,6 +29,7 @@ def presented(context):
     return shake_hands(server=NodeContexts(context, context), client=from_digest("any"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["other key", "half", "empty", "missing"])
 def test_renewal(tmp_path, damage):
     link = tmp_path / "current"

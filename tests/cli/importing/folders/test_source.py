@@ -57,6 +57,7 @@ MIXED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["", *FORMATS])
 def test_the_points_are_those_of_the_files(tmp_path, kind):
     path = folder(tmp_path, MIXED | {"README.txt": "Made in 2026", "__MACOSX/._a.csv": "x", "empty.csv": ""})
@@ -67,6 +68,7 @@ def test_the_points_are_those_of_the_files(tmp_path, kind):
     assert "dsdb-import-" not in notes
 
 
+@pytest.mark.slow_except(module=[gzip])
 @pytest.mark.parametrize(("suffix", "module"), [("xz", lzma), ("bz2", bz2), ("gz", gzip)])
 @pytest.mark.parametrize("name", ["a.csv", "c.lp"])
 def test_a_compressed_file_alone_and_in_an_archive(tmp_path, suffix, module, name):
@@ -77,6 +79,7 @@ def test_a_compressed_file_alone_and_in_an_archive(tmp_path, suffix, module, nam
     assert read(path)[0] == read(packed(path.parent))[0] == expected
 
 
+@pytest.mark.slow
 def test_an_import_resumes_at_every_position(tmp_path):
     path, options = str(packed(folder(tmp_path, MIXED))), SourceOptions(database="d")
 
@@ -101,6 +104,7 @@ def test_an_unreadable_file_stops_the_import_until_it_is_excluded(tmp_path):
     assert read(path, *advice)[0] == ["a v=1i 1767225600000000000"]
 
 
+@pytest.mark.slow
 def test_files_do_not_overwrite_each_other(tmp_path):
     path = folder(tmp_path, {"east/t.csv": day(1, 1.5), "west/t.csv": day(1, 2.5)})
     assert "west/t.csv:2" in error_of(path)
@@ -121,6 +125,7 @@ def test_a_partitioned_parquet_table_keeps_its_tags_in_an_archive(tmp_path):
     assert read(packed(path))[0] == ["data,city=Ulm v=1.5 1767225600000000000"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", FORMATS)
 def test_a_truncated_archive_never_loses_points_silently(tmp_path, kind):
     path = packed(folder(tmp_path, {f"{name}.csv": day(1, *range(24)) for name in "abc"}), kind)
@@ -130,6 +135,7 @@ def test_a_truncated_archive_never_loses_points_silently(tmp_path, kind):
         assert str(path) in error_of(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["zip", "xztar", "xz", "nested"])
 def test_an_archive_that_expands_too_much_is_refused(tmp_path, monkeypatch, kind):
     monkeypatch.setattr(archives, "ALWAYS_ALLOWED_BYTES", 1_000_000)
@@ -146,6 +152,7 @@ def test_an_archive_that_expands_too_much_is_refused(tmp_path, monkeypatch, kind
     assert cause.startswith(f"{path} expands beyond the limit, which is 1 MB or")
 
 
+@pytest.mark.slow
 def test_members_stay_in_a_temporary_folder_that_is_removed(tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with zipfile.ZipFile(path := tmp_path / "a.zip", "w") as archive:
@@ -164,6 +171,7 @@ def test_a_tag_needs_to_be_a_column_of_only_one_file(tmp_path):
     assert 'has no column "stie" for -tags' in error_of(path, "-tags", "stie")
 
 
+@pytest.mark.slow
 def test_many_files_need_few_descriptors_and_one_description(tmp_path):
     path = folder(tmp_path, {f"{at}.json": f'[{{"time": {1_767_225_600 + at}, "v": 1}}]' for at in range(40)})
     before = len(list(Path("/proc/self/fd").iterdir()))
@@ -173,6 +181,7 @@ def test_many_files_need_few_descriptors_and_one_description(tmp_path):
     assert notes[1:] == ["The description of 39 similar tables is omitted."]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "flag", "expected"),
     [
@@ -202,6 +211,7 @@ SIDE_FILES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pack", [Path, packed])
 def test_the_tables_next_to_a_parquet_dataset_are_imported(tmp_path, pack):
     path = folder(tmp_path, SIDE_FILES | {"city=Ulm/a.parquet": ""})
@@ -214,6 +224,7 @@ def test_the_tables_next_to_a_parquet_dataset_are_imported(tmp_path, pack):
     assert read(pack(path), "-exclude", "sites.csv")[0] == expected + [read(path / name)[0][0] for name in others]
 
 
+@pytest.mark.slow_except(text=["\x00"])
 @pytest.mark.parametrize("flags", [(), ("-time", "time")])
 @pytest.mark.parametrize(
     ("name", "text"), [("sites.csv", "site,owner\neast,Ann\n"), ("raw.csv", "time,v\n01/02/26,1\n"), ("old.7z", "\0")]

@@ -364,6 +364,7 @@ def test_unsupported_directories_are_rejected(tmp_path: Path) -> None:
         list(open_source(Input(str(tmp_path), tmp_path), SourceOptions()).read())
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
 def test_corrupt_files_are_reported_without_crashing(data_directory: Path, data: st.DataObject) -> None:
@@ -400,6 +401,7 @@ def _with_groups(root: Path, written: str, duration_ns: int = 0) -> Path:
     return root
 
 
+@pytest.mark.slow_except(kind=["link"], level=["weather"])
 @pytest.mark.parametrize("level", ["", "weather", "weather/p", "weather/p/2"])
 @pytest.mark.parametrize("parts", [["data"], ["wal"], ["data", "wal"]])
 @pytest.mark.parametrize("kind", ["link", "mount point"])

@@ -36,6 +36,7 @@ _INTEGERS = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(st.lists(_TIMES, min_size=1, max_size=8))
 def test_timestamps_of_many_blocks_are_decoded_together(blocks: list[list[int]]) -> None:
@@ -45,6 +46,7 @@ def test_timestamps_of_many_blocks_are_decoded_together(blocks: list[list[int]])
     assert decode_times(encoded, np.array(counts)).tolist() == [*chain(*blocks)]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(st.lists(_INTEGERS, min_size=1, max_size=8))
 def test_integers_of_many_blocks_are_decoded_together(blocks: list[list[int]]) -> None:

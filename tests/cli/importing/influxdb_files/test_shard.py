@@ -110,6 +110,7 @@ def _ranges(entry: object) -> Ranges:
     return [(key, first, last) for key in keys]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100))
 @given(
     st.lists(_LAYER, max_size=4),

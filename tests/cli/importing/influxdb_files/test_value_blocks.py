@@ -31,6 +31,7 @@ def _counts(blocks: list[list[object]]) -> np.ndarray:
     return np.array([len(values) for values in blocks])
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(st.lists(_FLOATS, min_size=1, max_size=8))
 def test_floats_of_many_blocks_are_decoded_together(blocks: list[list[float]]) -> None:
@@ -68,6 +69,7 @@ def test_implausible_decompressed_size_is_rejected() -> None:
     assert decompress_snappy(snappy(bytes(1 << 20))) == bytes(1 << 20)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(400))
 @given(st.binary(max_size=80), st.integers(1, 300), st.sampled_from([decode_floats, decode_booleans, decode_strings]))
 def test_arbitrary_bytes_decode_or_raise_corrupt_block(block: bytes, count: int, decode: object) -> None:

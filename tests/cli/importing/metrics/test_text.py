@@ -106,6 +106,7 @@ def test_unusable_flags(read, flags, message):
         read('a{r="1"} 1\na{r="2"} 1\n', *flags)
 
 
+@pytest.mark.slow
 def test_resuming_and_splitting_lose_nothing(read):
     text = "".join(f'm{{a="{"x" * 1000}{at % 3}"}} {at} {MS + at}\n' for at in range(1500))
     first, second = only(Points, read(text))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def moments(requests: list[Request]) -> list[tuple[str, int]]:
     ]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(200))
 @given(MEASUREMENTS, st.integers(0, 4), st.integers(0, 1000))
 def test_everything_is_read_once_even_after_resuming(

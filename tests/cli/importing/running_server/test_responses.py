@@ -30,6 +30,7 @@ def pieces(text: bytes, size: int) -> list[bytes]:
     return [text[at : at + size] for at in range(0, len(text), size)]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(100))
 @given(st.lists(ANSWERS, max_size=4), st.integers(1, 200))
 def test_responses_are_split_at_document_boundaries(answers: list[dict[str, object]], size: int) -> None:
@@ -39,6 +40,7 @@ def test_responses_are_split_at_document_boundaries(answers: list[dict[str, obje
     assert list(documents(pieces(lines, size), "application/json")) == answers
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(100))
 @given(ANSWERS)
 def test_tolerant_decoder_matches_standard_decoder(answer: dict[str, object]) -> None:

@@ -34,6 +34,7 @@ def follow(path, *flags):
     return advice, len({(line.split()[0], line.split()[-1]) for line in lines})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=4, full=24)))
 def test_combined_causes_are_resolved_in_one_step(tmp_path, seed):
     generator = random.Random(seed)
@@ -56,6 +57,7 @@ def test_combined_causes_are_resolved_in_one_step(tmp_path, seed):
     assert follow(path, *given) == (" ".join(expected), len(rows))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "row"),
     [("id,amount", "{n},{n}.5"), ("description,x", "shop {n},1"), ("door,x", "{state},{n}"), ("user", "user{half}")],
@@ -65,6 +67,7 @@ def test_events_are_numbered(tmp_path, header, row):
     assert follow(write(tmp_path / "t.csv", ["date", header], rows)) == ("-keep-all", 12)
 
 
+@pytest.mark.slow
 def test_files_and_sheets_become_tags(tmp_path):
     for number in range(2):
         book = openpyxl.Workbook()
@@ -99,6 +102,7 @@ def events(tmp_path, monkeypatch):
     return write(tmp_path / "t.csv", ["time", "occurrence", "x"], rows), [row for row in rows if any(row[1:])]
 
 
+@pytest.mark.slow
 def test_the_discarded_rows_agree_with_a_dictionary(events):
     path, rows = events
     last = {(row[0], field): row[field] for row in rows for field in (1, 2) if row[field]}
@@ -109,6 +113,7 @@ def test_the_discarded_rows_agree_with_a_dictionary(events):
         assert f"discards {lost} rows" in read(path, *flags)[2]
 
 
+@pytest.mark.slow
 def test_occurrences_agree_with_a_counter_and_survive_a_resume(events):
     path, rows = events
     seen, expected = Counter(), []
@@ -134,6 +139,7 @@ def test_names_need_not_repeat_in_a_tiny_file(tmp_path):
     assert follow(write(tmp_path / "t.csv", ["time", "room", "x"], rows)) == ("-tags room", 3)
 
 
+@pytest.mark.slow_except(offset=["Z"])
 @pytest.mark.parametrize("offset", ["", "Z", "+03:00", "-05:00"])
 @pytest.mark.parametrize("clock", ["{}", "{}:00"])
 def test_hours_are_added_to_midnight_in_any_zone(tmp_path, offset, clock):

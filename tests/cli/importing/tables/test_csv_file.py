@@ -67,6 +67,7 @@ def test_every_variant_yields_same_points(tmp_path: Path, content: bytes, tag: s
     assert mistakes == []
 
 
+@pytest.mark.slow_except(answer=["v=5i 1767225600"])
 @pytest.mark.parametrize(
     ("text", "flags", "cause", "answer"),
     [

@@ -129,6 +129,7 @@ def test_each_series_of_the_influx_shell_has_its_own_header(tmp_path):
     assert (lines, mistakes) == ([f"{point} 2026-01-01T00:00:00Z" for point in points], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_arrow_and_python_parse_the_same_rows(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 300)

@@ -114,6 +114,7 @@ def test_group_headings_before_the_time_apply_to_all_their_columns(tmp_path):
     assert r"out\ b=4i" in read(path)[0][0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("word", "encoding"), [("Дача", "cp1251"), ("北京市", "gb18030"), ("東京都", "cp932")])
 def test_another_script_stops_only_a_new_import(tmp_path, word, encoding):
     (path := tmp_path / "t.csv").write_text(f"time,place,v\n2026-01-01,{word},1.5\n", encoding)

@@ -15,6 +15,7 @@ def without_repeats(text):
     return "".join(lines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "form", "moments", "flags"),
     [

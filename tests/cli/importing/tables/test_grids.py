@@ -86,7 +86,7 @@ def follow(path, *flags):
     return follow(path, *flags, *flag)
 
 
-@pytest.mark.slow_except(name=["months", "two rows", "clock rows"], suffix=["csv"])
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "suffix"), [(1, "csv"), (2, "xlsx")])
 @pytest.mark.parametrize(
     "name",
@@ -270,6 +270,7 @@ def test_a_folder_can_have_grids_and_ordinary_tables(tmp_path):
     assert follow(tmp_path) == ["a,k=x value=1 0", "b n=2.5 0"]
 
 
+@pytest.mark.slow
 def test_a_long_grid_keeps_its_line_numbers_and_stops_at_a_stray_quote(tmp_path):
     text = f"k,{','.join(map(str, range(1900, 2000)))}\n" + "".join(f"k{row}{',1' * 100}\n" for row in range(600))
     with pytest.raises(SourceError, match=r"csv:602: this row has the same time.*csv:9"):

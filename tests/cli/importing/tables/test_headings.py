@@ -61,6 +61,7 @@ def names(line):
     return ",".join(re.findall(r"[ ,]([^=]+)=[\d.]+", line)).replace("\\", "")
 
 
+@pytest.mark.slow_except(expected=["flow"])
 @pytest.mark.parametrize(("header", "expected"), HEADERS.items(), ids=list(HEADERS))
 def test_names_do_not_depend_on_the_rows(tmp_path, header, expected):
     for count, copies in ((1, 1), (31, 2)):

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+pytestmark = pytest.mark.slow
+
 START_S = 1_768_435_200
 SPELLINGS = ("%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%d %H:%M", "%d.%m.%Y %H:%M", "%m/%d/%Y %I:%M %p", "%a, %d %b %Y %H:%M:%S GMT")
 
@@ -125,7 +127,6 @@ def outcome(directory: Path, records: list[Any], *flags: str) -> set[tuple[str, 
         return None
 
 
-@pytest.mark.slow
 def test_parts_give_the_same_points_or_an_error(tmp_path: Path) -> None:
     compared = 0
     for seed in range(30):

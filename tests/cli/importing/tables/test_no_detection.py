@@ -45,6 +45,7 @@ def detectors_in(path, *flags):
         sys.setprofile(before)
 
 
+@pytest.mark.slow
 def test_no_detector_runs(tmp_path):
     (tmp_path / "a.csv").write_text(HOUSE)
     (tmp_path / "b.json").write_text('{"data": [{"time": 1767225600, "power": "900 W"}]}')
@@ -58,6 +59,7 @@ def test_no_detector_runs(tmp_path):
     assert seen == DETECTORS
 
 
+@pytest.mark.slow_except(tomorrow=["time,v\n86400000,1"])
 @pytest.mark.parametrize(
     ("today", "tomorrow", "point"),
     [

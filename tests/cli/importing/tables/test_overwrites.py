@@ -21,6 +21,7 @@ def error_of(tmp_path, text, *flags):
     return caught.value.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "series", "flags", "suggestion"),
     [

@@ -61,7 +61,7 @@ def test_parts_give_the_true_times_or_an_error(tmp_path):
     assert 0.1 < sum(stops) / len(stops) < 0.5
 
 
-@pytest.mark.slow_except(minutes=[60])
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", [1, -1])
 @pytest.mark.parametrize("minutes", [30, 60])
 def test_parts_around_a_repeated_hour(tmp_path, minutes, direction):
@@ -80,7 +80,7 @@ def test_parts_around_a_repeated_hour(tmp_path, minutes, direction):
     assert stops
 
 
-@pytest.mark.slow_except(form=["%d.%m.%y"])
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["%d.%m.%y", "%d.%m.%Y", "%Y%m%d"])
 def test_a_daily_import_needs_no_flag(tmp_path, form):
     today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
@@ -213,6 +213,7 @@ def test_a_spreadsheet_time_that_rounds_to_midnight(tmp_path):
     assert read(tmp_path / "t.xlsx")[0] == expected
 
 
+@pytest.mark.slow_except(utc=[""])
 @pytest.mark.parametrize("flags", [[], ["-time-format", "%F %H:%M %Z"]])
 @pytest.mark.parametrize(
     ("cell", "zone", "utc", "stops"),

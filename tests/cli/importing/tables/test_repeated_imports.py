@@ -90,6 +90,7 @@ def cells_of(cells):
     return cells.split("|") if isinstance(cells, str) else cells
 
 
+@pytest.mark.slow_except(expected=['"21 °C" "70 °F"', "1.5 2.5 1234.5 1234.5", "512i", '"1.234"'])
 @pytest.mark.parametrize(
     ("stored", "cells", "expected"),
     [
@@ -138,6 +139,7 @@ def test_a_column_continues_its_field(tmp_path, stored, cells, expected):
     assert Store(tmp_path, stored).load(cells_of(cells)) == expected
 
 
+@pytest.mark.slow_except(expected=["1.234", "true false", '"9223372036854775808"'])
 @pytest.mark.parametrize(
     ("stored", "cells", "flags", "advice", "expected"),
     [
@@ -172,6 +174,7 @@ def test_an_ambiguous_column_imports_with_the_suggested_flag(tmp_path, stored, c
     assert store.load(cells_of(cells), *shlex.split(f"{flags} {advice}")) == expected
 
 
+@pytest.mark.slow_except(first=["2.5"])
 @pytest.mark.parametrize(
     ("first", "second", "advice", "expected"),
     [
@@ -269,6 +272,7 @@ def test_rounding_is_reported(tmp_path, cells, flags, is_rounded):
     assert ("rounded to" in store.notes) == is_rounded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "expected"), [(["ERR", 0, 0.5], ['v_text="ERR"', "v=0", "v=0.5"]), ([12, "007"], ['v="12"', 'v="007"'])]
 )

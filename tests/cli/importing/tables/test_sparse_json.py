@@ -14,6 +14,8 @@ from dsdb_cli.importing.tables.json import columns, parsing, record_set
 from tests.cli.importing.tables.reading import read
 from tests.helpers.examples import by_profile
 
+pytestmark = pytest.mark.slow
+
 START_S = 1_768_435_200
 SHAPES = {
     "lines": lambda records: "".join(json.dumps(record) + "\n" for record in records),
@@ -63,7 +65,6 @@ def test_sparse_columns_give_the_result_of_dense_columns(tmp_path, monkeypatch, 
     assert outcome(path, *flags) == sparse
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 def test_larger_blocks_give_the_same_points(tmp_path, monkeypatch, shape):
     (path := tmp_path / "t.json").write_text(SHAPES[shape](rare_records(random.Random(0), are_points=False)))
@@ -78,7 +79,6 @@ def test_larger_blocks_give_the_same_points(tmp_path, monkeypatch, shape):
     assert [sorted(re.split("[ ,]", one)) for one in found] == [sorted(re.split("[ ,]", one)) for one in lines]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 def test_the_allocations_for_further_records_do_not_depend_on_the_number_of_keys(tmp_path, shape):
     def allocated_bytes(count, keys):

@@ -38,6 +38,7 @@ def error_of(directory, text, *flags):
     return caught.value.message
 
 
+@pytest.mark.slow_except(form=["%Y%m%d,%-H", "%F,{p}", "%G,%-V", "%Y,%-m,,2024-01-01"])
 @pytest.mark.parametrize(
     ("header", "form", "moments"),
     [
@@ -155,6 +156,7 @@ def test_an_interval_with_a_duration_is_stored_at_its_start(tmp_path):
     assert times(read_text(tmp_path, table("time", "%FT%T+00:00/PT1H", moments))[0]) == moments
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("day", ["2025-03-29", "2025-10-25"])
 def test_periods_count_from_local_midnight(tmp_path, day):
     zone = ZoneInfo("Europe/London")

@@ -46,6 +46,7 @@ def test_formats_agree_with_strftime(tmp_path, form, step_s):
     assert times(tmp_path, column(one.strftime(form) for one in moments)) == [f"{one:%FT%TZ}" for one in moments]
 
 
+@pytest.mark.slow_except(form=["%Y;%m;%d;%H;%M"])
 @pytest.mark.parametrize(
     ("header", "form"),
     [
@@ -66,6 +67,7 @@ def test_a_time_in_several_columns(tmp_path, header, form):
     assert times(tmp_path, text) == expected
 
 
+@pytest.mark.slow_except(expected=["2025-01-19T09:00:00Z"])
 @pytest.mark.parametrize(
     ("text", "flags", "expected"),
     [
@@ -214,6 +216,7 @@ def test_the_suggested_zones_use_the_ambiguous_abbreviation(tmp_path):
         read_text(tmp_path, "time,x\n2026-01-19 09:00 CST,1\n")
 
 
+@pytest.mark.slow_except(expected=["2020-11-24T00:00:00Z"])
 @pytest.mark.parametrize(
     ("text", "flags", "expected"),
     [

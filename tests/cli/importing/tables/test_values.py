@@ -20,6 +20,7 @@ def fields(tmp_path, cells, *flags, name="v"):
     return [line[2:].rpartition(" ")[0] for line in lines], notes
 
 
+@pytest.mark.slow_except(note=["does not fit in 64 bits"])
 @pytest.mark.parametrize(
     ("cells", "expected", "note"),
     [

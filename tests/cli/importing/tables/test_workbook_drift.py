@@ -37,6 +37,7 @@ def saved(directory, columns, *, is_1904=False):
     return directory / "t.xlsx"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("shown", "is_1904"), [("yyyy-mm-dd hh:mm", False), ("yyyy-mm-dd", True)])
 def test_times_and_durations_are_rounded(tmp_path, shown, is_1904):
     times, durations = [one - 1_462 * is_1904 for one in SERIALS], [one - 46023 for one in SERIALS]
@@ -44,6 +45,7 @@ def test_times_and_durations_are_rounded(tmp_path, shown, is_1904):
     assert lines == [f't run="{hour:02}:00:00" {at}' for hour, at in enumerate(HOURS)]
 
 
+@pytest.mark.slow
 def test_times_of_day_beside_dates_are_rounded(tmp_path):
     days, clocks = zip(*(divmod(one, 1) for one in SERIALS), strict=True)
     path = saved(tmp_path, {"date": ("yyyy-mm-dd", days), "time": ("hh:mm", clocks), "v": ("0", SERIALS)})
@@ -55,6 +57,7 @@ def test_a_sheet_that_shows_milliseconds_keeps_them(tmp_path):
     assert times_of(read(path)[0])[-1] == HOURS[-1] - 28_000_000
 
 
+@pytest.mark.slow
 def test_an_opendocument_spreadsheet(tmp_path):
     text = '<table:table-cell office:value-type="string" office:string-value="{}"/>'
     cells = '<table:table-cell office:value-type="date" office:date-value="{}"/>'
@@ -109,6 +112,7 @@ def test_a_drift_is_removed_in_either_order_beside_a_measured_time(step):
     assert rounded(cells, 1)[::step] == after([*range(0, 1_000_000, 1_000), 10**9 + 1_000])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shown", ["yyyy-mm-dd hh:mm", "m/d/yy h:mm"])
 @pytest.mark.parametrize(
     ("serials", "step_s"),
@@ -124,6 +128,7 @@ def test_times_are_those_that_the_sheet_shows(tmp_path, shown, serials, step_s):
     assert times_of(lines) == [START_NS + row * step_s * 10**9 for row in range(len(serials))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shown", "last_ms"), [("yyyy-mm-dd hh:mm:ss", 3_000), ("h:mm:ss", 3_000), ("yyyy-mm-dd hh:mm:ss.0", 2_877)]
 )
@@ -157,6 +162,7 @@ class Stored:
         return [pa.record_batch({"time": times})]
 
 
+@pytest.mark.slow
 def test_a_repeated_import_does_not_add_rounded_times_beside_drifted_ones(tmp_path):
     path = saved(tmp_path, {"time": ("yyyy-mm-dd hh:mm", SERIALS), "v": ("0", SERIALS)})
     for stored, keeps_drift in ((HOURS, False), ([HOURS[5] + 1], False), ([HOURS[5] - 3_000_000], True), (None, True)):

@@ -47,6 +47,7 @@ def points(tmp_path):
     return points
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=12)))
 def test_variants_have_the_points_of_the_csv_file(load, points, seed):
     choose = random.Random(seed).choice
@@ -70,6 +71,7 @@ def test_whole_numbers_are_floats_unless_they_would_lose_digits(load):
     assert load(book, "-types", "count=integer")[0][0].split()[1] == "rain=0,id=9007199254740993i,count=3i"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_1904", [False, True])
 def test_times_of_day_and_the_end_of_a_day(load, points, is_1904):
     clocks = [time(0, 0), 0.0416666666666, time(1, 2, 3, 250_000), timedelta(hours=24), 1, 1.000000000001]
@@ -87,6 +89,7 @@ def test_noise_in_serial_times_is_rounded(load, points):
     assert load(book)[0] == points(CSV)
 
 
+@pytest.mark.slow
 def test_merged_labels_apply_to_each_row_but_merged_values_do_not(load, points):
     book = workbook(Data=[["Year", "Month", "v", "sum"], [2025, 1, 1.25, 3.5], [None, 2, 2.25]])
     book["Data"].merge_cells("A2:A3")
@@ -94,18 +97,21 @@ def test_merged_labels_apply_to_each_row_but_merged_values_do_not(load, points):
     assert load(book)[0] == points("time,v,sum\n2025-01,1.25,3.5\n2025-02,2.25,\n")
 
 
+@pytest.mark.slow
 def test_a_total_is_rejected_with_its_row_number(load, points):
     lines, mistakes, _ = load(workbook(Data=[[], [], *TABLE, [], ["Total", 4, "=B4+B5"]]))
     assert (lines, len(mistakes)) == (points(CSV), 1)
     assert "t.xlsx, sheet Data, row 7: the row has no valid timestamp" in mistakes[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("row", [[date(2026, 3, 3), "=B3*2"], ["=A3+1", "=B3*2"]])
 def test_a_formula_without_a_result_is_an_error(load, row):
     with pytest.raises(SourceError, match="sheet Data, row 4: a formula has no stored result"):
         load(workbook(Data=[*TABLE, row]))
 
 
+@pytest.mark.slow
 def test_the_placeholder_of_xlsxwriter_is_not_a_result(tmp_path, points):
     def load(**result):
         with xlsxwriter.Workbook(tmp_path / "t.xlsx", {"default_date_format": "d.m.yy"}) as book:
@@ -120,6 +126,7 @@ def test_the_placeholder_of_xlsxwriter_is_not_a_result(tmp_path, points):
         load()
 
 
+@pytest.mark.slow
 def test_notes_and_hidden_sheets_are_listed(load, points):
     events = [["when", "event", "by"], [DAY, "opened", "Ann"]]
     about = [["Created", DAY], ["Changed", NEXT_DAY]]
@@ -138,6 +145,7 @@ def test_an_unreadable_data_sheet_is_not_skipped(load):
         load(workbook(Data=TABLE, Raw=[["a", "b"], *[[1.5, 2.5]] * 20]))
 
 
+@pytest.mark.slow
 def test_sheets_that_collide_need_a_tag(load, points):
     book = workbook(East=TABLE[:2], West=[TABLE[0], [DAY, 9.5]])
     with pytest.raises(SourceError, match=r"sheet West, row 2.*sheet East, row 2.* -sheet-tag sheet"):
@@ -146,6 +154,7 @@ def test_sheets_that_collide_need_a_tag(load, points):
     assert load(book, "-sheet-tag", "sheet")[0] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("times", [(DAY, NEXT_DAY), (2024, 2025), ("2025 Q1", "2025 Q2")])
 def test_times_across_the_columns(load, points, times):
     rows = [["Year", *times], ["coal", 1.5, 2.5], ["gas", 1767225600.5, 4.5]]
@@ -155,6 +164,7 @@ def test_times_across_the_columns(load, points, times):
     assert load(workbook(Data=zip(*rows, strict=True)))[:2] == (expected, [])
 
 
+@pytest.mark.slow
 def test_times_of_day_across_the_columns_are_not_silently_fields(load):
     book = workbook(Data=[["Date", time(0), time(8), time(16)], [DAY, 1, 2, 3], [NEXT_DAY, 4, 5, 6]])
     with pytest.raises(SourceError, match=r"-unpivot value.* -header 1 "):
@@ -162,6 +172,7 @@ def test_times_of_day_across_the_columns_are_not_silently_fields(load):
     assert len(load(book, "-header", "1")[0]) == 2
 
 
+@pytest.mark.slow
 def test_the_time_flag_applies_to_the_sheets_that_have_its_columns(load, points):
     book = workbook(A=[["Seen", "level"], TABLE[1]], B=[TABLE[0], TABLE[2]])
     assert load(book, "-time", "Seen")[0] == points(CSV)
@@ -180,6 +191,7 @@ def test_swapped_dates_are_restored_even_if_the_text_starts_late(load, points, o
     assert load(book, "-dates", order)[0] == points("time,level\n" + "".join(f"{one},1.5\n" for one in times))
 
 
+@pytest.mark.slow
 def test_dates_that_a_spreadsheet_has_swapped(load):
     def march(*dates):
         return load(workbook(Data=[TABLE[0], *([one, 1.5] for one in (*dates, "13/03/2026"))]))[0]
@@ -189,15 +201,18 @@ def test_dates_that_a_spreadsheet_has_swapped(load):
         march(date(2026, 11, 3), date(2026, 12, 3))
 
 
+@pytest.mark.slow
 def test_a_time_format_also_covers_dates_and_numbers(load, points):
     book = workbook(Data=[*TABLE[:2], ["2026.04", 2.5], [2026.1, 3.5]])
     assert load(book, "-time-format", "%Y.%m")[:2] == (points("time,level\n2026-03,1.5\n2026-04,2.5\n2026-10,3.5"), [])
 
 
+@pytest.mark.slow
 def test_sheets_agree_on_the_type_of_a_field(load, points):
     assert load(workbook(A=TABLE[:2], B=[TABLE[0], [NEXT_DAY, 2]]))[0] == points(CSV.replace("2.5", "2"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["XFD1048576", "XFD2"])
 def test_a_far_away_cell_is_refused(load, cell):
     book = workbook(Data=TABLE)
@@ -206,6 +221,7 @@ def test_a_far_away_cell_is_refused(load, cell):
         load(book)
 
 
+@pytest.mark.slow
 def test_empty_rows_do_not_count_as_cells(load, points):
     book = workbook(Data=[["time", "site", "level"], [DAY, "east", 1.5]])
     for cell, value in {"A500000": NEXT_DAY, "B500000": "west", "C500000": 2.5, "A500001": DAY, "C500001": 3.5}.items():
@@ -226,6 +242,7 @@ def test_a_workbook_that_expands_too_far_is_refused(tmp_path):
         read(path)
 
 
+@pytest.mark.slow
 def test_damaged_and_encrypted_files(tmp_path):
     workbook(Data=TABLE).save(path := tmp_path / "t.xlsx")
     path.write_bytes(path.read_bytes()[:2_000])
@@ -241,6 +258,7 @@ def test_the_suffix_does_not_matter(tmp_path, points):
     assert read(tmp_path / "t.dat")[0] == points(CSV)
 
 
+@pytest.mark.slow
 def test_consecutive_years_under_an_annual_heading_are_times(load, points):
     rows = [["Annual mean", "x"], [2001, 1.5], [2002, 2.5]]
     assert load(workbook(a=rows))[0] == points("year,x\n2001,1.5\n2002,2.5\n")
@@ -254,6 +272,7 @@ def test_times_of_day_without_dates_are_named_as_the_cause(load):
         load(workbook(a=rows))
 
 
+@pytest.mark.slow
 def test_a_day_heading_is_skipped_and_an_empty_date_is_named(load):
     rows = [["date", "hour", "x"], ["March 01, 2026"], [DAY, 1, 1.5], [DAY, 2, 2.5], [None, 1, 3.5]]
     lines, (problem,), notes = load(workbook(a=rows))
@@ -262,12 +281,14 @@ def test_a_day_heading_is_skipped_and_an_empty_date_is_named(load):
     assert 'such as "2026-03-01 01"' in notes
 
 
+@pytest.mark.slow
 def test_an_unformatted_date_names_its_flag(load, points):
     book = workbook(a=[*TABLE, [46084, 3.5]])
     assert "-time-format excel" in load(book)[1][0]
     assert load(book, "-time-format", "excel")[0] == points(CSV + "2026-03-03,3.5\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "expected"), [([0.5, "45%"], "0.5 0.45"), (["50 %", "4,5 %"], "0.5 0.045"), ([50, "45%"], "50 45")]
 )
@@ -284,6 +305,7 @@ def test_a_tag_must_be_a_column_of_some_sheet(load):
         load(workbook(A=TABLE, B=[["time", "site", "level"], [DAY, "east", 1.5]]), "-tags", "stie")
 
 
+@pytest.mark.slow
 def test_an_opendocument_spreadsheet(tmp_path, points):
     def cell(kind, value, repeated=1):
         key = "value" if kind in ("float", "percentage") else f"{kind}-value"
@@ -307,6 +329,7 @@ def test_an_opendocument_spreadsheet(tmp_path, points):
     assert read(tmp_path / "t.ods")[:2] == (points(text), [])
 
 
+@pytest.mark.slow
 def test_fractions_do_not_continue_percentages(tmp_path):
     (tmp_path / "a.csv").write_text(f"time,v\n{DAY},45%\n")
     workbook(Data=[["time", "v"], [NEXT_DAY, 0.46]]).save(tmp_path / "b.xlsx")
@@ -316,6 +339,7 @@ def test_fractions_do_not_continue_percentages(tmp_path):
     assert [line.split()[1] for line in lines] == ["v=0.45", "v=0.46"]
 
 
+@pytest.mark.slow
 def test_values_below_an_unreadable_year_do_not_become_names(load, points):
     lines, mistakes, _ = load(workbook(Data=[[None, "mid-2017", *range(2018, 2028)], ["wage", *[1.5] * 11]]))
     assert lines == points(
@@ -324,6 +348,7 @@ def test_values_below_an_unreadable_year_do_not_become_names(load, points):
     assert "mid-2017" in mistakes[0]
 
 
+@pytest.mark.slow
 def test_files_and_sheets_without_rows_do_not_stop_a_folder(tmp_path):
     workbook(May=TABLE, June=TABLE[:1]).save(tmp_path / "a.xlsx")
     workbook(July=TABLE[:1]).save(tmp_path / "b.xlsx")
@@ -333,12 +358,14 @@ def test_files_and_sheets_without_rows_do_not_stop_a_folder(tmp_path):
     assert "without data in a supported format: b.xlsx, c.json" in notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("header", [[[None, "level"]], [["Tarih", "level"]], []])
 def test_a_distant_note_does_not_change_the_header(load, header):
     rows = [*header, *TABLE[1:]]
     assert load(workbook(Data=[["Report"], [], *rows, [*[None] * 12, "Note"]]))[0] == load(workbook(Data=rows))[0]
 
 
+@pytest.mark.slow
 def test_rows_of_attributes_do_not_replace_the_names(load, points):
     attributes = [[label, "daily", "daily"] for label in "ABCDEFGHIJKL"]
     book = workbook(Data=[["Code", "gold", "oil"], *attributes, *([DAY + timedelta(n), 1.5, 2.5] for n in range(40))])

@@ -120,6 +120,7 @@ def filled(path: Path, count: int = 12) -> list[int]:
     return ends
 
 
+@pytest.mark.slow
 def test_every_bit_flip_before_last_record_is_detected(tmp_path):
     path, copy = tmp_path / "journal", tmp_path / "copy"
     ends = filled(path)
