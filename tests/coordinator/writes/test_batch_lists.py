@@ -11,7 +11,7 @@ import pytest
 
 from dsdbd.coordinator.writes import remote_writer
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, RemoteWriter, ShardBatch
-from dsdbd.errors import CorruptData, NotOwner, Unavailable, VersionBehind
+from dsdbd.errors import CorruptData, NotOwner, Overloaded, Unavailable, VersionBehind
 from dsdbd.http.internal.points import PointHandlers
 from dsdbd.meta.state import DataNode, Shard
 from dsdbd.model.encoding.batch_codec import encode_batch
@@ -75,9 +75,9 @@ def test_each_batch_has_separate_result(tmp_path: Path, is_upgraded: bool) -> No
     asyncio.run(run())
 
 
-def test_batches_wait_for_an_earlier_request_only_until_they_fill_one(tmp_path, monkeypatch):
+def test_batches_wait_until_they_fill_a_request_and_an_owner_set_aside_gets_only_a_few(tmp_path, monkeypatch):
     monkeypatch.setattr(remote_writer, "_MAX_REQUEST_BYTES", 20)
-    monkeypatch.setattr(remote_writer, "_MAX_WAIT_S", 3600)
+    monkeypatch.setattr(remote_writer, "_MAX_ASIDE_REQUESTS", 3)
 
     async def run():
         node = lone_node(tmp_path, state_of(Shard(7, (1, 2)), data_nodes=OTHERS))
@@ -86,6 +86,8 @@ def test_batches_wait_for_an_earlier_request_only_until_they_fill_one(tmp_path, 
         for _ in range(5):
             remote.store(2, [ShardBatch(7, bytes(10), True)], lambda _: None)
             requests.append(remote._queues[2].in_flight)
+        with pytest.raises(Overloaded, match="data node 2 is slow"):
+            remote.store(2, [ShardBatch(7, bytes(10), True)], lambda _: None, can_wait=True)
         for task in remote._tasks:
             task.cancel()
         await node.peers.close()

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from dsdbd.coordinator.balancing.survey import SurveyRequest, survey
+from dsdbd.errors import Unavailable
 from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, PrepareSuccessor
 from dsdbd.replication.transfer.file_server import tree_bytes
 from dsdbd.storage.blocks.tombstone import decode_tombstones
@@ -22,6 +23,15 @@ def ask(node, **request):
         return survey(services.node, state.data_nodes, SurveyRequest(state.index, **request))
 
     return node.call(send)[data_id(node)]
+
+
+def test_a_node_reports_only_when_it_has_the_metadata_of_the_leader(world):
+    def send(services):
+        state = services.node.metadata.state
+        return survey(services.node, state.data_nodes, SurveyRequest(state.index + 100))
+
+    with pytest.raises(Unavailable, match="cannot report its shards"):
+        world.first.call(send)
 
 
 def test_sizes_include_unflushed_rows_and_only_past_shards_are_flushed(world):

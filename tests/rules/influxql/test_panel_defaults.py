@@ -15,3 +15,4 @@ def test_the_retention_policy_of_a_request_applies_only_to_its_database(cluster)
         ("autogen.m", "d", "p", "d.autogen"),
     ]:
         assert node.rows(f"SELECT v FROM {source}", db=database, rp=policy, epoch="ns") == [[1, expected]]
+    assert node.call(lambda services: len(services.reader.panels._panels)) == 5
