@@ -199,7 +199,6 @@ def source(nodes: tuple[Node, Node, Node], tmp_path: Path) -> Iterator[Source]:
         node.rows(f"DROP DATABASE {made.db} NOW")
 
 
-@pytest.mark.slow_except(statement=["DROP DATABASE {db}", "DROP MEASUREMENT m"])
 @guarantee("A copy notices if its source", "Drops include", "leaves no file", "Spark read")
 @pytest.mark.parametrize("statement", REWRITERS)
 def test_every_copier_notices_a_rewrite(source: Source, statement: str) -> None:
@@ -215,7 +214,6 @@ def test_every_copier_notices_a_rewrite(source: Source, statement: str) -> None:
             assert re.search("changed|replaced|not found|does not exist", str(outcome)), (name, outcome)
 
 
-@pytest.mark.slow_except(statement=["DROP SHARD {shard}"])
 @guarantee("Fails with 503")
 @pytest.mark.parametrize("statement", [DOWNSAMPLE, "DROP SHARD {shard}", "DROP MEASUREMENT m", ALTERATIONS[0]])
 def test_backfill_notices_a_rewrite(source: Source, statement: str) -> None:
@@ -251,7 +249,6 @@ def test_unrelated_changes_disturb_nothing(source: Source) -> None:
     assert source.during(readers, change) == dict.fromkeys(readers, POINTS)
 
 
-@pytest.mark.slow_except(statement=["ALTER MEASUREMENT m RENAME TO n"])
 @guarantee("A query during a schema change")
 @pytest.mark.parametrize("statement", [ALTERATIONS[0], ALTERATIONS[1]])
 def test_nothing_reads_a_half_finished_change(source: Source, statement: str) -> None:
@@ -352,7 +349,6 @@ def test_a_failed_select_into_keeps_what_it_has_written(source: Source) -> None:
     assert source.influxql("SELECT count(w) FROM kept.m") == POINTS
 
 
-@pytest.mark.slow_except(times=[2])
 @guarantee("first starts again, up to twice")
 @pytest.mark.parametrize("times", [2, 3])
 def test_an_export_starts_again_at_most_twice(source: Source, times: int) -> None:
@@ -443,7 +439,6 @@ def test_routine_expiry_fails_no_copy(source: Source) -> None:
     assert all(isinstance(outcome, int) for outcome in outcomes.values()), outcomes
 
 
-@pytest.mark.slow_except(is_forced=[True])
 @guarantee("forced removal of a shard's last owner", "neither do shard moves")
 @pytest.mark.parametrize("is_forced", [False, True])
 def test_removing_an_owner_fails_a_copy_only_if_it_is_forced(

@@ -42,7 +42,7 @@ REASONS = {
     "summaries": "downsampled",
 }
 """What an error must mention in a state in which all shards are readable."""
-FAST_STATES = ("native_histograms", "type_change_at_an_early_end", "summaries", "disk_that_is_not_mounted")
+FAST_STATES = ("summaries", "disk_that_is_not_mounted")
 """The rows that ``make test`` runs. Each row takes several seconds, so ``make test-system`` runs the others."""
 
 
@@ -98,7 +98,6 @@ def check_rows_of_table(cluster, target, directory, states, seed):
     check_database(source, source.nodes, "db")
 
 
-@pytest.mark.slow_except(state=["summaries"])
 @guarantee("never read as empty", "either copy every stored value")
 @pytest.mark.parametrize(
     "state", [one if one in FAST_STATES else pytest.param(one, marks=pytest.mark.slow) for one in STATES]

@@ -24,7 +24,6 @@ def has_failed(document):
     return "error" in document or "error" in document["results"][0]
 
 
-@pytest.mark.slow_except(count=[1])
 @guarantee("A change is acknowledged when a majority of the voters have written it to stable storage")
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_change_is_synced_on_a_majority_and_survives_a_power_failure(cluster, count):

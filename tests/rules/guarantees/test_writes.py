@@ -38,7 +38,6 @@ def owners_first(cluster, count, replicas):
     return sorted(nodes, key=lambda node: node not in owners)
 
 
-@pytest.mark.slow_except(replicas=[2])
 @guarantee("is on stable storage on a majority of the shard's owners", "the write is on stable storage on every owner")
 @pytest.mark.parametrize(("replicas", "majority"), [(2, 2), (3, 2), (4, 3)])
 def test_a_write_is_acknowledged_as_soon_as_enough_owners_have_synced_it(cluster, replicas, majority):
@@ -62,7 +61,6 @@ def test_one_of_two_owners_is_not_a_quorum(cluster):
     assert [write(first, "alone", level) for level in ("quorum", "all", "one")] == [504, 504, 204]
 
 
-@pytest.mark.slow_except(through_owner=[True])
 @guarantee("a copy queued on a third node (a hint) counts toward the quorum")
 @pytest.mark.parametrize("through_owner", [True, False])
 def test_a_synced_hint_on_a_third_node_completes_the_quorum(cluster, through_owner):
@@ -80,7 +78,6 @@ def test_a_synced_hint_on_a_third_node_completes_the_quorum(cluster, through_own
     wait_until(lambda: down in cluster.holders("hinted", "wal"), "the hint is delivered", pause_s=0.5)
 
 
-@pytest.mark.slow_except(level=["all"])
 @guarantee("A write at either level survives any crash or power failure")
 @pytest.mark.parametrize("level", ["quorum", "all"])
 def test_acknowledged_writes_survive_a_crash_of_all_nodes(cluster, level):
@@ -99,7 +96,6 @@ def test_acknowledged_writes_survive_a_crash_of_all_nodes(cluster, level):
         assert read(nodes[-1], consistency="quorum") == written
 
 
-@pytest.mark.slow_except(zones=["abc"])
 @guarantee("survives the permanent loss of one node, or of one of three zones")
 @pytest.mark.parametrize("zones", ["abc", "aaabc"], ids=["node", "zone"])
 def test_a_quorum_write_survives_the_loss_of_its_fastest_owners(cluster, zones):

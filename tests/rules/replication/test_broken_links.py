@@ -56,7 +56,6 @@ def cut(cluster: InProcessCluster, source: Daemon, target: Daemon, *, both: bool
     cluster.advance(DETECTION_S)
 
 
-@pytest.mark.slow_except(both=[True], reject=[False])
 @guarantee("silently miss the newest points for at most three seconds", "it returns the right result, warns or fails")
 @pytest.mark.parametrize(
     ("from_leader", "both", "reject"), [(False, True, False), (False, False, False), (True, True, True)]

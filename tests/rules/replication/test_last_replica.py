@@ -57,7 +57,6 @@ def assert_never_served(cluster, client, node, *, is_prompt=False):
         cluster.advance(1)
 
 
-@pytest.mark.slow_except(absence=[stall])
 @guarantee("needs no comparison")
 @pytest.mark.parametrize("absence", [restart, crash, stall])
 def test_last_replica_is_served_again(cluster, absence):

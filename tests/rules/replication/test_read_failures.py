@@ -128,7 +128,6 @@ def damage_files(node, cases):
                 file.write(bytes(path.stat().st_size))
 
 
-@pytest.mark.slow_except(fail=[dead_owner])
 @pytest.mark.parametrize("fail", [dead_owner, stale_owner, damaged_file, broken_link])
 @guarantee("the read uses another replica")
 @in_two_tiers(LANGUAGES)
@@ -172,7 +171,6 @@ def damage_wal(node):
         path.write_bytes(path.read_bytes().replace(b"host=h", b"host=X"))
 
 
-@pytest.mark.slow_except(damaged=["wal"])
 @pytest.mark.parametrize("damaged", ["local", "remote", pytest.param("both", marks=pytest.mark.slow), "wal"])
 @guarantee("If no intact replica is reachable")
 @in_two_tiers(LANGUAGES)

@@ -44,7 +44,6 @@ def lost_requests(node):
     return stack
 
 
-@pytest.mark.slow_except(failure=[crash])
 @guarantee("all replicas of a shard converge automatically within 30 seconds")
 @pytest.mark.parametrize("failure", [crash, partition, lost_requests])
 def test_replicas_converge_without_hints(cluster, failure):

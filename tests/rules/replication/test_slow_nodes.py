@@ -86,7 +86,6 @@ def wait_for_recovery(nodes):
     wait_until(lambda: nodes[0].status()["status"] == "pass", "the hints are delivered", 30, 0.5)
 
 
-@pytest.mark.slow_except(fault=[slow_disk])
 @guarantee("does not wait for a slow owner")
 @pytest.mark.parametrize("fault", [slow_disk, slow_network, slow_inbound])
 @pytest.mark.parametrize(

@@ -43,7 +43,6 @@ def show_series(node, database, options):
     return 7 * len(node.rows("SHOW SERIES", db=database, **options)), ""
 
 
-@pytest.mark.slow_except(reader=["promql"])
 @guarantee("first confirms its list of shards with the leader")
 @pytest.mark.parametrize(
     ("reader", "by_policy"),
@@ -71,7 +70,6 @@ def test_isolated_node_fails_from_the_moment_of_the_write(cluster, nodes, replic
         assert READERS["influxql"](isolated, "d", {}) == (0, "")
 
 
-@pytest.mark.slow_except(replicas=[2], dead=[1])
 @guarantee("Without a leader, it asks the other data nodes")
 @pytest.mark.parametrize(("replicas", "dead", "status"), [(3, 1, 200), (3, 2, 503), (2, 0, 200), (2, 1, 503)])
 def test_without_a_leader_every_possible_majority_must_respond(cluster, replicas, dead, status):

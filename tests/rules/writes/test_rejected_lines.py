@@ -60,7 +60,6 @@ def node(nodes):
     nodes[0].rows("DROP DATABASE d NOW")
 
 
-@pytest.mark.slow_except(cause=["retention"])
 @guarantee("A batch that accept_partial=false")
 @pytest.mark.parametrize("width", [0, 10], ids=["tables", "samples"])
 @pytest.mark.parametrize("cause", CAUSES)
