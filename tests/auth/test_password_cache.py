@@ -65,6 +65,7 @@ def test_password_guessing_does_not_delay_other_clients(monkeypatch: pytest.Monk
     asyncio.run(ask())
 
 
+@pytest.mark.slow
 def test_unknown_user_names_do_not_delay_valid_logins(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logins_module, "verify_password", lambda password, stored: password == stored)
 

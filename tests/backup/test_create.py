@@ -69,6 +69,7 @@ def test_quick_backup_skips_verification_of_reused_files(address: str, node: Nod
     assert any("copying shard 1 again" in line for line in back_up(address, kept))
 
 
+@pytest.mark.slow
 def test_only_compared_shards_are_remembered_as_verified(address: str, node: Node, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     directory = BackupDirectory(LocalFiles(kept))

@@ -64,6 +64,7 @@ def expected(row: dict[str, Any], tags: list[str]) -> tuple[dict[str, str], dict
     return keys, {name: value for name, value in fields.items() if value == value}
 
 
+@pytest.mark.slow
 @given(tables(), NAMES)
 def test_rows_round_trip(given_table: tuple[pa.Table, list[str]], measurement: str) -> None:
     table, tags = given_table

@@ -79,6 +79,7 @@ TIMES = np.array([5, -5, 0, 1 << 62, -(1 << 62), 7])
 VERSIONS = np.array([1, 1 << 40, 3, 1 << 62, 5, 7 << 10])
 
 
+@pytest.mark.slow
 def test_hash_depends_on_every_component_of_a_value() -> None:
     """Changing one component of a value, or swapping two components, changes its hash."""
     seen: set[int] = set()
@@ -119,6 +120,7 @@ def test_row_hash_is_sum_of_value_hashes_for_any_batch_size(monkeypatch: pytest.
     assert value_hashes("s", coded).tolist() == value_hashes("s", COLUMNS["s"]).tolist()
 
 
+@pytest.mark.slow
 @given(
     st.integers(-(1 << 62), 1 << 62),
     st.integers(1, 1 << 62),

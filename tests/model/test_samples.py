@@ -67,6 +67,7 @@ def test_samples_iterate_as_points_per_measurement(points: list[Point]) -> None:
     assert sum(counts.values()) == len(points)
 
 
+@pytest.mark.slow
 @given(written)
 def test_tables_convert_back_to_samples(points: list[Point]) -> None:
     samples = samples_of(points)
@@ -90,6 +91,7 @@ def test_split_parts_contain_only_their_series_fields_and_strings(points: list[P
         assert mine.texts.to_pylist() == alone.texts.to_pylist()
 
 
+@pytest.mark.slow
 @given(written, st.data())
 def test_selection_drops_unused_series_fields_and_strings(points: list[Point], data: st.DataObject) -> None:
     chosen = data.draw(st.lists(st.sampled_from(range(len(points))), unique=True) if points else st.just([]))
@@ -106,6 +108,7 @@ def test_selection_drops_unused_series_fields_and_strings(points: list[Point], d
     assert selected.texts.to_pylist() == [held["s"] for _, _, held in left if "s" in held]
 
 
+@pytest.mark.slow
 @given(written.filter(bool), st.data())
 def test_sample_batch_round_trips_and_corruption_is_detected(points: list[Point], data: st.DataObject) -> None:
     samples = samples_of(points)
@@ -184,6 +187,7 @@ def test_concatenation_preserves_points_and_write_order(requests: list[tuple[lis
     assert encode_batch(Batch(1, compiled.concat_samples(parts))) == encoded
 
 
+@pytest.mark.slow
 @given(written.filter(bool))
 def test_compiled_conversion_of_tables_matches_python(points: list[Point]) -> None:
     compiled = pytest.importorskip("dsdbd.model.compiled_samples", reason=NOT_COMPILED)

@@ -15,6 +15,7 @@ texts = st.text("ab,= \\ü", min_size=1, max_size=6).filter(lambda text: not tex
 many = st.dictionaries(texts, texts, max_size=4)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.text("m,= ü", min_size=1, max_size=5), many)
 def test_series_key_round_trips_and_is_valid_line_protocol(measurement: str, tags: dict[str, str]) -> None:

@@ -11,7 +11,7 @@ from dsdbd.query import QueryCancelled
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
 
 
-@pytest.mark.slow_except(state=["42883"])
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "state"),
     [

@@ -62,6 +62,7 @@ def test_error_has_position_and_reason(text, position, reason):
         run(text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after"), [("(", ")"), ("abs(", ")"), ("sum(", ")"), ("-", ""), ("", "+1"), ("", "^1"), ("", " or x")]
 )

@@ -111,6 +111,7 @@ def test_empty_time_range_returns_no_rows_despite_look_back() -> None:
     assert rows("SELECT difference(max(litres)) FROM meter WHERE time >= 50h AND time < 40h GROUP BY time(1h)") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ["America/New_York", "Europe/Berlin", "Australia/Lord_Howe", "America/St_Johns"])
 @pytest.mark.parametrize("hours", [-9, 1, 2, 3, 12, 23])
 def test_daily_windows_with_offset_follow_local_time_all_year(zone: str, hours: int) -> None:
@@ -158,6 +159,7 @@ def test_difference_after_25_hour_day_is_independent_of_range_start() -> None:
     assert later == earlier[1:] == [["2020-10-26T00:00:00+01:00", 24 - 25]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interval", ["7m", "25m", "50m", "90m"])
 @pytest.mark.parametrize("order", ["", " ORDER BY time DESC"])
 @pytest.mark.parametrize("fill", ["none", "null"])

@@ -116,6 +116,7 @@ def test_bucket_start_at_dst_end() -> None:
     assert begin.tolist() == [start_ns + HOUR]
 
 
+@pytest.mark.slow
 def test_zoned_timestamp_format_is_independent_of_result_size() -> None:
     rows = 20_000
     times_ns = 1_540_600_000 * S + np.arange(rows, dtype=np.int64) * 37 * S + np.arange(rows) % 3

@@ -10,6 +10,8 @@ from dsdbd.limits import MAX_QUERY_SHAPES
 from dsdbd.query_tracking.query_stats import QueryStats
 from dsdbd.query_tracking.shape_totals import merged
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("count", [1, 99, 100, 101, 5000])
 def test_merged_totals_equal_those_of_all_calls(count):

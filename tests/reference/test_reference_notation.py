@@ -62,6 +62,7 @@ def test_differences_are_located() -> None:
     assert difference(coded, Answer(400, {}, b'{"error":"no"}\n')) == ""
 
 
+@pytest.mark.slow
 def test_random_statements_are_repeatable_and_mostly_valid() -> None:
     made = statements(7, 500)
     assert made == statements(7, 500) != statements(8, 500)

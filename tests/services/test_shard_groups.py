@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -58,6 +59,7 @@ POLICIES = st.lists(
 STATES = st.builds(a_state, POLICIES, st.lists(HOURS, max_size=12))
 
 
+@pytest.mark.slow
 @given(STATES, HOURS | MINUTES)
 def test_group_expires_when_all_its_points_are_past_retention(state: MetaState, now_ns: int) -> None:
     due = {(command.policy, command.id): group for group, command in shard_groups.expired_groups(state, now_ns)}

@@ -60,6 +60,7 @@ def parquet_files(store: Store) -> set[Path]:
     return set(store.shard(1).directory.rglob("*.parquet"))
 
 
+@pytest.mark.slow
 def test_deleted_series_are_released(store: Store) -> None:
     put(store, 1, [*pods("old", 2_000), *pods("live", 1)])
     store.flush()
@@ -291,6 +292,7 @@ def test_reads_are_correct_while_series_are_released(tmp_path: Path, seed: int) 
         store.close()
 
 
+@pytest.mark.slow
 def test_pinned_file_does_not_restore_deleted_rows_after_restart(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     try:

@@ -24,6 +24,7 @@ def put_rows(store: Store, rows: VERSIONED) -> None:
     store.submit(KEY, Batch(int(versions.max()), (points,))).result(20)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flushed", [False, True])
 @pytest.mark.parametrize("reopened", [False, True])
 def test_each_row_is_resolved_by_its_version(tmp_path: Path, flushed: bool, reopened: bool) -> None:

@@ -81,6 +81,7 @@ def delete(store: Store, version: int, predicate=None, low: int = MIN_NS, high: 
     store.delete(KEY, [Tombstone(name, predicate, low, high, version)])
 
 
+@pytest.mark.slow
 def test_deletes_in_several_shards_share_one_wal_fsync(tmp_path: Path) -> None:
     keys = [ShardKey("db", "rp", number) for number in range(1, 21)]
     store = open_store(tmp_path)
@@ -231,6 +232,7 @@ def retyped(version: int, rows: list) -> Batch:
     return Batch(version, (Points("m", points.series, points.series_index, points.time_ns, {"f": column}),))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flushed", [False, True])
 @pytest.mark.parametrize("reopened", [False, True])
 def test_deleted_field_can_be_recreated_with_different_type(tmp_path: Path, flushed: bool, reopened: bool) -> None:

@@ -99,6 +99,7 @@ def test_a_disk_that_disappears_under_a_cold_shard(tmp_path: Path, level: str, f
         assert times(store) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["d", "d/p", "d/p/1"])
 def test_a_shard_that_is_not_in_the_roster_is_not_empty(tmp_path: Path, level: str) -> None:
     stored(tmp_path)

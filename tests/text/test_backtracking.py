@@ -66,6 +66,7 @@ def test_long_configuration_values_are_parsed() -> None:
             parse(text)
 
 
+@pytest.mark.slow
 def test_advice_is_searched_for_a_long_statement() -> None:
     assert advice("Parser", "syntax error", long_text("time(", "1"), 1) == ""
     text = long_text("a IN (", " ", "(b")

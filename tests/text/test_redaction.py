@@ -15,6 +15,7 @@ from dsdbd.text.redaction import REDACTED, redact
 from tests.helpers.passwords import encode, leaks, new_password, spell_parameters, spell_statement
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "redacted"),
     [

@@ -21,6 +21,7 @@ def test_other_strings_are_unchanged():
     assert unescape(pa.array(["=1"])).to_pylist() == ["=1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [pa.string(), pa.large_string(), pa.dictionary(pa.int32(), pa.string())])
 def test_unescape_restores_every_short_string(kind):
     texts = ["".join(chars) for size in range(5) for chars in itertools.product("'=- \t\na\uff0b", repeat=size)]

@@ -39,6 +39,7 @@ def test_line_boundaries_match_daemon(lines: list[str]) -> None:
     assert ours == [line.strip(b"\r\n \t\0") for _, line in numbered_lines(body)]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(300))
 @given(st.lists(st.sampled_from(_PIECES), max_size=40), st.integers(0, 60))
 def test_no_bytes_are_lost_between_chunks(pieces: list[str], cut: int) -> None:

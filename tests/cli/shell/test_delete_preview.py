@@ -2,6 +2,8 @@
 
 import itertools
 
+import pytest
+
 from dsdb_cli.shell.delete_preview import drops_of, previews_of
 from dsdbd.influxql import ast, parse
 
@@ -14,6 +16,7 @@ DELETES = (
 OTHERS = ("SELECT /it's/ FROM m", "EXPLAIN DELETE FROM m", "DROP DATABASE d", "SHOW SERIES -- delete;\n")
 
 
+@pytest.mark.slow
 def test_every_delete_is_found_and_no_preview_changes_anything() -> None:
     explain = type(parse("EXPLAIN DELETE FROM m")[0])
     for statements in itertools.product(DELETES + OTHERS, repeat=3):

@@ -40,6 +40,7 @@ def test_entries_survive_in_order_and_are_private(tmp_path: Path) -> None:
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
+@pytest.mark.slow
 def test_the_file_is_bounded(tmp_path: Path) -> None:
     path = tmp_path / "h"
     history = HistoryFile(path)

@@ -103,6 +103,7 @@ PARTS = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(PARTS | st.binary(max_size=3), max_size=30).map(b"".join), max_size=3))
 def test_arbitrary_bytes_never_raise(messages: list[bytes]) -> None:
     parsed = decode(*messages)

@@ -89,6 +89,7 @@ def test_target_info_covers_the_samples_of_an_identified_resource():
         assert lines(translated(read(*metrics, resource=resource)))[5:] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scale", "counts", "schema", "expected"),
     [

@@ -78,6 +78,7 @@ def test_samples(version: int, labels: dict, samples: list, stored: list) -> Non
         assert (parsed.error_count, parsed.conflict_count) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [1, 2])
 @pytest.mark.parametrize(
     ("bad", "reason"),

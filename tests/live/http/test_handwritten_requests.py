@@ -87,7 +87,7 @@ def script(request, tmp_path_factory):
         client.daemon.kill()
 
 
-@pytest.mark.slow_except(seed=[1])
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 1, 2])
 def test_pipelined_habits_are_stored_and_answered_after_a_half_close(script, seed):
     headers = [

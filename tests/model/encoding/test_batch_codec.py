@@ -68,6 +68,7 @@ def test_numeric_points_encode_deterministically() -> None:
             assert table["f:b"].to_pylist() == list(reversed(range(rows)))
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.lists(st.text("aü日\0f:", min_size=1, max_size=3), min_size=1, max_size=3, unique=True), max_size=20)
 )

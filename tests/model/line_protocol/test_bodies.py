@@ -63,6 +63,7 @@ def test_values_of_any_characters(values: list[str]) -> None:
         check(f"m,t=1 v={value} 9\nn v={value}\nm,t=1 v=1 {value}\nn w=1,v={value},w=2 1".encode())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "odd",
     [
@@ -182,6 +183,7 @@ def test_last_duplicate_field_wins_regardless_of_type() -> None:
     check(b"disk free=1,free=2i 1\nm q=1 1\nm time=1 1\nm q=2i,a=1,q=3 2\nm q=4,a=1,q=t,q=5i 3")
 
 
+@pytest.mark.slow
 def test_rows_with_dissimilar_fields_use_separate_tables() -> None:
     sparse = check(b"\n".join(b"m,t=%d f%d=%d 1" % (row % 3, row, row) for row in range(100)))
     assert len(sparse.points) == 100

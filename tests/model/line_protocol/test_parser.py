@@ -81,6 +81,7 @@ def test_utf8_bom_and_utf16_bodies_parse_identically(saved: str) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_carriage_return_line_endings() -> None:
     parsed = parse(b'# 5" of rain\rm s="a\rb" 1\rm s="c" 2\r')
     assert [row[2]["s"] for row in rows_of(parsed)] == ["a\rb", "c"]

@@ -87,6 +87,7 @@ def test_http_request_is_a_protocol_violation() -> None:
         reader.take_startup()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("parse", PARSERS, ids=lambda parse: parse.__name__)
 def test_malformed_messages_are_rejected(parse: Callable[[bytes], object]) -> None:
     """Mutate valid messages by changing, removing and inserting bytes."""

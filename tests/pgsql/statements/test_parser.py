@@ -156,6 +156,7 @@ WORDS = [
 ]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(st.lists(st.sampled_from(WORDS) | st.text(max_size=3)).map(" ".join))
 def test_arbitrary_input_is_split_or_rejected(text: str) -> None:

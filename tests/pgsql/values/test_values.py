@@ -131,6 +131,7 @@ def values(draw: st.DrawFn) -> tuple[Any, Any]:
     return kind, draw(COLUMNS[kind])
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(200))
 @given(values(), st.booleans())
 def test_psycopg_parameters_are_decoded(example: tuple[Any, Any], binary: bool) -> None:

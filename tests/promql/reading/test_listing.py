@@ -300,6 +300,7 @@ def test_show_with_many_loaded_measurements(store: Store) -> None:
     assert found == [shown([ShardSet(spans(store))], text) for text in texts]
 
 
+@pytest.mark.slow
 def test_unfiltered_show_does_not_index_each_metric(store: Store) -> None:
     scrape(store, 110, "abcdefghi", metrics=500)
     for text, columns in (

@@ -60,6 +60,7 @@ def test_healthy_pair_equals_its_first_replica(interval):
         assert one(first, second) == first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", range(-7, 8))
 def test_each_missed_scrape_is_replaced_by_its_counterpart(offset):
     choose = random.Random(offset)

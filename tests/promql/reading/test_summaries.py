@@ -18,6 +18,7 @@ def increases(values):
     return np.where(values[:, 1:] < values[:, :-1], values[:, 1:], np.diff(values)).sum(axis=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [2, 3, 4, 5])
 def test_every_short_counter_keeps_its_increase(length):
     raw = np.array(list(itertools.product((0, 0.1, 0.3, 7, 1e6), repeat=length)))

@@ -14,6 +14,8 @@ from dsdbd.query.plan.planner import Planner
 from tests.query.execution.test_compiled_buckets import random_query, random_shard
 from tests.query.query_engine import parse_one
 
+pytestmark = pytest.mark.slow
+
 SOURCE = ("db", "rp")
 
 
@@ -31,7 +33,6 @@ def result(plan, encoded):
     return b"".join(query.encode_results_json([query.StatementResult(0, query.finish(plan, merged))]))
 
 
-@pytest.mark.slow
 def test_compact_and_arrow_formats_are_equivalent():
     compact_parts = 0
     for plan, parts in partials(random.Random(1), 100):

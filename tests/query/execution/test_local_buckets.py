@@ -96,6 +96,7 @@ def test_boundaries_assign_each_time_to_its_bucket(zone: str, moment: str) -> No
             assert (times - (times - offset_ns) % interval_ns).tolist() == expected.tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("time_ns", [MIN_TIME_NS + 3 * DAY_NS, MAX_TIME_NS - 3 * DAY_NS, MAX_TIME_NS])
 def test_timestamps_near_the_limits(time_ns: int) -> None:
     times = [time_ns - minutes * MINUTE_NS for minutes in reversed(range(2100))]

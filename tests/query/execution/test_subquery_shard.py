@@ -64,6 +64,7 @@ def nested_of(*, ascending: bool) -> NestedPlan:
     return NestedPlan(plan, (), ("v",))
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(0, 2), st.integers(-3, 3), st.integers(0, 99)), min_size=1, max_size=40),
     st.booleans(),
@@ -188,6 +189,7 @@ def test_documented_differences_from_influxdb(statement: str, expected: list[lis
     assert values(statement) == expected
 
 
+@pytest.mark.slow
 def test_subquery_nesting_is_supported_up_to_limit() -> None:
     def deep(levels: int) -> str:
         return "select v from (" * levels + "select v from cpu" + ")" * levels

@@ -38,6 +38,7 @@ def rows_of(statement: str, nodes: list[list[MemoryShard]]) -> list[list[object]
     return found.get((), [])
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(1, 8), st.booleans())
 def test_top_and_bottom_break_ties_by_earliest_timestamp(
@@ -50,6 +51,7 @@ def test_top_and_bottom_break_ties_by_earliest_timestamp(
     assert rows_of(f"select {name}(n, {count}), host from m", shards(chosen)) == [[t, v, h] for t, h, v in wanted]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(points, st.integers(1, 4))
 def test_top_with_a_tag_returns_one_point_per_tag_value(chosen: list[tuple[int, str, int]], count: int) -> None:

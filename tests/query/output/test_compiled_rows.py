@@ -43,6 +43,7 @@ def both(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> bytes:
 _INTS = st.integers(-(1 << 63), (1 << 63) - 1)
 
 
+@pytest.mark.slow
 @given(st.lists(_FLOATS, max_size=20))
 @example([0.0, -0.0, 1e15, 1e15 - 1, 999999999999999.9, 1e-4, 9.999e-5, 1e21, 1e20, 5e-324, 0.1, 3.0])
 def test_float_format_matches_go(values: list[float]) -> None:
@@ -86,6 +87,7 @@ def test_timestamp_format_matches_go(times: list[int]) -> None:
     assert encode_rows((column,), 0, None).decode() == ",".join(f'["{format_rfc3339nano(time)}"]' for time in times)
 
 
+@pytest.mark.slow
 @given(
     st.lists(_INTS | st.integers(0, 200_000).map(lambda second: second * 10**9), min_size=17, max_size=40),
     st.integers(1, 4),

@@ -100,6 +100,7 @@ EPOCHS = st.sampled_from((None, "ns", "ms"))
 MESSAGES = (("warning", "old"),)
 
 
+@pytest.mark.slow
 @given(st.lists(answers(), min_size=1, max_size=3), EPOCHS, st.booleans())
 def test_streamed_json_matches_single_call_encoding(statements: list[Drawn], epoch: str | None, pretty: bool) -> None:
     results = [
@@ -135,6 +136,7 @@ def test_streamed_csv_matches_single_call_encoding(statements: list[Drawn], epoc
     assert b"".join(pieces) == b"".join(encode_results_csv(results, epoch=epoch))
 
 
+@pytest.mark.slow
 @given(answers(), st.integers(1, 50))
 def test_chunks(drawn: Drawn, size: int) -> None:
     whole, parts = drawn

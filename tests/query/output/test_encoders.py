@@ -110,7 +110,7 @@ def test_floats_round_trip_and_use_exponents_only_when_extreme(values: list[floa
         assert "e" not in text
 
 
-@pytest.mark.slow_except(short_share=[0.2])
+@pytest.mark.slow
 @pytest.mark.parametrize("exponents", [True, False])
 @pytest.mark.parametrize("short_share", [0, 0.2, 0.7])
 def test_floats_have_the_same_digits_as_in_numpy(exponents: bool, short_share: float) -> None:

@@ -307,6 +307,7 @@ def test_selective_filters_need_one_fetch() -> None:
         assert fetch_counted(text, grid(10, 100), 150)[0].fetches == 1
 
 
+@pytest.mark.slow
 def test_dense_range_is_split() -> None:
     rows = [*grid(4, 500), Row("m", (("host", "early"),), -(10**12), (("x", 0),))]
     found, given_rows = fetch_counted("select x from m", rows, 100)

@@ -9,6 +9,7 @@ from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from dsdbd.system.memory.query_memory import QueryMemory
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("copy", "kind"), [(take_strings, str), (encode_series_keys, str.encode)])
 @pytest.mark.parametrize(("length", "reserved_bytes"), [(10, 0), (2000, 60_000_000)])
 def test_long_keys_are_reserved(copy, kind, length, reserved_bytes):

@@ -69,6 +69,7 @@ def test_file_without_a_declaration_has_conflicts(node: Node, tmp_path: Path, he
     assert ("in.lp:1: invalid declaration" in done.stderr) == bool(heading)
 
 
+@pytest.mark.slow
 def test_second_numeric_type_during_an_export_is_noticed(node: Node) -> None:
     client, stale = Client(Endpoint(node.host, node.http_port)), StaleResults(are_allowed=False)
     (policy,) = read_catalog(client, "d", "", stale)["d"]

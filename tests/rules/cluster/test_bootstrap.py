@@ -132,6 +132,7 @@ def test_unreachable_join_addresses_are_skipped(cluster: InProcessCluster, unkno
     assert third.exit_code is None
 
 
+@pytest.mark.slow
 def test_join_accepts_node_port_instead_of_meta_port(cluster: InProcessCluster) -> None:
     first = cluster.add().start()
     cluster.add(join=[first.address]).start()

@@ -14,6 +14,8 @@ from tests.helpers.databases import data_id
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import wait_until
 
+pytestmark = pytest.mark.slow
+
 COUNT = "SELECT count(v) FROM m"
 
 
@@ -83,7 +85,6 @@ def test_unmounted_disk_is_reported_and_used_once_mounted(cluster: InProcessClus
     assert "storage" not in checks(node)
 
 
-@pytest.mark.slow
 def test_lost_disk_is_rebuilt_and_unreplicated_shards_are_reported(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     lost = nodes[2]
@@ -124,7 +125,6 @@ def _short(daemon: Node) -> bool:
     return bool(daemon.status()["shards"]["under_replicated"])
 
 
-@pytest.mark.slow
 def test_temporarily_missing_disk_loses_no_points(cluster: InProcessCluster) -> None:
     nodes = cluster.grow(3)
     victim = next(node for node in nodes if not node.is_leader())
@@ -151,7 +151,6 @@ def test_temporarily_missing_disk_loses_no_points(cluster: InProcessCluster) -> 
     wait_until(lambda: count(victim) == 23, "from its own files, alone")
 
 
-@pytest.mark.slow
 def test_older_directory_copy_is_used_only_after_accepting_loss(cluster: InProcessCluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
@@ -172,7 +171,6 @@ def test_older_directory_copy_is_used_only_after_accepting_loss(cluster: InProce
     assert "lost" in checks(node)
 
 
-@pytest.mark.slow
 def test_node_restored_from_snapshot_serves_no_stale_results(cluster: InProcessCluster) -> None:
     """After a virtual machine snapshot is restored, the node's directories are consistent with each other."""
     nodes = cluster.grow(3)
@@ -213,7 +211,6 @@ def test_node_restored_from_snapshot_serves_no_stale_results(cluster: InProcessC
     assert count(victim) == 20
 
 
-@pytest.mark.slow
 def test_restored_snapshot_is_detected_after_all_nodes_crash(cluster: InProcessCluster) -> None:
     victim, *others = cluster.grow(3)
 
@@ -245,7 +242,6 @@ def test_restored_snapshot_is_detected_after_all_nodes_crash(cluster: InProcessC
     assert "older copies" in started_without_disk(victim)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["data", "wal", "hh"])
 def test_points_of_another_node_are_neither_adopted_nor_removed(cluster: InProcessCluster, name: str) -> None:
     first = cluster.add().start()
@@ -285,7 +281,6 @@ def mount(node: Node, names: list[str]) -> None:
         (node.root / f"{name}-disk").rename(node.root / name)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("names", [["meta"], ["meta", "data"]], ids="+".join)
 @pytest.mark.parametrize("ending", ["stop", "kill", "mount"])
 def test_member_returns_after_a_start_without_its_metadata(
@@ -314,7 +309,6 @@ def test_member_returns_after_a_start_without_its_metadata(
     assert not (node.root / "data/_internal").exists()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 def test_points_of_a_start_without_the_metadata_are_kept(cluster: InProcessCluster, ending: str) -> None:
     node = cluster.grow(3)[2]

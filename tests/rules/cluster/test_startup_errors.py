@@ -99,6 +99,7 @@ def test_single_node_cluster_cannot_join_another_cluster(cluster: InProcessClust
     assert lone.status()["cluster_id"] == ids[1]
 
 
+@pytest.mark.slow
 def test_join_list_spanning_two_clusters_is_rejected(cluster: InProcessCluster) -> None:
     first, second = cluster.add().start(), cluster.add().start()
     lost = cluster.add(join=[first.meta_address, second.meta_address])
@@ -160,6 +161,7 @@ def test_corrupt_identity_prevents_startup(cluster: InProcessCluster, content: b
     refused(daemon, 11, "node.json", "DROP META SERVER")
 
 
+@pytest.mark.slow
 def test_bit_flip_in_raft_journal_prevents_startup(cluster: InProcessCluster) -> None:
     daemon = cluster.add().start()
     for number in range(5):
@@ -225,6 +227,7 @@ def test_wildcard_bind_generates_secret_that_joiners_can_copy(cluster: InProcess
     assert len(joiner.servers()["meta_nodes"]) == 2
 
 
+@pytest.mark.slow
 def test_loopback_nodes_use_secret_if_authentication_is_enabled(cluster: InProcessCluster) -> None:
     """Otherwise, a client of a local proxy could sign requests as a node and create an administrator."""
     settings = {"http": ["auth-enabled = true"]}

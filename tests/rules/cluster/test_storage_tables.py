@@ -203,6 +203,7 @@ def test_downsampling_leaves_the_growth_of_summaries(cluster):
     assert row["bytes"] + table(node, "disks")[0]["dropped_bytes"] == file_bytes([node])
 
 
+@pytest.mark.slow
 def test_a_new_measurement_is_extrapolated_while_it_is_written(cluster):
     (node,), now = cluster.grow(1, monitored=False), int(time.time())
     node.rows("CREATE DATABASE d")

@@ -6,6 +6,8 @@ import gzip
 import socket
 from typing import Any
 
+import pytest
+
 from tests.inprocess.cluster import InProcessCluster, Node
 from tests.live.daemons import free_port, request, wait_until
 
@@ -20,6 +22,7 @@ def names(rates: list[dict[str, Any]]) -> set[tuple[str, str]]:
     return {(rate["database"], rate["name"]) for rate in rates if rate["points"] > 0}
 
 
+@pytest.mark.slow
 def test_activity_covers_all_write_paths(cluster: InProcessCluster) -> None:
     port = free_port()
     listener = [f'bind-address = "127.0.0.1:{port}"', "enabled = true", 'database = "d"', 'batch-timeout = "10ms"']

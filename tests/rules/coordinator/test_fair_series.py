@@ -119,6 +119,7 @@ def test_a_full_replica_receives_the_points_that_it_missed(cluster: InProcessClu
         assert [stored(small, name, "request") for name in ("noisy", "quiet")] == expected
 
 
+@pytest.mark.slow
 def test_a_flood_of_names_limits_only_its_database(cluster: InProcessCluster) -> None:
     (node,) = start(cluster, 1)
     node.call(lambda services: setattr(services.writer.admission._schema, "limit_bytes", 5_000))

@@ -65,6 +65,7 @@ def test_sql_shows_the_partition_of_each_group(node):
     assert request("POST", node.url("/sql", db="shown"), text).json["rows"] == [["rack", ["big"]], [None, []]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tag", "reason"),
     [("", "1 to 255 bytes"), ("é" * 128, "1 to 255 bytes"), ("Time", "time is not a tag"), (r"a\nb", "control")],

@@ -112,6 +112,7 @@ def test_a_quorum_read_needs_a_quorum(nodes: list[Node]) -> None:
     assert ask(nodes[0], "SELECT count(v) FROM m", db="three").status == 200
 
 
+@pytest.mark.slow
 def test_read_consistency_is_set_shown_and_cleared(cluster: InProcessCluster) -> None:
     node, create = (
         cluster.add().start(),

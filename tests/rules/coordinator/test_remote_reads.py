@@ -104,6 +104,7 @@ def test_bound_parameters_apply_to_remote_reads(nodes: tuple[Node, Node]) -> Non
         assert found == [["1970-01-01T00:00:00.000000001Z", 1]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", [*STATEMENTS[:3], *STATEMENTS[4:9], STATEMENTS[12]])
 def test_remote_query_needs_one_request(nodes: tuple[Node, Node], statement: str) -> None:
     owner, other = nodes
@@ -112,6 +113,7 @@ def test_remote_query_needs_one_request(nodes: tuple[Node, Node], statement: str
         assert requests_of(owner, other, statement) == 1
 
 
+@pytest.mark.slow
 def test_a_large_result_takes_several_requests(nodes: tuple[Node, Node]) -> None:
     owner, other = nodes
     assert requests_of(owner, other, "SELECT v FROM many") > 2
@@ -169,6 +171,7 @@ def test_read_fails_over_to_other_replica_immediately(cluster: InProcessCluster)
     wait_until(lambda: ask(other, "SELECT v FROM m").body == expected, "the others answer")
 
 
+@pytest.mark.slow
 def test_schema_changes_are_visible_immediately(nodes: tuple[Node, Node]) -> None:
     owner, other = nodes
     for turn, fields in enumerate(("a=1", "b=1", "c=1i"), 1):

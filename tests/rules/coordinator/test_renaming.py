@@ -53,6 +53,7 @@ def test_rename_rejects_colliding_or_invalid_name(cluster: InProcessCluster) -> 
     assert node.rows("SHOW MEASUREMENTS", db="d") == [["mem"], ["new"]]
 
 
+@pytest.mark.slow
 def test_field_can_be_removed_by_rename_and_select_into(cluster: InProcessCluster) -> None:
     (node,) = cluster.grow(1)
     create([node], "d", "DURATION INF")

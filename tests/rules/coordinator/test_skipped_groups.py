@@ -10,8 +10,9 @@ from tests.rules.coordinator.test_deletes import HOUR_NS
 from tests.rules.coordinator.test_schema_change_faults import EFFECTS, altered, values
 from tests.rules.replication.replicas import RARELY, Replicas
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize("statement", EFFECTS)
 def test_result_equals_the_result_without_skipping(cluster, statement):
     chance, nodes = random.Random(statement), cluster.grow(3, settings=RARELY)
@@ -40,7 +41,6 @@ def test_result_equals_the_result_without_skipping(cluster, statement):
         assert count_exports("plain") >= 12
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("holder", [0, 1, 2])
 def test_rows_of_a_single_replica_are_renamed(cluster, holder):
     replicas = Replicas(cluster, 3)

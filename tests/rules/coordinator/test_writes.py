@@ -145,6 +145,7 @@ def test_sharded_results_match_single_node(nodes: list[Node], lone: Node, replic
     assert not wrong
 
 
+@pytest.mark.slow
 def test_server_assigned_timestamps_match_on_all_replicas(nodes: list[Node]) -> None:
     create(nodes, "stamped", "REPLICATION 3")
     for node in nodes:
@@ -197,6 +198,7 @@ def write_three_types(nodes: list[Node], name: str) -> None:
     assert 204 in {answer.status for answer in answers}
 
 
+@pytest.mark.slow
 def test_all_consistency_levels_succeed_in_healthy_cluster(nodes: list[Node]) -> None:
     create(nodes, "levels", "REPLICATION 3")
     for number, level in enumerate(("any", "one", "quorum", "all")):

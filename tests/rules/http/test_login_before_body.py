@@ -50,6 +50,7 @@ def test_large_unauthenticated_body_is_rejected_before_upload(node: Daemon, path
         assert link.recv(12) == b"HTTP/1.1 401"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", STATEMENTS)
 def test_credentials_in_a_form_are_accepted(node: Daemon, path: str) -> None:
     # A proxy may add a header with other credentials; the form takes precedence.
@@ -88,6 +89,7 @@ def test_unfinished_forms_have_a_budget_and_do_not_block_small_forms(node: Daemo
     wait_until(lambda: status(3 << 20) == 200, "the budget is released")
 
 
+@pytest.mark.slow
 def test_sql_size_errors_report_the_limit(node: Daemon) -> None:
     headers = {"Content-Type": JSON, "Content-Encoding": "gzip"}
     for document, limit in (

@@ -58,6 +58,7 @@ def series_of(daemon: Daemon, statement: str, **parameters: str) -> list[Any]:
     return list(result["series"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [
@@ -82,6 +83,7 @@ def test_downsampled_series_keeps_its_peak(daemon: Daemon, statement: str) -> No
             assert all(value(time) == cell for time, cell in rows)
 
 
+@pytest.mark.slow
 def test_every_format_has_the_same_rows(daemon: Daemon) -> None:
     statement = "SELECT v FROM m GROUP BY host"
     rows = [row for series in series_of(daemon, statement) for row in series["values"]]

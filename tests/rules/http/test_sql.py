@@ -92,6 +92,7 @@ def test_first_statement_removes_leftover_temporary_files(nodes: dict[str, Daemo
     assert not (nodes["owner0"].root / "data" / ".sql-temp" / "left").exists()
 
 
+@pytest.mark.slow
 def test_statement_can_be_sent_as_json_url_or_form(nodes: dict[str, Daemon]) -> None:
     node, text = nodes["stranger"], "SELECT n FROM cpu WHERE host = $host AND time > $since"
     params = {"host": "h1", "since": "2026-01-01T01:00:02+01:00"}
@@ -162,6 +163,7 @@ def test_errors_include_their_position(nodes: dict[str, Daemon]) -> None:
     assert "unknown format" in ask(nodes["owner0"], "SELECT 1", format="xls").json["error"]
 
 
+@pytest.mark.slow
 def test_dropped_measurement_is_not_found(nodes: dict[str, Daemon]) -> None:
     node = nodes["owner0"]
     assert node.write(f"brief v=1 {TIME_NS}", db="d").status == 204
@@ -170,6 +172,7 @@ def test_dropped_measurement_is_not_found(nodes: dict[str, Daemon]) -> None:
     assert "brief does not exist" in ask(node, "SELECT v FROM brief", db="d").json["error"]
 
 
+@pytest.mark.slow
 def test_late_error_aborts_response(nodes: dict[str, Daemon]) -> None:
     late = "SELECT CASE WHEN range < 500000 THEN range ELSE error('boom') END FROM range(600000)"
     for name in ("json", "csv"):

@@ -164,12 +164,14 @@ def test_star_is_sorted_everywhere(node):
     assert ask(node, SQL, text).json == [{"rack": "a", "time": FIRST, "v": 2}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["iox.other", 'public."iox".other'])
 def test_iox_schema(node, table):
     assert ask(node, SQL, f"SELECT {table}.v FROM {table}").json == [{"v": 1}]
     assert node.get("/sql", q=f"SELECT v FROM {table}", db="d", **ROOT).status == 400
 
 
+@pytest.mark.slow
 def test_time_parameters(node):
     text = "SELECT date_bin($width, $t - INTERVAL '1 second', '1970-01-15') AS x"
     assert ask(node, SQL, text, params={"width": "10 seconds", "t": SECOND}).json == [{"x": FIRST}]
@@ -208,6 +210,7 @@ def test_converted_time_bounds_are_pushed_down(node, bound):
     assert "Filters:" in plan and "lambda" not in plan
 
 
+@pytest.mark.slow
 def test_sql_names_and_listings(node):
     assert ask(node, SQL, "SELECT COUNT(*), AVG(v) FROM m").json == [{"count(*)": 2, "avg(m.v)": 1.75}]
     assert [row["table_name"] for row in ask(node, SQL, "SHOW TABLES;").json] == ["m", "other"]
@@ -229,6 +232,7 @@ def test_statuses(node, route):
     assert len(ask(node, route, text).json) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("route", "text", "message"),
     [

@@ -43,6 +43,7 @@ def stored(daemon: Daemon) -> dict[str, list[float]]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["signed", "encrypted"])
 def test_recorded_packets(cluster: Cluster, tmp_path: Path, name: str) -> None:
     port = free_port()

@@ -110,6 +110,7 @@ def test_markers_and_labels_survive_flush_and_restart(cluster: Cluster) -> None:
     check()
 
 
+@pytest.mark.slow
 def test_keep_alive_connection_gets_same_responses(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE prometheus")

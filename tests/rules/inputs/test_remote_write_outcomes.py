@@ -46,6 +46,7 @@ def times(node: Daemon, name: str, field: str = "value", pod: str = "") -> list[
     return [row[0] for row in node.rows(select, db="d", epoch="ms")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("headers", [FIRST, SECOND, SECOND | {"Connection": "close"}], ids=["1", "2", "2-aiohttp"])
 def test_counts_describe_what_was_stored(cluster: Cluster, headers: dict[str, str]) -> None:
     (node,) = cluster.grow(1)
@@ -154,6 +155,7 @@ def test_a_float_stale_marker_ends_a_histogram(cluster: Cluster) -> None:
     assert times(second, "rpc", "__stale__") == [5]
 
 
+@pytest.mark.slow
 def test_after_a_restart_a_marker_ends_only_native_histograms(cluster: Cluster) -> None:
     (node,) = cluster.grow(1)
     node.query("CREATE DATABASE d")

@@ -60,6 +60,7 @@ def _corrupt(path: Path, offset: int) -> None:
     path.write_bytes(content)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "rows"),
     [(part, FLUSHED + IN_WAL) for part in ("..", ".", "data", "wal", "data/d", "data/d/autogen")]

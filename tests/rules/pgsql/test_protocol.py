@@ -102,6 +102,7 @@ def test_transactions(wire: Wire) -> None:
         assert (letters(found), found[-1][1]) == (expected, status), text
 
 
+@pytest.mark.slow
 def test_open_cursors_do_not_block_other_statements(node: Daemon, wire: Wire) -> None:
     """A node runs four statements at a time."""
     wire.begin(user="ann", database="d")

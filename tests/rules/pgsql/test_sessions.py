@@ -145,6 +145,7 @@ def test_set_config_is_rejected_if_it_cannot_be_applied(session: psycopg.Connect
             session.execute(text)
 
 
+@pytest.mark.slow
 def test_catalog_functions_follow_the_search_path(session: psycopg.Connection[Any]) -> None:
     session.execute('SET search_path = "$user", missing, Daily, public')
     text = "SELECT current_schema, current_schemas(true), to_regclass('cpu') = to_regclass('daily.cpu'), v FROM cpu"

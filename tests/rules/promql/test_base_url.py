@@ -68,6 +68,7 @@ def test_write_takes_the_fast_path():
     assert parse_write(head).line.path == "/prometheus/{db}/api/v1/write"
 
 
+@pytest.mark.slow
 def test_federate_returns_the_latest_live_samples(api):
     at = int(time.time() * 1000) - 1000
     api.write_encoded(
@@ -147,6 +148,7 @@ def test_recent_vmalert_restores_only_unresolved_alerts(api):
     assert found.series == [(labels_of(labels | {"n": "1"}), [(3_000_000, 7)])]
 
 
+@pytest.mark.slow
 def test_durations_use_the_step_and_range_of_the_request(api):
     api.write([(labels_of({"__name__": "m"}), [(second * 1000, 1) for second in range(100)])])
     found = api.range("count_over_time(m[step() + range() * 2])", 80_000, 90_000, 7000)

@@ -155,6 +155,7 @@ def test_only_one_series_must_fit(start, monkeypatch):
         assert_same(apis, query, 500_000, 1_000_000, 100_000)
 
 
+@pytest.mark.slow
 def test_range_query_reads_long_windows_once(cluster, start):
     apis = start(3000, max_samples=3000)
     apis[0].write(counter(268, pod=f"p{n}") for n in range(100))

@@ -125,6 +125,7 @@ def test_writes_succeed_without_a_leader(cluster):
     wait_until(lambda: helps(second) == {"m": ["x"], "n": ["y"]}, "the descriptions are stored", 60, 0.5)
 
 
+@pytest.mark.slow
 def test_descriptions_wait_for_the_upgrade(cluster, monkeypatch):
     for module in ("startup.member", "cluster.membership.detection.failure_detector"):
         monkeypatch.setattr(f"dsdbd.{module}.FEATURE_LEVEL", 9)

@@ -109,6 +109,7 @@ def test_shell_shows_histograms(api):
     assert [row[1:] for row in response.results[0].series[0].values] == [["1", "{count:2, sum:3, (1,2]:2}"], ["2", "7"]]
 
 
+@pytest.mark.slow
 def test_subscribers_receive_the_bucket_series(node, api):
     with HttpSink() as sink, new_database(node.url("")) as copy:
         node.rows(f"CREATE SUBSCRIPTION s ON {api.database}.autogen DESTINATIONS ALL '{sink.url}'")

@@ -52,6 +52,7 @@ def test_native_histograms(node, api):
     assert api.instant('rate(x_bucket{le="1.5"}[1m])', 1_230_000).warnings
 
 
+@pytest.mark.slow
 def test_window_that_neither_replica_covers(node, api):
     write_pair(node, api, float)
     assert_constant(api, "increase(x[1h])", 3600, 3700)

@@ -186,6 +186,7 @@ def test_constant_intervals_give_the_same_results_as_columns(session, text):
         assert sorted(session.execute(text.format(one, other, m="m"))) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [

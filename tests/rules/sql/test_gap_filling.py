@@ -106,6 +106,7 @@ def test_months_are_counted_from_the_origin(node, zone, origin, months):
         assert dict(rows) == Counter(max(start for start in starts if start <= time) for time in times)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["date_bin", "date_bin_gapfill"])
 def test_aggregates_are_pushed_down(session, name):
     plan = session.execute(f"EXPLAIN SELECT {name}('1 minute', time) AS time, host, avg(v) {RANGE} GROUP BY 1, 2")
@@ -142,6 +143,7 @@ def test_statement_forms(session, text, expected):
     assert [row[0] for row in session.execute(text)] == expected
 
 
+@pytest.mark.slow
 def test_duckdb_syntax_and_column_names(node):
     text = f"SELECT {BIN} AS t, host, locf(avg(v)) {RANGE} AND v > ? GROUP BY ALL ORDER BY ALL DESC LIMIT ?"
     result = node.get("/sql", q=text, db="d", epoch="s", params="[2, 3]").json

@@ -17,6 +17,7 @@ ALL = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("question", ALL.values(), ids=ALL)
 def test_catalog_query_matches_postgresql(server: Asker, question: Question) -> None:
     answer = server.answer(question)

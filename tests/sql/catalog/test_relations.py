@@ -3,6 +3,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from dsdbd.sql.catalog import TableInfo, relations
 from dsdbd.sql.catalog.contents import SESSION_RELATIONS, TABLE_RELATIONS
 from dsdbd.sql.catalog.definitions import definitions
@@ -20,6 +22,7 @@ def test_relation_columns_match_postgresql() -> None:
         assert table.column_names == [column.name for column in definitions()[name].columns]
 
 
+@pytest.mark.slow
 def test_table_independent_relations_ignore_tables() -> None:
     others = [name for name in (*FIXED, *SESSION_RELATIONS) if name not in TABLE_RELATIONS]
     given = [f"{definitions()[name].schema}.{name}" if name in definitions() else name for name in others]

@@ -48,6 +48,7 @@ def test_a_panel_gets_and_keeps_its_own_worker(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_without_memory_a_panel_gets_the_next_free_worker(tmp_path):
     async def scenario():
         async with small_pool(tmp_path, memory_timeout_s=0) as (pool, used):

@@ -88,6 +88,7 @@ def test_compiled_encoder_matches_python(rows: list[tuple[Any, ...]], unit_ns: i
         assert text == written("json", table, unit_ns)
 
 
+@pytest.mark.slow
 def test_batches_are_concatenated() -> None:
     table = pa.Table.from_batches(pa.table({"a": range(12_000), 'b"': ["x"] * 12_000}).to_batches(max_chunksize=7000))
     rows = [[number, "x"] for number in range(12_000)]

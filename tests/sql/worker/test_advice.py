@@ -10,6 +10,7 @@ from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.duckdb_errors import sql_error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "advised"),
     [

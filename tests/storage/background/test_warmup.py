@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from dsdbd.storage import ShardKey
 from tests.storage.storage_model import eventually, open_store, put
 
 
+@pytest.mark.slow
 def test_shards_are_loaded_before_the_first_query(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for shard_id in range(1, 6):

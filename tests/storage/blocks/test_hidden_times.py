@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ times = st.integers(-5, 15) | st.sampled_from([LEAST, LEAST + 1, GREATEST - 1, G
 ranges = st.lists(st.tuples(times, times, st.integers(1, 9)).map(lambda one: (*sorted(one[:2]), one[2])), min_size=1)
 
 
+@pytest.mark.slow
 @given(ranges, times, times)
 def test_timestamp_has_highest_version_of_covering_ranges(
     many: list[tuple[int, int, int]], one: int, other: int

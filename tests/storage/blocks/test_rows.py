@@ -63,6 +63,7 @@ def test_folding_is_independent_of_grouping(written: list, first: int, second: i
     assert visible(concat_rows(final, TYPES)) == visible(concat_rows(parts, TYPES))
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(40))
 @given(batches)
 def test_folding_removes_empty_rows_and_superseded_values(written: list) -> None:

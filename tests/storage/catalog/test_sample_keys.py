@@ -11,8 +11,9 @@ from dsdbd.storage.blocks.value_table import column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.column_names import series_keys
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_cached_keys_match_the_index() -> None:
     chance, catalog, expected = random.Random(1), SeriesCatalog(), {}
     for turn in range(300):

@@ -207,6 +207,7 @@ def test_queries_do_not_index_large_old_shards(store: Store) -> None:
     assert files_held_open(store.shard(1).directory) == []
 
 
+@pytest.mark.slow
 def test_queries_do_not_wait_while_the_shard_is_indexed(store: Store) -> None:
     write_weeks(store, 1, 1_500)
     state, is_indexing, may_finish = store.shard(1).state, threading.Event(), threading.Event()
@@ -278,6 +279,7 @@ def test_small_shards_are_indexed_until_their_series_churn(store: Store) -> None
     assert len(old) >= 5 and [span.shard_id for span in indexed.spans] == list(range(len(old) + 1, 9))
 
 
+@pytest.mark.slow
 def test_shards_that_background_jobs_load_do_not_block_new_series(store: Store) -> None:
     store.index.release.stop()
     write_weeks(store, 2, 1_500)
@@ -288,6 +290,7 @@ def test_shards_that_background_jobs_load_do_not_block_new_series(store: Store) 
     assert store.index.accepts_new_series
 
 
+@pytest.mark.slow
 def test_files_of_a_running_scan_outlive_a_delete(store: Store) -> None:
     for version in (1, 2):
         put(store, version, [("a", version * 40_000 + at, {"s": "x"}) for at in range(20_000)])

@@ -161,6 +161,7 @@ def test_corruption_error_identifies_the_segment(tmp_path: Path) -> None:
     assert not (tmp_path / "merged.parquet").exists()
 
 
+@pytest.mark.slow
 def test_large_segments_are_compacted_incrementally(tmp_path: Path) -> None:
     """Two files interleave the same series in time, and a third file overwrites some of their rows."""
     count = 100_000

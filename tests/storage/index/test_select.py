@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -25,6 +26,7 @@ predicates = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(100))
 @given(st.lists(tags, max_size=12), predicates)
 def test_the_index_agrees_with_the_predicate(many: list[dict[str, str]], predicate: TagPredicate) -> None:

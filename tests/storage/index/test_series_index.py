@@ -82,6 +82,7 @@ def check(index: SeriesIndex, given_keys: Sequence[bytes], predicate: TagPredica
     assert index.tag_keys(np.arange(len(index))) == {name for one in series for name, _ in one.tags}
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(80))
 @given(st.lists(tags_of(VALUES), max_size=12), predicates, hashes)
 def test_single_series_agree_with_the_reference(
@@ -223,6 +224,7 @@ def test_ids_and_order_are_stable_with_mixed_tag_sets() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_ids_and_order_are_stable_with_unique_tag_keys() -> None:
     index = SeriesIndex()
     keys = [b"cpu,k%d=v\\ %d" % (n * 7919 % 1_009, n) for n in range(1_000)] + [b"cpu,a=%d" % n for n in range(20)]
@@ -268,6 +270,7 @@ def test_readers_need_no_lock_while_series_are_added() -> None:
     assert len(index) == 40_000
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(100))
 @given(st.lists(st.lists(st.integers(-3, 12) | st.integers(-(2**63), 2**63 - 1), max_size=80), max_size=6))
 def test_hash_table_stores_first_of_colliding_hashes(batches: list[list[int]]) -> None:
@@ -337,6 +340,7 @@ def test_size_bytes_matches_the_memory_of_many_series() -> None:
     assert report["resident_bytes_per_series"] < 500
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["ü", "x y", "x\\y"])
 @pytest.mark.parametrize("count", [50, 5000])
 def test_keys_are_rebuilt_in_any_quantity(value, count):

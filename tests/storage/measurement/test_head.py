@@ -145,6 +145,7 @@ def test_gather_matches_direct_indexing(bounds: np.ndarray) -> None:
     assert (np.diff(coalesce(starts, stops)[0]) > 0).all()
 
 
+@pytest.mark.slow
 @given(ranges, st.lists(st.integers(-5, 200), min_size=20, max_size=20))
 def test_first_row_at_or_after_timestamp_is_found_per_range(bounds: np.ndarray, wanted: list[int]) -> None:
     starts, stops = bounds[:, 0].copy(), bounds[:, 1].copy()

@@ -76,6 +76,7 @@ def listed_as(path: Path, extents: list) -> bytes:
     return json.dumps({"format": 1, "files": {path.as_posix(): extents}}).encode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content",
     [

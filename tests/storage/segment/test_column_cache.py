@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, ReaderPool
 from tests.storage.segment.test_segment_files import sample_rows
 
@@ -27,6 +29,7 @@ def test_cache_is_bounded_and_retains_hot_entries() -> None:
     assert cache.stats()["cache_bytes"] == 800
 
 
+@pytest.mark.slow
 def test_repeated_scans_larger_than_the_cache_still_get_hits() -> None:
     cache = ColumnCache(100 * 800)
     found = 0

@@ -79,6 +79,7 @@ def test_sparse_field_is_sampled_without_its_nulls(tmp_path: Path) -> None:
     assert_nearly_smallest(tmp_path / "file", "v")
 
 
+@pytest.mark.slow
 def test_dsdb_reads_every_encoding_exactly(tmp_path: Path) -> None:
     for dedicated, shared in write_all_encodings(tmp_path):
         segment = Segment(dedicated, 1, 1)

@@ -220,6 +220,7 @@ def test_ranges_of_rows_read_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
                 assert_equal_columns(segment.column(key, starts, stops), expected.fields[key])
 
 
+@pytest.mark.slow
 def test_whole_row_groups_are_views_and_reads_are_shared(tmp_path: Path) -> None:
     path = tmp_path / "00000001.parquet"
     write_sample(path)
@@ -237,6 +238,7 @@ def test_whole_row_groups_are_views_and_reads_are_shared(tmp_path: Path) -> None
     assert segment.times(*ranges((0, 2))).tolist() == [0, 1_000_000_007]
 
 
+@pytest.mark.slow
 def test_separately_decoded_row_groups_are_concatenated_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdbd.storage.segment.format.ROW_GROUP_ROWS", 30_000)  # each series is a row group
     path = tmp_path / "00000001.parquet"

@@ -105,6 +105,7 @@ def test_tombstones_hide_rows_of_an_adopted_file(tmp_path: Path, reopened: bool)
     target.close()
 
 
+@pytest.mark.slow
 def test_corrupt_file_or_wrong_measurement_is_rejected(tmp_path: Path) -> None:
     source, target = open_store(tmp_path / "a"), open_store(tmp_path / "b")
     put(source, 1, rows_of(0))

@@ -10,6 +10,7 @@ from tests.storage.shard.test_separation import Metrics
 from tests.storage.storage_model import MAX_NS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared_values", [0, 1_000])
 @pytest.mark.parametrize(("host", "rewritten"), [("absent", 0), ("late", 1)])
 def test_purge_keeps_unaffected_files(tmp_path: Path, shared_values: int, host: str, rewritten: int) -> None:

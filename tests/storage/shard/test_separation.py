@@ -109,6 +109,7 @@ def test_the_number_of_shared_files_is_bounded(tmp_path: Path, monkeypatch: pyte
     metrics.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", range(4))
 def test_a_stopped_separation_leaves_no_duplicates(tmp_path: Path, steps: int) -> None:
     metrics, calls = Metrics(tmp_path).scrape("abcx").scrape("abc", 2), itertools.count()

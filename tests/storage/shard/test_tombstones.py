@@ -211,6 +211,7 @@ def test_invalid_tombstone_bytes_are_rejected(data: bytes) -> None:
         decode_tombstones(data)
 
 
+@pytest.mark.slow
 @given(st.lists(tombstones, max_size=5), tombstones)
 def test_adding_a_tombstone_never_shows_a_hidden_row(many: list[Tombstone], new: Tombstone) -> None:
     kept = add_tombstones(many, [new])

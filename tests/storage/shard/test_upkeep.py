@@ -120,6 +120,7 @@ def test_deletes_in_unloaded_shards_match_the_model(tmp_path: Path, seed: int) -
         store.close()
 
 
+@pytest.mark.slow
 def test_dropping_a_measurement_frees_the_types_that_a_rejected_write_looked_up(tmp_path: Path) -> None:
     with closing(open_store(tmp_path)) as store:
         (points,) = make_batch(1, [(host, 1, {"i": 1}) for host in HOSTS]).points

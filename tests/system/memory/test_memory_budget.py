@@ -89,6 +89,7 @@ def test_queries_are_rejected_by_size():
     assert budget.used_bytes(Share.QUERIES) == 0
 
 
+@pytest.mark.slow
 def test_a_large_query_is_told_to_retry_only_if_other_work_holds_memory():
     budget = half_used_budget()
     memory, size_bytes = query_memory.QueryMemory(budget), budget.limit_bytes(Share.QUERIES, 0.5)

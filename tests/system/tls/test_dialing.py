@@ -85,6 +85,7 @@ async def send(port: int, security: LinkSecurity) -> None:
     await dial("127.0.0.1", port, lambda _: Talker(), Purpose.HTTP, security, 10.0)
 
 
+@pytest.mark.slow
 def test_nodes_that_support_encryption_use_it() -> None:
     async def act() -> None:
         async with node(LinkSecurity(SECRET)) as (port, received):

@@ -43,6 +43,7 @@ def shake_hands(server: NodeContexts, client: NodeContexts, name: str = "") -> b
     return certificate
 
 
+@pytest.mark.slow
 def test_nodes_with_same_secret_authenticate_each_other() -> None:
     server = from_secrets([OLD])
     certificate = shake_hands(server, from_secrets([OLD]))

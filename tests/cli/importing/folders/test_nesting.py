@@ -29,6 +29,7 @@ def tarred(name, content):
     return file.getvalue()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pack", [zipped, tarred, lambda *member: zipped("inner.tgz", tarred(*member))])
 @pytest.mark.parametrize("member", [("d/" * 600 + "t.csv", TABLE), ("d/" * 5_000, b"")], ids=["file", "folder"])
 def test_a_deep_archive_is_refused_and_leaves_no_files(tmp_path, monkeypatch, pack, member):
@@ -57,6 +58,7 @@ def test_each_archive_can_reach_the_limit(tmp_path):
     assert len(read(tmp_path)[0]) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("depth", [300, 700, 900, 100_000])
 @pytest.mark.parametrize(("start", "end"), [('{"a":', "}"), ("[", "]"), ('[{"a":', "}]")])
 def test_deep_json_is_read_or_refused(tmp_path, depth, start, end):

@@ -68,7 +68,7 @@ def test_the_points_are_those_of_the_files(tmp_path, kind):
     assert "dsdb-import-" not in notes
 
 
-@pytest.mark.slow_except(module=[gzip])
+@pytest.mark.slow
 @pytest.mark.parametrize(("suffix", "module"), [("xz", lzma), ("bz2", bz2), ("gz", gzip)])
 @pytest.mark.parametrize("name", ["a.csv", "c.lp"])
 def test_a_compressed_file_alone_and_in_an_archive(tmp_path, suffix, module, name):
@@ -98,6 +98,7 @@ def test_errors_name_the_member_and_the_row(tmp_path):
     assert [item.place for item in items if isinstance(item, InputProblem)] == [f"{path}/sub/a.csv:22"]
 
 
+@pytest.mark.slow
 def test_an_unreadable_file_stops_the_import_until_it_is_excluded(tmp_path):
     path = packed(folder(tmp_path, {"a.csv": day(1, 1), "sites, all.csv": "site,owner\neast,Ann\n", "b.7z": "7z\0\1"}))
     advice = shlex.split(error_of(path).splitlines()[0].rpartition(", use ")[2].removesuffix("."))
@@ -163,6 +164,7 @@ def test_members_stay_in_a_temporary_folder_that_is_removed(tmp_path, monkeypatc
     assert list(tmp_path.iterdir()) == [path]
 
 
+@pytest.mark.slow
 def test_a_tag_needs_to_be_a_column_of_only_one_file(tmp_path):
     path = folder(tmp_path, {"a.csv": day(1, "east,1", header="time,site,v"), "b.csv": day(1, 2), "c.csv": day(2)})
     lines, _, notes = read(path, "-tags", "site")
@@ -261,6 +263,7 @@ def test_excluding_a_time_series_is_not_suggested(tmp_path):
     assert "-exclude b.csv." in error_of(path, "-units", "v=1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut", range(2, 6))
 def test_a_file_completes_the_repeated_hour_of_the_previous_file(tmp_path, cut):
     clocks = ["01:30", "02:00", "02:30", "02:00", "02:30", "03:00"]
@@ -270,6 +273,7 @@ def test_a_file_completes_the_repeated_hour_of_the_previous_file(tmp_path, cut):
     assert lines == [f"m v={number}i {(1_761_435_000 + 1_800 * number) * 10**9}" for number in range(6)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["city=Bonn", "b.parquet", "more.csv"])
 @pytest.mark.parametrize("has_parquet", [False, True])
 def test_a_dangling_link_stops_the_import(tmp_path, name, has_parquet):

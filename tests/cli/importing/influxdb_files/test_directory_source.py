@@ -110,6 +110,7 @@ def test_interrupted_import_resumes(data_directory: Path, monkeypatch: pytest.Mo
         assert sum(total.count for total in earlier) == sum(body.count for body in bodies[: number + 1])
 
 
+@pytest.mark.slow
 def test_totals_cover_entire_source(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     floats = encoders.tsm_file({b"n,a=b#!~#v": (FLOAT, [{_DAY_NS: 0.5}]), b"n,a=b#!~#s": (STRING, [{_DAY_NS: b"x"}])})
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", floats)
@@ -255,6 +256,7 @@ def _times(items: list[Item]) -> list[int]:
     return [int(line.split()[-1]) for line in _lines(items)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("older", "newer", "times", "is_replaced"),
     [

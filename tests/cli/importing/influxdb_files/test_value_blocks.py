@@ -45,6 +45,7 @@ def test_booleans_of_many_blocks_are_decoded_together(blocks: list[list[bool]]) 
     assert decode_booleans([booleans_block(values) for values in blocks], _counts(blocks)).tolist() == [*chain(*blocks)]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100))
 @given(st.lists(st.lists(st.binary(max_size=200), min_size=1, max_size=20), min_size=1, max_size=8))
 def test_strings_of_many_blocks_are_decoded_together(blocks: list[list[bytes]]) -> None:

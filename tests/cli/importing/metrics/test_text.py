@@ -70,6 +70,7 @@ def test_invalid_line_is_rejected_with_its_number(read, line):
     assert len(sent(items)) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pack", [bytes, gzip.compress])
 def test_every_truncation_of_open_metrics_is_reported(read, pack):
     whole = pack(b'm{a="b"} 12 1700000000\nm{a="b"} 34 1700000001.5\n# EOF')

@@ -65,6 +65,7 @@ def test_everything_is_read_once_even_after_resuming(
         assert moments([*before, *plan(measurements, shards, before[-1].done)]) == read
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=examples(100))
 @given(MEASUREMENTS)
 def test_requests_are_bounded_and_a_field_has_one_type_in_each_statement(measurements: list[Measurement]) -> None:

@@ -45,6 +45,7 @@ def test_declared_types(tmp_path, datatype, cell, value):
     assert value or mistakes[0].startswith('2: the value of field "v"')
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("layout", "cell"),
     [("20060102150405", "20260301130000.25"), ("Jan _2 06 15:04:05.000 Z07:00", "Mar  1 26 14:00:00.250 +02:00")],

@@ -139,7 +139,7 @@ def test_names_need_not_repeat_in_a_tiny_file(tmp_path):
     assert follow(write(tmp_path / "t.csv", ["time", "room", "x"], rows)) == ("-tags room", 3)
 
 
-@pytest.mark.slow_except(offset=["Z"])
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", ["", "Z", "+03:00", "-05:00"])
 @pytest.mark.parametrize("clock", ["{}", "{}:00"])
 def test_hours_are_added_to_midnight_in_any_zone(tmp_path, offset, clock):

@@ -107,6 +107,7 @@ def test_unreadable_input_is_rejected_with_cause(tmp_path: Path, text: str, caus
         read(path, "-types", "v=float")
 
 
+@pytest.mark.slow
 def test_rows_without_timestamp_are_reported_with_line_number(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text('time,v,s\n2026-01-01,1,"a\nb"\n\nTotal,1,\n,,\n2026-01-02,2,c,d\n2026-01-03,3\n')
@@ -115,6 +116,7 @@ def test_rows_without_timestamp_are_reported_with_line_number(tmp_path: Path) ->
     assert mistakes == ["7: the row has more cells than the header", "5: the row has no valid timestamp: Total"]
 
 
+@pytest.mark.slow
 def test_types_are_inferred_from_whole_column_and_reported(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text(
@@ -131,6 +133,7 @@ def test_types_are_inferred_from_whole_column_and_reported(tmp_path: Path) -> No
     assert "a=1," in read(path, "-types", "a=float,zip=string")[0][0]
 
 
+@pytest.mark.slow
 def test_local_timestamps_use_timezone_flag(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     clocks = ("01:30", "02:00", "02:30", "02:00", "02:30", "03:00", "03:00+01:00")

@@ -44,6 +44,7 @@ def test_every_layout_has_the_same_points(tmp_path, text):
     assert read_text(tmp_path, text)[:2] == (POINTS, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("header", ["time,v", ",v", "when,v"])
 @pytest.mark.parametrize("above", ["", "Station,Ulm\n", "Height,478\nDate,2026-03-02\n", "Created,2026-03-02\n\n"])
 def test_two_columns_below_metadata_with_two_columns(tmp_path, above, header):
@@ -178,6 +179,7 @@ def test_a_title_above_the_only_field_is_not_its_name(tmp_path):
     assert read_text(tmp_path, ",Report\ntime,kWh\n2026-01-31,1.5\n")[0] == ["t kWh=1.5 2026-01-31T00:00:00Z"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["1767225600000", "20260101", "2026"])
 def test_numbers_that_look_like_times_are_suggested(tmp_path, cell):
     with pytest.raises(SourceError, match=r"use -time x\."):
@@ -185,6 +187,7 @@ def test_numbers_that_look_like_times_are_suggested(tmp_path, cell):
     assert read_text(tmp_path, f"x,y\n{cell},1.5\n", "-time", "x")[0] == ["t y=1.5 2026-01-01T00:00:00Z"]
 
 
+@pytest.mark.slow
 def test_a_wider_table_does_not_add_columns_to_the_one_above(tmp_path):
     text = "date,a,b\n2026-01-01,1.5,2\n\nWalks\ndate,c,d,e,f\n" + "2026-01-02,1.5,2,3,4\n" * 3
     lines, problems, notes = read_text(tmp_path, text)

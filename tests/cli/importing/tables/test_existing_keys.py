@@ -32,6 +32,7 @@ class Keys(Store):
         return self.tags if measurement == "t" else set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", FILES)
 def test_an_existing_tag_needs_no_flag(tmp_path, suffix):
     (path := tmp_path / f"t.{suffix}").write_text(FILES[suffix])

@@ -131,6 +131,7 @@ def test_without_the_flag_a_csv_file_keeps_its_fields(tmp_path):
     assert "t.csv:1: quarters run across the columns. Use -unpivot value" in notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -218,6 +219,7 @@ def test_ambiguous_grids_need_a_flag(unpivot, text, flag, expected):
     assert unpivot(text, *shlex.split(flag)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("day", "count"), [("2024-03-31", 46), ("2024-10-27", 50), ("2024-10-28", 48)])
 @pytest.mark.parametrize("first", [0, 1])
 def test_numbered_intervals_count_elapsed_time_when_the_clocks_change(tmp_path, day, count, first):

@@ -6,6 +6,8 @@ import pytest
 from dsdb_cli.importing.source import SourceError
 from tests.cli.importing.tables.reading import read
 
+pytestmark = pytest.mark.slow
+
 DATA = "".join(f"16/03/2026 0{hour}:00,{hour}.5,1.5\n" for hour in range(4))
 
 
@@ -29,7 +31,6 @@ def fields(path, *flags):
     return {line.split()[1].split("=")[0] for line in read(path, *flags)[0]}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "above",
     [
@@ -49,7 +50,6 @@ def test_a_doubtful_header_needs_a_flag(write, above):
     assert read(path, "-header", str(line))[1] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("gap", ["", "\n"])
 def test_a_form_above_a_table_without_a_header_names_no_field(write, gap):
     path = write(f"Station:,Bern\nOperator:,Miller\n{gap}" + DATA.replace(",1.5\n", "\n"))
@@ -58,14 +58,12 @@ def test_a_form_above_a_table_without_a_header_names_no_field(write, gap):
     assert (fields(path, "-header", "2"), fields(path, "-header", "0")) == ({"Miller"}, {"column2"})
 
 
-@pytest.mark.slow
 def test_a_row_of_a_form_does_not_replace_a_header_that_names_every_column(write):
     form = ",,Readings:,Unchecked\nMeter:,40012345678901,Quantity:,Power\n,,First day:,16/03/2026\n\n"
     path = write(f"{form},From,Load,Limit\n" + "".join(f",{line}\n" for line in DATA.splitlines()))
     assert (fields(path), read(path)[1]) == ({"Load"}, [])
 
 
-@pytest.mark.slow_except(write=["csv"])
 @pytest.mark.parametrize(
     "text",
     [

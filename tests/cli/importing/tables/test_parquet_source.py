@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 SECOND = 1767225600
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "times",
     [
@@ -90,6 +91,7 @@ def test_every_column_is_stored_or_listed(tmp_path):
     assert "nan: float, 1 cell read as missing" in notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "columns",
     [
@@ -152,6 +154,7 @@ def test_files_with_different_types_get_a_common_type(tmp_path):
     assert read(tmp_path / "air")[0] == [f"air v=1 {SECOND}000000000"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_file", [(), ("-file-tag", "file")])
 @pytest.mark.parametrize(
     "flag",

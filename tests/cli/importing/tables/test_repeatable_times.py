@@ -108,6 +108,7 @@ def test_an_error_shows_the_readings(tmp_path, cells, readings):
         read_times(tmp_path, "time", cells)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "cells", "expected"),
     [
@@ -122,6 +123,7 @@ def test_the_number_of_rows_does_not_change_a_time(tmp_path, header, cells, expe
     needs_flag(tmp_path, header, cells, list(map(datetime.fromisoformat, expected)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "cell", ["2025-01-19T09:00:00.123456789{}Z", "1737277200.123456789{}", "1737277200123.456789{}"]
 )
@@ -185,6 +187,7 @@ def test_parts_agree_with_the_whole(tmp_path, make):
     assert sum(compare_parts(tmp_path, generator, *make(generator)) for _ in range(15)) > 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cell", "expected"),
     [("24.01.25", "2025-01-24"), ("25.01.13", "2013-01-25"), ("01.13.2025", "2025-01-13"), ("98.01.13", "1998-01-13")],
@@ -195,6 +198,7 @@ def test_dates_with_dots_need_no_flag(tmp_path, cell, expected):
     assert ("-dates year-first" in notes) == (cell == "25.01.13")
 
 
+@pytest.mark.slow
 def test_a_time_of_day_without_leading_zeros(tmp_path):
     cells = ["2025-01-19;93000;CET"] * 2_001 + ["2025-01-20;1500;CET"]
     expected = [datetime(2025, 1, 19, 8, 30, tzinfo=UTC)] * 2_001 + [datetime(2025, 1, 19, 23, 15, tzinfo=UTC)]
@@ -202,6 +206,7 @@ def test_a_time_of_day_without_leading_zeros(tmp_path):
     assert read_times(tmp_path, "Date;HHMMSS;tz", cells[-1:]) == expected[-1:]
 
 
+@pytest.mark.slow
 def test_a_spreadsheet_time_that_rounds_to_midnight(tmp_path):
     book = openpyxl.Workbook()
     book.active.append(["Date", "Time", "v"])
@@ -234,6 +239,7 @@ def test_an_abbreviation_follows_the_zone_that_uses_it(tmp_path, cell, zone, utc
         assert found == [datetime.fromisoformat(f"{cell[:10]}T{utc}Z")]
 
 
+@pytest.mark.slow
 def test_the_repeated_hour_in_files_with_different_zones(tmp_path):
     for name in "Berlin", "Paris":
         text = f"#timezone Europe/{name}\n#datatype dateTime:2006-01-02 15:04,double\ntime,v\n2025-10-26 02:00,1\n"

@@ -200,6 +200,7 @@ def test_a_file_that_contradicts_an_earlier_import_needs_a_flag(tmp_path, first,
     assert store.load([second], *shlex.split(advice)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "unit", "expected"),
     [
@@ -233,6 +234,7 @@ def test_a_new_field_of_zeros_gets_advice_about_fractions(tmp_path):
         assert ("-types v=float" in store.notes) == is_new
 
 
+@pytest.mark.slow
 def test_a_known_unit_is_continued_whatever_the_size_of_the_values(tmp_path):
     store = Store(tmp_path)
     store.load(["1.5 W"])
@@ -248,6 +250,7 @@ def test_a_fraction_is_not_rounded_to_fit_an_integer_field(tmp_path, cells):
         Store(tmp_path, [900]).load(cells_of(cells))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "flags", "is_rounded"),
     [

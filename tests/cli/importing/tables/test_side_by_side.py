@@ -48,14 +48,14 @@ def test_each_table_has_its_own_times(points, names, gap, seed):
     assert points(joined) == sorted(point for table in tables for point in points(table))
 
 
-@pytest.mark.slow_except(points=["csv"])
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [(), ("-time", "Date")])
 def test_titles_distinguish_equal_names(points, flags):
     lines = ["Gold,,,Oil,", "Date,Price,,Date,Price", "2026-03-01,1.5,,2026-03-02,2.5"]
     assert points(lines, *flags) == points(["Date,Gold Price,Oil Price", "2026-03-01,1.5,", "2026-03-02,,2.5"])
 
 
-@pytest.mark.slow_except(points=["csv"], flags=[("-time", "Date")])
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "row", "flags"),
     [
@@ -70,6 +70,7 @@ def test_further_times_that_are_fields(points, header, row, flags):
     assert '="2026-03-' in point
 
 
+@pytest.mark.slow
 def test_dates_in_the_margin_are_not_a_table(points):
     rows = ["2026-03-01,1.5,,2026-01-07,", "2026-03-02,2.5,,,16", "2026-03-03,3.5,,,17"]
     assert len(points(["Date,a,,,", *rows])) == 3
@@ -89,7 +90,7 @@ def test_a_date_after_an_empty_column_is_not_guessed(tmp_path):
     assert "If it is a field, use -time Date." in error_of(tmp_path, text)
 
 
-@pytest.mark.slow_except(points=["csv"], tags=[","])
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "row", "tags"),
     [

@@ -120,6 +120,7 @@ def test_a_listed_quarter_is_not_a_month(tmp_path):
     assert times(read_text(tmp_path, text, "-time", "year,quarter")[0]) == MONTHS[::3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -205,6 +206,7 @@ def test_a_grid_for_a_day_of_23_hours(tmp_path):
     assert times(lines) == every(46, datetime(2024, 3, 31, tzinfo=UTC), minutes=30)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("day", "cells"),
     [
@@ -230,6 +232,7 @@ def test_a_format_finds_its_column(tmp_path):
     assert times(read_text(tmp_path, table("a", "%Y%b", MONTHS), "-time-format", "%Y%b")[0]) == MONTHS
 
 
+@pytest.mark.slow
 def test_any_number_of_rows_with_one_word_are_skipped(tmp_path):
     moments = every(300, days=1)
     lines, problems, _ = read_text(tmp_path, table("date,a", "%A,,\n%F,1", moments), "-header", "1")

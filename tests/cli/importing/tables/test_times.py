@@ -125,6 +125,7 @@ def test_invalid_timestamps_are_rejected_without_overflow(tmp_path):
         assert (len(lines), mistakes) == (2, [f"4: the row has no valid timestamp: {cells[2]}"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "flags", "expected"),
     [
@@ -248,6 +249,7 @@ def test_the_time_of_an_export_is_not_taken_for_the_time_of_its_rows(tmp_path):
         read_text(tmp_path, f"period,v,timestamp\n{rows}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("header", "joint", "flags"),
     [("Dia,Hora", ",", ("-time", "Dia,Hora")), ("time", " ", ("-time-format", "%d/%m/%Y %H-%H"))],
@@ -259,6 +261,7 @@ def test_a_range_of_hours_is_not_a_utc_offset(tmp_path, header, joint, flags):
     assert read_text(tmp_path, text, *flags)[0] == [f"t v={hour}i 2021-10-30T{hour:02}:00:00Z" for hour in range(24)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cells", "form", "first"),
     [

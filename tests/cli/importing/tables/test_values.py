@@ -49,6 +49,7 @@ def test_values(tmp_path, cells, expected, note):
     assert note in notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [(), ("-types", "v=float")])
 @pytest.mark.parametrize("word", ["on", "ERR"])
 def test_words_among_numbers_are_stored_in_a_second_field(tmp_path, word, flags):
@@ -57,6 +58,7 @@ def test_words_among_numbers_are_stored_in_a_second_field(tmp_path, word, flags)
     assert f'v_text: string, for 3 non-numeric cells in v, such as "{word}"' in notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("odd", ["<0.5", "1.5A", "1.234.567", "1e999", "(1.5"])
 def test_one_irregular_number_is_neither_guessed_nor_dropped(tmp_path, odd):
     assert fields(tmp_path, [*["2.5"] * 20, odd])[0][-2:] == ["v=2.5", f'v_text="{odd}"']

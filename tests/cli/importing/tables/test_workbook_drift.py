@@ -52,6 +52,7 @@ def test_times_of_day_beside_dates_are_rounded(tmp_path):
     assert times_of(read(path)[0]) == HOURS
 
 
+@pytest.mark.slow
 def test_a_sheet_that_shows_milliseconds_keeps_them(tmp_path):
     path = saved(tmp_path, {"time": ("yyyy-mm-dd hh:mm:ss.000", SERIALS), "v": ("0", SERIALS)})
     assert times_of(read(path)[0])[-1] == HOURS[-1] - 28_000_000

@@ -66,6 +66,7 @@ def test_variants_have_the_points_of_the_csv_file(load, points, seed):
     assert load(book)[:2] == (points(text, "-types", "pumps=float"), [])
 
 
+@pytest.mark.slow
 def test_whole_numbers_are_floats_unless_they_would_lose_digits(load):
     book = workbook(Data=[["time", "rain", "id", "count"], [DAY, 0, "9007199254740993", 3]])
     assert load(book, "-types", "count=integer")[0][0].split()[1] == "rain=0,id=9007199254740993i,count=3i"
@@ -83,6 +84,7 @@ def test_times_of_day_and_the_end_of_a_day(load, points, is_1904):
     assert load(book)[:2] == (points("time,v\n" + "".join(f"2026-03-{one},1.5\n" for one in times)), [])
 
 
+@pytest.mark.slow
 def test_noise_in_serial_times_is_rounded(load, points):
     book = workbook(Data=TABLE)
     book["Data"]["A2"], book["Data"]["A3"] = 46081.9999999999, 46083.0000000001
@@ -140,6 +142,7 @@ def test_notes_and_hidden_sheets_are_listed(load, points):
         load(book, "-sheet", "New")
 
 
+@pytest.mark.slow
 def test_an_unreadable_data_sheet_is_not_skipped(load):
     with pytest.raises(SourceError, match=r"sheet Raw, row 1: no column .*\n.* -sheet Data\.$"):
         load(workbook(Data=TABLE, Raw=[["a", "b"], *[[1.5, 2.5]] * 20]))
@@ -233,6 +236,7 @@ def test_empty_rows_do_not_count_as_cells(load, points):
     assert "sheet Data, row 1048576: the row has no valid timestamp" in problem
 
 
+@pytest.mark.slow
 def test_a_workbook_that_expands_too_far_is_refused(tmp_path):
     workbook(Data=TABLE).save(path := tmp_path / "t.xlsx")
     with zipfile.ZipFile(path, "a") as archive:
@@ -253,6 +257,7 @@ def test_damaged_and_encrypted_files(tmp_path):
         read(path)
 
 
+@pytest.mark.slow
 def test_the_suffix_does_not_matter(tmp_path, points):
     workbook(Data=TABLE).save(tmp_path / "t.dat")
     assert read(tmp_path / "t.dat")[0] == points(CSV)
@@ -300,6 +305,7 @@ def test_percentages_as_text_need_a_unit(load, cells, expected):
     assert [line.split()[1] for line in lines] == [f"v={value}" for value in expected.split()]
 
 
+@pytest.mark.slow
 def test_a_tag_must_be_a_column_of_some_sheet(load):
     with pytest.raises(SourceError, match=r'no column "stie" for -tags. Its columns are: time, level, site\.$'):
         load(workbook(A=TABLE, B=[["time", "site", "level"], [DAY, "east", 1.5]]), "-tags", "stie")

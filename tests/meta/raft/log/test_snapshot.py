@@ -66,6 +66,7 @@ def test_every_bit_flip_and_truncation_is_detected():
             decode_snapshot(bytes(flipped))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("claimed", [limits.MAX_RAFT_SNAPSHOT_BYTES + 1, 10, -1])
 def test_state_size_mismatch_is_rejected(claimed):
     head = codec.encode((HEADER.entry, HEADER.previous, ["a:1"], claimed))
@@ -122,6 +123,7 @@ def test_without_any_snapshot_there_is_nothing_to_send(tmp_path):
     assert store_in(tmp_path, Owner()).getTransmissionData(TCPNode("b:1")) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", ["state", "directory"])
 def test_failed_snapshot_is_not_retried_immediately(broken, tmp_path):
     directory = tmp_path / "gone"
