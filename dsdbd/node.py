@@ -364,7 +364,7 @@ async def _run_member(
     services: Services, network: Network, applications: Applications, inputs: Inputs, provisioning: Provisioning
 ) -> None:
     """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
-    node, marks, bootstrap = services.node, services.marks, _bootstrap(services.node)
+    node, marks, detector, bootstrap = services.node, services.marks, services.detector, _bootstrap(services.node)
     if node.identity is None:
         # Store nothing until the node has an identity, so that every data directory can be attributed to a node.
         node.identity = await bootstrap.choose()
@@ -397,18 +397,16 @@ async def _run_member(
             services.late_writes.run(),
             services.event_exchange.run(),
             keep_history(node, services.query_stats),
-            ClusterObserver(node, services.detector).run(),
+            ClusterObserver(node, detector).run(),
             applications.descriptions.run(),
             services.schema_changes.run(),
-            RemovalWatch(node, services.detector, services.own_vote).run(),
-            ShardCleanup(node, services.storage, services.detector).run(),
-            OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
-            inherit_losses(
-                node, services.storage.losses, services.detector.is_down, services.detector.missed_writes.lost_by
-            ),
+            RemovalWatch(node, detector, services.own_vote).run(),
+            ShardCleanup(node, services.storage, detector).run(),
+            OlderCopies(node, services.storage, detector, services.transfer.wake).run(),
+            inherit_losses(node, services.storage.losses, detector.is_down, detector.missed_writes.lost_by),
             *(_data_jobs(services) if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
-            Backups(node, services.detector, applications.open_for_backups).run(),
+            Backups(node, detector, applications.open_for_backups).run(),
             UnknownShards(node, services.storage, services.writer, services.deleter).run(),
             Monitor(node, services.storage, services.figures, services.writer).run(),
             provisioning.create_missing_admin(),
