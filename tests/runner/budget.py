@@ -15,7 +15,7 @@ from collections.abc import Generator
 
 import pytest
 
-BUDGETS_S = {"test": 5.0, "module": 12.0, "tier": 450.0}
+BUDGETS_S = {"test": 5.0, "module": 20.0, "tier": 450.0}
 """CPU seconds on the reference host. A test's budget covers its body; its fixtures count only towards its module."""
 _REFERENCE_PROBE_S = 0.004
 """The CPU time of ``_probe_s`` on the reference host, a 2 GHz Xeon."""

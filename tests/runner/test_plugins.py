@@ -51,6 +51,22 @@ def test_every_test_runs_or_fails_in_exactly_one_tier(tmp_path: Path) -> None:
     assert re.findall(r"(fast|slow) module", fast + slow) == ["fast", "slow"]
 
 
+def test_only_one_worker_compiles_a_new_module(tmp_path: Path) -> None:
+    conftest = """
+import time
+from _pytest.assertion import rewrite
+def compile_slowly(path, config, original=rewrite._rewrite_test):
+    if path.name == "test_a.py":
+        with open("compiled", "a") as file: file.write("a")
+        time.sleep(2)
+    return original(path, config)
+rewrite._rewrite_test = compile_slowly
+"""
+    write_suite(tmp_path, "xdist.plugin", "tests.runner.workers", conftest=conftest, test_a="def test_a(): pass")
+    assert outcomes(run(tmp_path, "-n", "2")) == {"a": "PASSED"}
+    assert (tmp_path / "compiled").read_text() == "a"
+
+
 def test_the_cases_of_a_test_are_divided_between_the_tiers(tmp_path: Path) -> None:
     module = """
 @pytest.mark.slow_except(size=[1, 2], kind=["x"])

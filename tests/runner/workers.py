@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
+from collections.abc import Generator
+
 import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
@@ -41,6 +44,19 @@ _LONGEST = (
 def pytest_xdist_setupnodes() -> None:
     """Create the directory of the releases before the workers start, so that they share it."""
     releases_directory()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let only one worker compile a new module. Rewriting assertions takes most of the first collection in a clone."""
+    if not isinstance(collector, pytest.Module) or not hasattr(collector.config, "workerinput"):
+        return (yield)
+    path = collector.path
+    with path.open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if any(path.parent.glob(f"__pycache__/{path.stem}.*-pytest-*.pyc")):
+            fcntl.flock(lock, fcntl.LOCK_UN)
+        return (yield)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
