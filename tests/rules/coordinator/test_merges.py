@@ -8,7 +8,6 @@ import pytest
 
 from dsdbd.model.timestamps import format_rfc3339nano
 from tests.helpers.databases import create, drop_databases
-from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
 from tests.rules.coordinator.breakpoints import paused
 from tests.rules.coordinator.test_deletes import DONE
@@ -61,7 +60,7 @@ def test_random_merges_match_a_model(nodes, monkeypatch, series, rename, layout)
     monkeypatch.setattr("dsdbd.coordinator.schema_changes.merges._MAX_SPANS", 2)
     create(nodes, "d", f"{layout} SHARD DURATION 1h")
     rng, model, outcomes, values = random.Random(layout), {}, set(), itertools.count()
-    for _ in range(by_profile(quick=2, full=4)):
+    for _ in range(4):
         node, (old, new) = rng.choice(nodes), rng.sample("abc", 2)
         for name in (old, new):
             points = {(series(name), rng.choice("123"), rng.randrange(-15, 15) * 240): next(values) for _ in range(6)}
