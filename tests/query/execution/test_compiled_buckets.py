@@ -20,7 +20,7 @@ KERNEL = aggregate_scan.compiled_buckets
 pytestmark = pytest.mark.skipif(KERNEL is None, reason=NOT_COMPILED)
 
 SECOND_NS = 10**9
-QUERIES = by_profile(quick=200, full=1000)
+QUERIES = by_profile(quick=500, full=1000)
 KERNELS = ("aggregate", "lay_out", "take_or_missing", "means", "rates", "finish")
 FUNCTIONS = ("count", "sum", "mean", "min", "max", "spread", "first", "last")
 
