@@ -155,6 +155,7 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     _register_callbacks(node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
+    detector.on_response.append(lambda peer: storage.losses.note_report(peer.data_id, peer.report.lost_shards))
     versions = VersionClock(node, detector.clocks)
     grace = TombstoneGrace(node, detector)
     handoff = HintedHandoff(node, detector)
@@ -403,7 +404,7 @@ async def _run_member(
             RemovalWatch(node, detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, detector).run(),
             OlderCopies(node, services.storage, detector, services.transfer.wake).run(),
-            inherit_losses(node, services.storage.losses, detector.is_down, detector.missed_writes.lost_by),
+            inherit_losses(node, services.storage.losses, detector.is_down),
             *(_data_jobs(services) if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
             Backups(node, detector, applications.open_for_backups).run(),

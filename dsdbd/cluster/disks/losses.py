@@ -5,6 +5,7 @@ The record is a file in the metadata directory, which earlier releases ignore.
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,7 @@ class _Content(msgspec.Struct, frozen=True):
     incomplete: frozenset[int] = frozenset()
     set_aside: tuple[str, ...] = ()
     older: dict[int, tuple[int, ...]] = {}
+    reported: dict[int, frozenset[int]] = {}
     format: int = 1
 
 
@@ -49,6 +51,26 @@ class Losses:
                 f"cannot read {self._path}: {error}. The file lists the shards affected by an accepted disk loss; "
                 f"to start without that list, run: sudo mv {self._path} {self._path}.corrupt"
             ) from error
+        self.reported = self._content.reported
+        """The lost shards that each peer reported last. Any replica of them is a copy of what was left."""
+        self.is_due = asyncio.Event()
+        """Set when ``inherit_losses`` has to run, which also stores ``reported``."""
+
+    def note_report(self, data_id: int | None, shard_ids: frozenset[int]) -> None:
+        """Replace a peer's report, in memory. Call this on the event loop; it does not block."""
+        if data_id is not None and shard_ids != self.reported.get(data_id, frozenset()):
+            self.reported = {one: lost for one, lost in {**self.reported, data_id: shard_ids}.items() if lost}
+            self.is_due.set()
+
+    def affect(self, shard_id: int) -> bool:
+        """Return True if this node or a peer has an unacknowledged loss in a shard."""
+        # An inherited loss is added to ``incomplete`` before its report is removed, so read them in the other order.
+        return any(shard_id in lost for lost in self.reported.values()) or shard_id in self.incomplete
+
+    @property
+    def is_unsaved(self) -> bool:
+        """Whether ``reported`` differs from the file. Every method that changes the record stores it too."""
+        return self.reported != self._content.reported
 
     @property
     def incomplete(self) -> frozenset[int]:
@@ -101,6 +123,7 @@ class Losses:
             self._save(_Content(older=self._content.older))
 
     def _save(self, content: _Content) -> None:
+        content = msgspec.structs.replace(content, reported=self.reported)
         if content != self._content:
             durable_files.write_atomic(self._path, msgspec.json.encode(content))
             self._content = content

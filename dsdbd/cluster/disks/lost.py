@@ -20,7 +20,7 @@ from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
     from dsdbd.cluster.disks.losses import Losses
     from dsdbd.cluster.local_node import LocalNode
@@ -66,34 +66,35 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
         log.info("replica not dropped", shard=shard_id, reason=error.message)
 
 
-async def inherit_losses(
-    node: LocalNode, losses: Losses, is_down: Callable[[int], bool], lost_by: Mapping[int, frozenset[int]]
-) -> None:
-    """Record the losses that removed data nodes leave behind, until cancelled.
+async def inherit_losses(node: LocalNode, losses: Losses, is_down: Callable[[int], bool]) -> None:
+    """Store the losses that peers report, and take over those that removed data nodes leave behind, until cancelled.
 
     These are the shards whose last replica is dropped with ``DROP DATA SERVER … FORCE``, and the unacknowledged losses
-    that the nodes have reported in ``lost_by``. A shard's owners record the loss, or the leader if they are down.
+    that the nodes have reported. A shard's owners record the loss, or the leader if they are down.
     """
-    changed, state = asyncio.Event(), node.metadata.state
-    node.metadata.on_change(lambda _: changed.set())
-    while await changed.wait():
-        changed.clear()
+    state = node.metadata.state
+    node.metadata.on_change(lambda _: losses.is_due.set())
+    losses.is_due.set()
+    while await losses.is_due.wait():
+        losses.is_due.clear()
         before, state = state, node.metadata.state
         # A restart applies earlier removals again, whose losses may have been acknowledged.
         gone = {one.id for one in state.tombstones if one.removed_at_ns > node.started_ns}
         gone &= {one.id for one in before.data_nodes}
-        if not gone or node.data_id is None:
-            continue
+        orphans = {one.shard.id for one in lookups.all_shards(before) if gone >= {*one.shard.owners}} if gone else set()
+        removed = {one for one in losses.reported if one <= state.max_node_id} - {one.id for one in state.data_nodes}
+        orphans.update(*(losses.reported[one] for one in removed))
         is_leader = node.metadata.leader() == node.addresses.tcp
-        orphans = {one.shard.id for one in lookups.all_shards(before) if gone.issuperset(one.shard.owners)}
-        orphans.update(*(lost_by.get(one, ()) for one in gone))
-        shards = (one.shard for one in lookups.all_shards(state) if one.shard.id in orphans)
+        places = lookups.all_shards(state) if orphans and node.data_id is not None else ()
+        shards = (one.shard for one in places if one.shard.id in orphans)
         lost = [one.id for one in shards if node.data_id in one.owners or (is_leader and all(map(is_down, one.owners)))]
-        while not losses.incomplete.issuperset(lost):
+        while losses.is_unsaved or not losses.incomplete.issuperset(lost):
             try:
                 await asyncio.to_thread(losses.add, incomplete=lost)
             except OSError:  # The disk check reports the cause.
                 await asyncio.sleep(_RETRY_DELAY_S)
+        for one in removed:
+            losses.note_report(one, frozenset())
 
 
 def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:

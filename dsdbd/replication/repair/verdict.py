@@ -74,7 +74,7 @@ class Verdict:
         A corrupt file counts only if it may have held any of the ``measurements`` (None for all).
         """
         shard_id, store, found = place.shard.id, self._storage.opened, []
-        if shard_id in self._storage.losses.incomplete or shard_id in self._missed.lost_shards:
+        if self._storage.losses.affect(shard_id):
             found.append(Doubt.LOST)
         if store is None:
             found.append(Doubt.CLOSED)

@@ -150,6 +150,31 @@ def test_a_loss_outlives_the_data_node_that_reported_it(cluster, tmp_path, is_vo
     assert backup(owner, path) == ("", [True])
 
 
+@pytest.mark.slow_except(is_down_at_removal=[False])
+@pytest.mark.parametrize("is_down_at_removal", [False, True])
+def test_an_owner_remembers_the_loss_of_a_node_that_is_down(cluster, tmp_path, is_down_at_removal):
+    replicas, path = Replicas(cluster, 2, separate_meta=True), tmp_path / "backups"
+    meta, (owner, other) = replicas.meta, replicas.owners
+    gone = data_id(other)
+    other.call(lambda services: services.storage.losses.add(incomplete=[replicas.shard]))
+    wait_until(lambda: (owner.root / "meta" / "losses.json").exists(), "the other owner stores the report")
+    other.kill()
+    owner.kill()
+    if not is_down_at_removal:
+        owner.start()
+        assert Doubt.LOST in owner.call(lambda one: one.repair.verdict.doubts(one.node.shards.get(replicas.shard)))
+    meta.call(lambda services: services.node.metadata.propose(DropDataNode(int(gone), True)))
+    if is_down_at_removal:
+        owner.start()
+    wait_until(lambda: "points are lost" in str(owner.get("/health").json), "the owner inherits the loss")
+    warning, complete = backup(owner, path)
+    assert LOSS in warning and complete == [False]
+    assert run_cli("node", "-host", owner.address, "acknowledge-loss", data_id(owner)).returncode == 0
+    owner.kill()
+    owner.start()
+    assert backup(owner, path) == ("", [True])
+
+
 def test_a_backup_waits_for_the_last_writes_of_a_previous_owner(cluster, tmp_path):
     replicas = Replicas(cluster, 1)
     node, shard = replicas.meta, replicas.shard

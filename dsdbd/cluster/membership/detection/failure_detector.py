@@ -518,7 +518,7 @@ class FailureDetector:
         self._peers.silent.pop(watched.uuid, None)
         self._links.record(watched.uuid, answer.links, began_s, time.monotonic())
         # Examining all peers after each probe would make a node's idle cost quadratic in the cluster size.
-        is_behind = answer.left_out or answer.owes or answer.sets_aside or answer.lost_shards
+        is_behind = answer.left_out or answer.owes or answer.sets_aside
         missed = self.missed_writes
         may_clear = missed.are_reported or missed.stranded or self.has_broken_link or self.diverged_peers
         if is_behind or watched.has_diverged or answer.links != [] or may_clear:

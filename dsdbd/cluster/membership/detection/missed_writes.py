@@ -35,10 +35,6 @@ class MissedWrites:
         """Whether a running peer writes without this node, or holds hints for it."""
         self.stranded: list[set[int]] = []
         """The groups of data nodes that have all missed the writes of a member that is now down. Thread-safe."""
-        self.lost_shards: frozenset[int] = frozenset()
-        """The shards that have lost points with a peer's disk. Any replica is a copy of what was left. Thread-safe."""
-        self.lost_by: dict[int, frozenset[int]] = {}
-        """The lost shards that each data node reported last, including the nodes that have since been removed."""
         self.outages = Outages(node.uuid)
         self.on_undelivered: list[Callable[[], None]] = []
         """Called when a peer that wrote without this node disappears, or reconnects but keeps no hints."""
@@ -98,7 +94,4 @@ class MissedWrites:
             for origin, peers in self._links.stranded.items()
             if origin in self._peers.by_uuid
         ]
-        lost = {data_id: one.report.lost_shards for data_id, one in self._peers.by_data_id.items()}
-        self.lost_by.update(lost)
-        self.lost_shards = frozenset[int]().union(*lost.values())
         self.are_reported = bool(bypassing) or any(one.excludes_us or one.report.owes for one in running)
