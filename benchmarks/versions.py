@@ -198,7 +198,8 @@ SUITES: dict[str, Callable[[], Suite]] = {
 
 def compare_latency(cluster: Cluster, environ: dict[str, str], suite: Suite, budget_s: float) -> None:
     """Load a suite into both versions, and print the median latency of each kind of query."""
-    daemons = [cluster.add(environ=one, settings=_SUITE_SETTINGS).start() for one in (environ, {})]
+    # Stored statistics would be flushed every few seconds, so the files would never settle.
+    daemons = [cluster.add(environ=one, settings=_SUITE_SETTINGS, monitored=False).start() for one in (environ, {})]
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(Connection(one.host, one.http_port)) for one in daemons]
         for daemon in daemons:
