@@ -52,6 +52,7 @@ def test_estimated_times_are_even_and_have_the_precision_of_the_real_times(unit)
     assert times(4, 3 * unit) == [0, unit, 2 * unit, 3 * unit]
     assert times(3, 1000 * unit) == [0, 500 * unit, 1000 * unit]
     assert times(4, 1000 * unit) == [0, 334 * unit, 667 * unit, 1000 * unit]
+    assert times(3, 3000 * unit) == [0, 1500 * unit, 3000 * unit], "even spacing comes before precision"
 
 
 def test_missing_points_stay_missing_except_in_an_area():

@@ -51,6 +51,20 @@ def test_continual_changes_postpone_balancing_by_at_most_twice_its_delay(cluster
     assert cluster.network.count(SURVEY)
 
 
+def test_sizes_are_measured_again_after_a_minute_only_if_the_shards_have_changed(cluster):
+    world = Growing(cluster, 2)
+    world.wait()
+
+    def surveys_within(seconds):
+        cluster.network.requests.clear()
+        cluster.advance(seconds)
+        return cluster.network.count(SURVEY, target=world.nodes[1])
+
+    assert surveys_within(65) == 6, "each check asks only for the disks"
+    world.write(-604_800, hosts=1)
+    assert surveys_within(10) == 2
+
+
 def test_a_node_that_cannot_report_pauses_balancing_until_it_can(cluster):
     world = Growing(cluster, 2)
     with cluster.network.drop(None, world.nodes[1], SURVEY):
