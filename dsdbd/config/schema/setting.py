@@ -174,7 +174,7 @@ def parse_value(setting: Setting, raw: object) -> Value:
             return _string_list(raw)
         case Kind.JOIN if isinstance(raw, list):
             return values.parse_join(",".join(_string_list(raw)))
-    needed = 'an integer or "auto"' if setting.allows_auto else _NEEDED[setting.kind]
+    needed = 'an integer; use digits without quotes, or "auto"' if setting.allows_auto else _NEEDED[setting.kind]
     raise BadValue(f"found {_type_name(raw)}, expected {needed}")
 
 
