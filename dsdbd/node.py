@@ -155,7 +155,6 @@ def create_services(node: LocalNode, marks: DiskMarks, forward: Forward | None =
     _register_callbacks(node)
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
-    detector.on_response.append(lambda peer: storage.losses.note_report(peer.data_id, peer.report.lost_shards))
     versions = VersionClock(node, detector.clocks)
     grace = TombstoneGrace(node, detector)
     handoff = HintedHandoff(node, detector)

@@ -63,6 +63,7 @@ class Verdict:
         self._compares = node.config.anti_entropy.enabled and node.config.data.enabled
         self._known_corruptions: dict[int, tuple[Shard, int]] = {}
         self._confirmation_due_s = math.inf
+        detector.on_response.append(lambda peer: storage.losses.note_report(peer.data_id, peer.report.lost_shards))
         node.health.register_warnings("lost", self._loss_warnings)
         node.health.register_warnings("moves", self._takeover_warnings)
 
