@@ -109,6 +109,10 @@ def test_a_group_does_not_end_for_fewer_zones_or_for_a_small_gain():
         assert (avoided(state_of(current(*[(1,)] * first, *[(2,)] * second), 2)) is not None) == ends
 
 
+def test_a_group_ends_if_fewer_nodes_would_share_its_writes_more_evenly():
+    assert avoided(state_of(current(*[(1,)] * 18, (2,), (3,)), 3), crowded=[3]) == (3,)
+
+
 def test_the_shard_with_the_fewest_zones_decides_whether_a_group_would_lose_zones():
     assert avoided(state_of(current((1, 3), (1, 2)), 3, 2, zones="aab"), full=[3]) == (3,)
 

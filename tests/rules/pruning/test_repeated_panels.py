@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from dsdbd import query
 from dsdbd.coordinator.reads.parsed_select import Panels
 from dsdbd.coordinator.reads.shard_choice import ShardChoice
 from dsdbd.query.plan.prepared import PreparedSelect
@@ -125,3 +126,14 @@ def test_last_reads_only_the_newest_shards(cluster, monkeypatch, host, value, sh
     monkeypatch.setattr(ShardSchema, "only_shared", lambda one, name: touched.add(one.state) or only_shared(one, name))
     assert node.rows(f"SELECT last(v) FROM m WHERE host = '{host}' GROUP BY host", db="d")[0][1] == value
     assert 0 < len(touched) <= shards
+
+
+def test_panels_of_one_shape_share_a_plan(cluster, monkeypatch):
+    node, used = cluster.add().start(), Counter()
+    node.rows("CREATE DATABASE d")
+    write(node, [f"m,host=h{at} v={at} {START}" for at in range(5)], "d")
+    count_results(monkeypatch, used, query, "plan_by_types")
+    for at in range(5):
+        text = f"SELECT sum(v) FROM m WHERE host = 'h{at}' AND time > {START - 1 - at}s AND time <= {START}s"
+        assert node.rows(text, db="d")[0][1] == at
+    assert 0 < used["plan_by_types"] <= 2
