@@ -41,6 +41,8 @@ _SLOW_RETRANSMISSION_S = 3.6
 """TCP's retransmission timeout during ``slow_link``: three times the round trip of up to 1.2 s (RFC 6298)."""
 _MAX_OBSERVED_S = 20.0
 """How long after the heal a page is observed."""
+_LEAVING_S = 5.0
+"""How long before its exit a removed node may cause an election, and finds all other nodes unreachable."""
 _PATH = re.compile(r"/\S+")
 
 # Parts of the product's messages. test_messages.py finds each in the source of dsdbd.
@@ -180,7 +182,7 @@ def detections(history: Iterable[dict[str, Any]], nodes: Iterable[int]) -> list[
             members = _members(records, nodes, fault["begun"])
             others = [one for one in faults if one is not fault]
             found += [
-                _detection(fault, others, page, pages, members)
+                _detection(fault, others, page, pages, members, _observed_until_s(records, fault["healed"]))
                 for page in PAGES
                 if page != "ready" or fault["name"] in _UNREADY
             ]
@@ -195,18 +197,25 @@ def _members(records: list[dict[str, Any]], nodes: Iterable[int], t: float) -> l
     return sorted(found)
 
 
+def _observed_until_s(records: list[dict[str, Any]], healed_s: float) -> float:
+    """Return the time after which messages are no longer attributed to a healed fault."""
+    exits = [one["t"] for one in records if one["kind"] == "member" and not one["joined"] and one["t"] > healed_s]
+    return float(min([healed_s + _MAX_OBSERVED_S, *(max(healed_s, t - _LEAVING_S) for t in exits)]))
+
+
 def _detection(
     fault: dict[str, Any],
     others: list[dict[str, Any]],
     page: str,
     pages: dict[tuple[int, str], _PageHistory],
     nodes: list[int],
+    last_s: float,
 ) -> Detection:
     kind, touched = fault["name"], fault["touched"]
     begun_s, healed_s = fault["struck"], fault["healed"]
     result = Detection(kind, page, begun_s, length_s=round(healed_s - begun_s, 2))
     overlapping = [one for one in others if set(one["touched"]) & set(touched)]
-    end_s = min([healed_s + _MAX_OBSERVED_S, *(one["begun"] for one in overlapping if one["begun"] > fault["begun"])])
+    end_s = min([last_s, *(one["begun"] for one in overlapping if one["begun"] > fault["begun"])])
     if any(one["begun"] <= fault["begun"] < one["healed"] for one in overlapping) or end_s < healed_s:
         return result._replace(skipped="another fault of the same node")
     healthy = [node for node in nodes if not _is_hit(node, touched, others, fault["begun"], healed_s)]

@@ -171,3 +171,11 @@ def test_message_at_start_of_next_fault_belongs_to_next_fault() -> None:
 def test_restart_is_timed_from_the_opening_of_the_ports() -> None:
     reports = [one for node in (1, 2) for one in (page(11, node, "health", said.DOWN), page(21, node, "health"))]
     assert detection([fault("kill", 10, 12, [3]) | {"launch_s": 3}, *reports], "health") == (1.0, 6.0, "")
+
+
+def test_the_removal_of_a_node_is_not_attributed_to_a_healed_fault() -> None:
+    reports = [page(t, node, "health", *messages) for node in (1, 2) for t, messages in ((11, [said.DOWN]), (15, []))]
+    history = [fault("pause", 10, 14, [3]), *reports, page(29, 1, "health", said.DOWN), page(30, 1, "health")]
+    for exit_s, cleared_s in ((5, 16), (31, 1), (40, 16)):
+        left = {"kind": "member", "t": exit_s, "node": 4, "joined": False}
+        assert detection([*history, left], "health") == (1, cleared_s, "")
