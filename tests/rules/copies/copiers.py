@@ -261,7 +261,8 @@ def read_tables(source, read, *, is_stored=False):
     """Compare the field ``value`` in the rows that ``read`` returns for each measurement and list of columns."""
     expected, found, warnings = as_floats(source.visible()), [], []
     if is_stored:
-        kept = as_floats(source.summaries)
+        # Native histograms are not summarized, so the buckets that are derived from them are real too.
+        kept = as_floats(source.summaries | source.derived)
         expected = {key: expected[key] for key in expected if key.time_ns >= source.raw_from_ns or key in kept}
     for name in sorted({key.measurement for key in expected}):
         keys = [key for key in expected if key.measurement == name]
