@@ -77,7 +77,11 @@ def without_markers(schema: MeasurementSchema) -> MeasurementSchema:
     """Return a schema without its marker fields. A subquery keeps its columns, because the query has named them."""
     if schema.subquery is not None or not any(map(is_marker, schema.fields)):
         return schema
-    fields = {name: kind for name, kind in schema.fields.items() if not is_marker(name)}
+    return with_fields(schema, {name: kind for name, kind in schema.fields.items() if not is_marker(name)})
+
+
+def with_fields(schema: MeasurementSchema, fields: Mapping[str, FieldType]) -> MeasurementSchema:
+    """Return a stored measurement's schema with other fields. Only those can remain in ``mixed_fields``."""
     mixed = {name: kinds for name, kinds in schema.mixed_fields.items() if name in fields}
     return MeasurementSchema(fields, schema.tags, schema.extents, None, mixed or _NOT_MIXED)
 

@@ -19,6 +19,7 @@ from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
 from dsdbd.meta.state import lookups
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.query.paging.pager import is_unpaged
+from dsdbd.query.schema import with_fields
 from dsdbd.system.memory.large_buffers import copied
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def with_registered_fields(
     """Return the guess for a pruned lookup, whose shards may have other fields than those of the previous query."""
     registered = lookups.policy(state, request.database, request.policy).schema
     return {
-        name: msgspec.structs.replace(recent.get(name, _UNKNOWN), fields=fields)
+        name: with_fields(recent.get(name, _UNKNOWN), fields)
         for name in request.names
         if (fields := registered.get(name))
     }

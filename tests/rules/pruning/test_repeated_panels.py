@@ -137,3 +137,20 @@ def test_panels_of_one_shape_share_a_plan(cluster, monkeypatch):
         text = f"SELECT sum(v) FROM m WHERE host = 'h{at}' AND time > {START - 1 - at}s AND time <= {START}s"
         assert node.rows(text, db="d")[0][1] == at
     assert 0 < used["plan_by_types"] <= 2
+
+
+@pytest.mark.parametrize("change", ["ALTER MEASUREMENT m DROP FIELD w", "DROP MEASUREMENT m"])
+def test_a_panel_works_after_a_field_with_several_types_is_gone(cluster, change):
+    nodes = data.start(cluster, 2)
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 1 SHARD DURATION 1d PARTITION BY host")
+    for day, value in enumerate(("1", '"x"')):
+        write(nodes[0], [f"m,host={host} v=1,w={value} {START + day * DAY}" for host in "abcd"], "d")
+
+    def sums():
+        return [node.rows(f"SELECT sum(v) FROM m WHERE host = '{host}'", db="d") for node in nodes for host in "abcd"]
+
+    assert [rows[0][1] for rows in sums()] == [2] * 8
+    nodes[0].rows(change, db="d")
+    write(nodes[0], [f"m,host={host} v=1 {START + day * DAY}" for host in "abcd" for day in (0, 1)], "d")
+    cluster.barrier()
+    assert [rows[0][1] for rows in sums()] == [2] * 8
