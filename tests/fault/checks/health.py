@@ -181,8 +181,9 @@ def detections(history: Iterable[dict[str, Any]], nodes: Iterable[int]) -> list[
         if fault["name"] in JUDGED:
             members = _members(records, nodes, fault["begun"])
             others = [one for one in faults if one is not fault]
+            last_s = _observed_until_s(records, fault["healed"])
             found += [
-                _detection(fault, others, page, pages, members, _observed_until_s(records, fault["healed"]))
+                _detection(fault, others, page, pages, members, last_s)
                 for page in PAGES
                 if page != "ready" or fault["name"] in _UNREADY
             ]
