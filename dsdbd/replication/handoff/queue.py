@@ -141,19 +141,22 @@ class HandoffQueue:
             return []
 
     def delivered(self, position: Position) -> None:
-        """Mark the hints up to the one at ``position`` as delivered. The next call to ``save`` persists this."""
-        with self._lock:
-            self._cursor = max(self._cursor, position)
+        """Mark the hints up to the one at ``position`` as delivered. The next call to ``save`` persists this.
+
+        The event loop calls this, so it must not wait for the lock, which ``append`` holds during a sync. Nothing else
+        changes the position.
+        """
+        self._cursor = max(self._cursor, position)
 
     def save(self) -> None:
         """Persist the delivery position, and delete the queue files whose hints have all been delivered."""
         with self._lock:
-            for number in [one for one in self._sizes if one < self._cursor[0]]:
-                self._drop_file(number)
             number, after = self._cursor
+            for older in [one for one in self._sizes if one < number]:
+                self._drop_file(older)
             if number in self._sizes and not any(at > after for at, _ in self._read(number)):
                 self._drop_file(number)
-            durable_files.write_atomic(self.directory / _CURSOR, msgspec.json.encode(self._cursor))
+            durable_files.write_atomic(self.directory / _CURSOR, msgspec.json.encode((number, after)))
 
     def quarantine(self, record: Record) -> None:
         """Quarantine a hint that its target node rejects permanently. The hint is saved if the size limit allows."""

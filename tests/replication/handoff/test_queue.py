@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import threading
 import time
 import weakref
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -370,3 +372,20 @@ def test_delivered_hints_are_not_kept_in_memory(tmp_path) -> None:
         queue.append([record(0)])
         payload = weakref.ref(queue.next(1)[0][1].payload)
         assert drain(queue) == [0] and payload() is None
+
+
+def test_delivery_is_recorded_during_a_stalled_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The event loop records deliveries, so it would otherwise stop with the disk."""
+    stalled, healed = threading.Event(), threading.Event()
+    with closing(open_queue(tmp_path)) as queue, ThreadPoolExecutor(2) as threads:
+        queue.append([record(0)])
+        ((position, _),) = queue.next(1)
+        monkeypatch.setattr(os, "fdatasync", lambda _: (stalled.set(), healed.wait()))
+        try:
+            appended = threads.submit(queue.append, [record(1)])
+            assert stalled.wait(30)
+            threads.submit(queue.delivered, position).result(30)
+        finally:
+            healed.set()
+        appended.result()
+        assert drain(queue) == [1]
