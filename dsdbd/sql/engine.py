@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
@@ -61,6 +62,7 @@ class SqlEngine:
         self._queries = services.queries
         self._stats = services.query_stats
         self._system = SystemTables(services)
+        shutil.rmtree(temp_root(node.config), ignore_errors=True)  # left behind if the daemon was killed
         self._pool = WorkerPool(lambda: node.config, node.memory)
         self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
         threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import os
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -50,8 +49,6 @@ class WorkerSetups:
     def next_setup(self, config: Config) -> Setup:
         """Return the ``Setup`` message that configures a new SQL worker process."""
         root = temp_root(config)
-        if self._config is None:
-            shutil.rmtree(root, ignore_errors=True)  # left behind if the daemon was killed
         if config is not self._config:
             self._config, self._functions = config, _read_functions(config.sql.functions_file)
         versions = () if self._functions is None else dict.fromkeys((self._functions, self._loaded_functions))
