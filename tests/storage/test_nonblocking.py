@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanRequest
+from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.nonblocking import (
     TemporarilyBlocked,
     WouldBlock,
@@ -21,7 +24,7 @@ from dsdbd.storage.nonblocking import (
 )
 from dsdbd.storage.reading.shard_scan import SHARD_COST
 from dsdbd.storage.shard.shard import Shard
-from tests.storage.storage_model import as_points, make_batch, make_shard, rows_of, whole
+from tests.storage.storage_model import as_points, eventually, make_batch, make_shard, rows_of, whole
 
 SECOND = 10**9
 MANY = 12_000
@@ -143,3 +146,47 @@ def test_a_summary_does_not_wait(tmp_path: Path) -> None:
         assert whole(shard).summary("other") == ({}, frozenset(), (), {})
     assert (fields, tags) == ({"f": FieldType.FLOAT}, {"host", "zone"})
     assert (extent.rows, extent.min_ns, extent.max_ns) == (5, 0, 4 * SECOND)
+
+
+@pytest.mark.parametrize("cause", ["compaction", "delete", "last reader", "last reader on the event loop"])
+def test_stalled_file_deletion_blocks_no_reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cause: str) -> None:
+    shard = make_shard(tmp_path / "shard", pytest.fail)
+    for version in (1, 2):
+        insert(shard, version, range(5))
+        shard.flush()
+    state, stalled, healed, unlink = shard.state, threading.Event(), threading.Event(), Path.unlink
+    segments = state.segments()
+    paths = [segment.path for segment in segments]
+    assert len(paths) == 2
+
+    def stall(path: Path, missing_ok: bool = False) -> None:
+        if path in paths:
+            stalled.set()
+            healed.wait()
+        unlink(path, missing_ok)
+
+    def remove() -> None:
+        if cause == "delete":
+            shard.delete(Tombstone("m", None, 0, 10 * SECOND, 3))
+        elif cause == "compaction":
+            shard.merge(full=True)
+        else:
+            state.pin(segments)
+            shard.merge(full=True)
+            with nonblocking(1) if "event loop" in cause else contextlib.nullcontext():
+                state.unpin(segments)
+
+    monkeypatch.setattr(Path, "unlink", stall)
+    with ThreadPoolExecutor(2) as threads:
+        try:
+            removal = threads.submit(remove)
+            assert stalled.wait(30)
+            assert len(threads.submit(read, shard).result(30)) == (0 if cause == "delete" else 5)
+            assert threads.submit(state.generations.withdrawn).result(30) == set(paths)
+            if "event loop" in cause:
+                removal.result(30)
+        finally:
+            healed.set()
+        removal.result()
+    eventually(lambda: not state.generations.withdrawn())
+    assert not any(path.exists() for path in paths)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakMethod
 
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.nonblocking import must_not_block
 from dsdbd.storage.problems import may_exist
 from dsdbd.storage.segment.file_name import parse_segment_name
 
@@ -132,13 +133,23 @@ class Generations:
             self._protected[retired] = frozenset(file.path for file in (*contents.segments, *contents.shared))
 
     def remove(self, paths: Iterable[Path] = ()) -> None:
-        """Delete replaced segment files, postponing those that queries may still read through an old shard state."""
+        """Delete replaced segment files, postponing those that queries may still read through an old shard state.
+
+        No lock is held while the disk is busy, and a query on the event loop leaves the deletion to a thread.
+        """
+        unused: list[Path] = []
         with self._lock:
             replaced, self._replaced = [*self._replaced, *paths], []
             for path in replaced:
                 if path in self._kept or any(path in protected for protected in self._protected.values()):
                     self._replaced.append(path)
                 else:
-                    with contextlib.suppress(OSError):
-                        path.unlink(missing_ok=True)
-                        self._withdrawn.discard(path)
+                    unused.append(path)
+        if unused and must_not_block():
+            threading.Thread(target=self.remove, args=(unused,), name="dsdb-unlink", daemon=True).start()
+            return
+        for path in unused:
+            with contextlib.suppress(OSError):
+                path.unlink(missing_ok=True)
+                with self._lock:
+                    self._withdrawn.discard(path)

@@ -254,23 +254,24 @@ class SegmentMerger:
                 with removed_on_failure(merged.path):
                     state.tombstones.replace_files(applied, segments, merged)
             state.tombstones.note_removal([segments[0].measurement])
-            with state.lock:
+            with state.replacing() as replaced:
                 if merged is not None and sums is not None:
                     measurement.sums[merged] = sums
-                return self._swap(measurement, segments, merged)
-
-    def _swap(self, measurement: Measurement, segments: Sequence[Segment], merged: Segment | None) -> bool:
-        if self._state.dropped or not all(segment in measurement.segments for segment in segments):
+                if not state.dropped and all(segment in measurement.segments for segment in segments):
+                    self._swap(measurement, segments, merged)
+                    replaced += segments
+                    return True
             # The shard was removed, or an input was quarantined or deleted, so discard the result.
             if merged is not None:
                 merged.close()
                 merged.path.unlink(missing_ok=True)
             return False
+
+    @staticmethod
+    def _swap(measurement: Measurement, segments: Sequence[Segment], merged: Segment | None) -> None:
         at = measurement.segments.index(segments[0])
         measurement.segments[at : at + len(segments)] = []
         if merged is not None:
             # Keep segments ordered by number. A compacted segment inherits the number range of its inputs.
             measurement.segments.append(merged)
             measurement.segments.sort(key=lambda segment: segment.low)
-        self._state.discard(segments)
-        return True

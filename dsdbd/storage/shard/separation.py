@@ -231,22 +231,22 @@ class Separator:
             state.tombstones.note_removal(state.tombstones.measurements)
             added.clear()  # even a failed rename may survive a crash, so the dedicated segments must remain
             output = publish()
-            with state.lock:
+            with state.replacing() as replaced:
                 state.remove_shared(files)
                 state.add_shared(output)
-                state.discard(files)
+                replaced += files
 
     def _undo(self, files: Sequence[SharedSegment], added: Sequence[Segment]) -> None:
         """Remove the segments of a failed compaction, so that retries do not fill the disk with duplicates."""
         state = self._state
         with state.files_lock:
             state.tombstones.note_removal(segment.measurement for segment in added)
-            with state.lock:
+            with state.replacing() as replaced:
                 for segment in added if set(files) <= set(state.shared) else ():
                     segments = state.measurement(segment.measurement).segments
                     if segment in segments:
                         segments.remove(segment)
-                        state.discard([segment])
+                        replaced.append(segment)
 
     def _rest(self, values: ValueTable) -> None:
         """Apply the rate limit, unless shared segments accumulate faster than it allows them to be compacted."""

@@ -113,12 +113,12 @@ class SharedFlusher:
         """
         state = self._state
         state.tombstones.note_removal(moved)
-        with state.lock:
+        with state.replacing() as replaced:
             for name, segments in moved.items():
                 measurement = state.measurement(name)
                 gone = [segment for segment in measurement.segments if segment in segments]
                 measurement.segments[:] = [segment for segment in measurement.segments if segment not in gone]
-                state.discard(gone)
+                replaced += gone
             state.changes += 1  # otherwise readers would keep looking for these measurements in dedicated files
         for name in moved:
             with contextlib.suppress(OSError):  # a reader may still need the file
@@ -179,10 +179,10 @@ class SharedFlusher:
                 continue
             if len(merged) == len(state.shared) and not state.compacting:
                 state.tombstones.forget_shared()
-            with state.lock:
+            with state.replacing() as replaced:
                 state.remove_shared(merged)
                 state.add_shared(file)
-                state.discard(merged)
+                replaced += merged
             return
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
 from pathlib import Path
 from types import NoneType
@@ -605,25 +606,37 @@ class ShardState:
 
     def unpin(self, segments: Iterable[Segment | SharedSegment]) -> None:
         """Unpin segments, and delete the files of replaced segments that have no readers left."""
+        unused = []
         with self.lock:
             for segment in segments:
                 segment.pins -= 1
-                if segment.obsolete:
-                    self._unlink_unused(segment)
+                if segment.obsolete and segment.pins == 0:
+                    unused.append(segment)
+        if unused:
+            self._delete(unused)
 
-    def discard(self, segments: Iterable[Segment | SharedSegment]) -> None:
-        """Delete the files of replaced segments, immediately or after their last reader. Requires ``lock``."""
+    @contextlib.contextmanager
+    def replacing(self) -> Iterator[list[Segment | SharedSegment]]:
+        """Hold ``lock``, and yield a list to which the caller adds the segments that it removes from the shard.
+
+        Their files are deleted after their last reader, and never while the lock is held: the event loop takes the
+        lock too, so a stalled disk would block all requests.
+        """
+        replaced: list[Segment | SharedSegment] = []
+        with self.lock:
+            yield replaced
+            for segment in replaced:
+                segment.obsolete = True
+                self.generations.withdraw(segment.path)
+            unused = [segment for segment in replaced if segment.pins == 0]
+        self._delete(unused)
+
+    def _delete(self, segments: Sequence[Segment | SharedSegment]) -> None:
+        # A crash before the deletion leaves a file whose number range lies within another file's. The next load
+        # removes it.
         for segment in segments:
-            segment.obsolete = True
-            self.generations.withdraw(segment.path)
-            self._unlink_unused(segment)
-
-    def _unlink_unused(self, segment: Segment | SharedSegment) -> None:
-        if segment.obsolete and segment.pins == 0:
-            # A crash before the deletion leaves a file whose number range lies within another file's. The next load
-            # removes it.
             segment.close()
-            self.generations.remove([segment.path])
+        self.generations.remove(segment.path for segment in segments)
 
     def quarantine(self, error: CorruptFile) -> None:
         """Remove a corrupt open segment of either kind from the shard, and move its file to ``corrupt/``."""
@@ -775,14 +788,14 @@ class ShardState:
                 self.quarantine(error)
         if deleted and not self._is_retired:
             self.tombstones.note_removal([name])
-        with self.lock:
+        with self.replacing() as replaced:
             for head in self.heads():
                 for table in head.tables(name, measurement.series):
                     if self._is_deleted(name, table, table.newest_version):
                         head.drop(name, table)
             measurement.segments[:] = [segment for segment in measurement.segments if segment not in deleted]
             if not self._is_retired:
-                self.discard(deleted)
+                replaced += deleted
 
     def _is_deleted(self, name: str, rows: Segment | SharedRows | HeadTable, newest_version: int) -> bool:
         """Return True if a single tombstone of the measurement deletes all of ``rows``."""
