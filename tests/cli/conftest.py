@@ -20,7 +20,7 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 RUN_TIMEOUT_S = 60.0
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def influxd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Influxd]:
     with reference.influxd(tmp_path_factory.mktemp("influxd")) as server:
         yield server

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 ROOT, PASSWORD = "root", "secret root"
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """A daemon without authentication."""
     settings = {"http": ["log-enabled = false"]}
@@ -26,7 +26,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         daemon.kill()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """A daemon with one administrator, ROOT."""
     settings = {"http": ["auth-enabled = true", "log-enabled = false"]}

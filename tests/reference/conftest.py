@@ -9,7 +9,7 @@ import pytest
 from tests.reference.servers.pair import Pair, running_pair
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     with running_pair(tmp_path_factory.mktemp("pair")) as running:
         yield running

@@ -51,6 +51,18 @@ def test_every_test_runs_or_fails_in_exactly_one_tier(tmp_path: Path) -> None:
     assert re.findall(r"(fast|slow) module", fast + slow) == ["fast", "slow"]
 
 
+def test_a_package_fixture_ends_with_its_directory(tmp_path: Path) -> None:
+    (tmp_path / "a").mkdir()
+    modules = {
+        "a/conftest": "@pytest.fixture(scope='package')\ndef server(): print('<start>'); yield; print('<stop>')",
+        "a/test_a": "def test_a(server): print('<a>')",
+        "a/test_b": "def test_b(server): print('<b>')",
+        "test_c": "def test_c(): print('<c>')",
+    }
+    write_suite(tmp_path, "tests.runner.workers", **modules)
+    assert re.findall(r"<(\w+)>", run(tmp_path, "-s")) == ["start", "a", "b", "stop", "c"]
+
+
 def test_only_one_worker_compiles_a_new_module(tmp_path: Path) -> None:
     conftest = """
 import time

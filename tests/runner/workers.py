@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from xdist.remote import Producer
@@ -38,6 +39,18 @@ _LONGEST = (
     "tests/storage/",
 )
 """The directories with the longest-running modules, in the order in which they start. Short modules fill the end."""
+
+
+class _Directory(pytest.Package):
+    """A test directory, which has no ``__init__.py``. Without this, its ``package`` fixtures would never end."""
+
+    def setup(self) -> None:
+        pass
+
+
+def pytest_collect_directory(path: Path, parent: pytest.Collector) -> pytest.Collector:
+    """Stop the servers of a directory after its last test, because even idle servers use CPU time."""
+    return _Directory.from_parent(parent, path=path)
 
 
 @pytest.hookimpl(optionalhook=True)

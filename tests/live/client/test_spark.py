@@ -56,7 +56,10 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
         patch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
         session = sql.SparkSession.builder.master("local[2]").config(map=SETTINGS).getOrCreate()
         yield session
+        gateway = session.sparkContext._gateway
         session.stop()
+        gateway.shutdown()
+        gateway.proc.communicate()  # The JVM would otherwise run until the last test.
 
 
 def test_spark_reads_every_segment_encoding_exactly(spark: Any, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def open_daemon(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """One daemon without authentication for all tests in a process."""
     daemon = Daemon(tmp_path_factory.mktemp("open"), settings=dsdbd_settings(auth=False)).start()

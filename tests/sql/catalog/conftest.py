@@ -7,7 +7,7 @@ import pytest
 from tests.sql.catalog.asking import Asker, duckdb_alone
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def server() -> Iterator[Asker]:
     with duckdb_alone() as found:
         yield found

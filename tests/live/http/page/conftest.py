@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.helpers.browser import Page
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
     if PROGRAM is None:
         require("chromium")
@@ -24,7 +24,7 @@ def browser() -> Iterator[Browser]:
     made.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def idle_tabs() -> list[Page]:
     """The tabs that tests can reuse, because opening a tab costs Chromium more than a second of CPU time."""
     return []
