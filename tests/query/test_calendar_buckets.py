@@ -11,6 +11,7 @@ import pytest
 from dsdbd.errors import RequestError
 from dsdbd.influxql import parse
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from tests.helpers.examples import by_profile
 from tests.query.paging.test_pager import select
 from tests.query.query_engine import MemoryShard, Row, run_query
 
@@ -44,7 +45,7 @@ def rows(text: str, points) -> list[tuple]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [pytest.param(n, marks=() if n == 1 else pytest.mark.slow) for n in range(12)])
+@pytest.mark.parametrize("seed", range(by_profile(quick=len(ZONES), full=12)))
 def test_months_equal_fixed_buckets_on_a_uniform_axis(seed: int) -> None:
     rng, zone = random.Random(seed), ZONES[seed % len(ZONES)]
     hours = rng.choice((0, 0, 6, -5, 14 * 24))

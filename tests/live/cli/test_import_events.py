@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from dsdb_cli.main import run
+from tests.helpers.examples import by_profile
 from tests.live.daemons import Cluster
 
 pytestmark = pytest.mark.slow
@@ -42,7 +43,7 @@ def stored(node, tmp_path):
     return lambda query="* FROM m": sorted(node.rows(f"SELECT {query}", db=tmp_path.name, **ADMIN), key=str)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=4)))
 def test_parts_and_overlaps_equal_the_whole(load, stored, seed):
     generator = random.Random(seed)
     days = sorted(generator.choices(range(1, 6), k=30), reverse=seed % 2)

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inputs.prometheus.requests import series
 from tests.live.backup.programs import must_run
 from tests.live.daemons import wait_until
@@ -96,7 +97,8 @@ def test_results_are_unchanged(cluster, tmp_path, version):
         node.environ = {}
         node.start()
         wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
-        for reader in nodes:
+        # The quick profile reads through one node of each version.
+        for reader in by_profile(quick=dict.fromkeys([node, nodes[-1]]), full=nodes):
             for found, before in zip(results(reader), expected, strict=True):
                 assert history.is_close(found, before), (found, before)
         if version == "0.3.0" and node is not nodes[-1]:

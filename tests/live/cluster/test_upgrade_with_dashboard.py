@@ -12,6 +12,7 @@ from statistics import fmean
 import dsdb
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inputs.prometheus.requests import series
 from tests.live.cluster import dashboard
 from tests.live.daemons import wait_until
@@ -31,9 +32,19 @@ class Clients:
         self._panels, self._scrapes, self.seen = panels, 0, []
 
     def refresh(self, nodes, stage):
-        """Send every panel to every node, and write through the nodes in turn."""
+        """Send every panel to every node, and write through the nodes in turn.
+
+        The quick profile skips a node if another one runs the same version, choosing differently for each panel.
+        """
         writers = itertools.cycle(nodes)
-        for number, (panel, node) in enumerate(itertools.product(self._panels, nodes)):
+        versions = [one for one in nodes if one.environ], [one for one in nodes if not one.environ]
+        requests = [
+            (panel, node)
+            for turn, panel in enumerate(self._panels)
+            for alike in filter(None, versions)
+            for node in by_profile(quick=[alike[turn % len(alike)]], full=alike)
+        ]
+        for number, (panel, node) in enumerate(requests):
             self.seen.append((f"{stage}, {'old' if node.environ else 'new'} coordinator", panel, panel.run(node)))
             if number % 20 == 0:
                 self._scrape(next(writers))

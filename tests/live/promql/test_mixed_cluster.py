@@ -34,7 +34,7 @@ def test_cluster_agrees_with_prometheus(cluster):
         cluster.add(join=[first.meta_address], installed=True, prefix=prefix(setup)).start()
     cluster.wait_servers(3)
     first.rows("CREATE DATABASE d WITH REPLICATION 1")
-    apis, count = [database_api(one.url(""), "d") for one in cluster.daemons], by_profile(quick=120, full=800)
+    apis, count = [database_api(one.url(""), "d") for one in cluster.daemons], by_profile(quick=60, full=800)
     with running_prometheus() as prometheus:
         dataset.load(prometheus, seed=1)
         dataset.load(apis[0], seed=1)

@@ -232,7 +232,7 @@ class ColdHistory(MetricHistory):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("history", [MetricHistory, ColdHistory])
-@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
+@pytest.mark.parametrize("seed", by_profile(quick=range(1, 3), full=range(6)))
 def test_lists_equal_those_from_scans(tmp_path: Path, seed: int, history: type[MetricHistory]) -> None:
     history(tmp_path, seed).run(by_profile(quick=25, full=60), deletes=bool(seed % 2))
 

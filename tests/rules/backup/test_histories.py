@@ -169,7 +169,10 @@ class History:
         return found
 
 
-@pytest.fixture(params=["shared", "dedicated"])
+SETUPS = [("shared", 1), ("dedicated", 3), ("dedicated", 1), ("shared", 3)]
+
+
+@pytest.fixture
 def layout(request, monkeypatch):
     """Store the measurements in shared files, or each in its own files."""
     if request.param == "dedicated":
@@ -177,10 +180,9 @@ def layout(request, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("layout")
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=25)))
-@pytest.mark.parametrize("count", [1, 3])
-def test_random_histories(cluster, tmp_path, seed, count):
+@pytest.mark.parametrize(("layout", "count"), by_profile(quick=SETUPS[:2], full=SETUPS), indirect=["layout"])
+def test_random_histories(cluster, tmp_path, seed, layout, count):
     history = History(cluster.grow(count), tmp_path / "b", seed, f"WITH REPLICATION {min(count, 2)} SHARDS 1").play(
         "append append backup"
     )
@@ -189,10 +191,9 @@ def test_random_histories(cluster, tmp_path, seed, count):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("layout")
 @pytest.mark.parametrize("seed", range(by_profile(quick=1, full=8)))
-@pytest.mark.parametrize("count", [1, 3])
-def test_append_only_histories_are_never_refused(cluster, tmp_path, seed, count):
+@pytest.mark.parametrize(("layout", "count"), by_profile(quick=SETUPS[2:], full=SETUPS), indirect=["layout"])
+def test_append_only_histories_are_never_refused(cluster, tmp_path, seed, layout, count):
     history = History(cluster.grow(count), tmp_path / "b", seed, f"WITH REPLICATION {min(count, 2)} SHARDS 1").play(
         "append backup"
     )

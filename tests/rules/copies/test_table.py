@@ -107,7 +107,7 @@ def test_state(cluster, target, tmp_path, state):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("number", range(by_profile(quick=2, full=30)))
+@pytest.mark.parametrize("number", range(by_profile(quick=1, full=30)))
 def test_random_pair_of_states(cluster, target, tmp_path, request, number):
     seed = f"{request.config.getoption('--hypothesis-seed')}/{number}"
     pair = random.Random(seed).sample(list(STATES)[1:], 2)

@@ -17,7 +17,7 @@ def test_aggregates_are_unchanged(cluster, size):
     history.create(nodes[0], min(size, 2))
     history.write_irregular(nodes[0], size)
     rng = random.Random(size)
-    queries = [history.random_query(rng) for _ in range(by_profile(quick=40, full=1000))]
+    queries = [history.random_query(rng) for _ in range(by_profile(quick=20, full=1000))]
     queries += [
         "SHOW FIELD KEYS",
         "SHOW SERIES",

@@ -53,7 +53,7 @@ def test_random_expressions(cluster, start, monkeypatch, seed):
     monkeypatch.setattr(examples, "MAX_EXAMPLES", (100, 3)[seed % 2])
     plain, batched = start(300)
     dataset.load(plain, seed)
-    assert list(Comparison(plain, batched).run(seed, by_profile(quick=60, full=400))) == []
+    assert list(Comparison(plain, batched).run(seed, by_profile(quick=30, full=400))) == []
     plain_reads, batched_reads = (cluster.network.count("read", source=node) for node in cluster.daemons)
     assert batched_reads > 3 * plain_reads
 

@@ -9,6 +9,7 @@ from itertools import pairwise
 
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inputs.labels import label_sets
 from tests.inputs.prometheus.requests import series
 from tests.live.daemons import request
@@ -69,7 +70,7 @@ def test_renamed_metric_keeps_its_history_and_markers(node, api):
 def test_matchers_see_exact_labels(api):
     choose, all_labels = random.Random(1), label_sets(seed=2, count=300, metrics=6)
     api.write((labels_of(labels), [(1, 1)]) for labels in all_labels)
-    for _ in range(150):
+    for _ in range(by_profile(quick=60, full=150)):
         name, value = choose.choice(sorted(choose.choice(all_labels).items()))
         operator, pattern = choose.choice(("=", "!=", "=~", "!~", "=~")), re.sub(r"([\\{])", r"\\\1", value)
         if "~" in operator:

@@ -101,7 +101,7 @@ def test_a_refreshed_panel_notices_each_new_or_removed_column(cluster, monkeypat
     keeps = ShardSet.keeps_columns
     monkeypatch.setattr(ShardSet, "keeps_columns", lambda *a: kept.update([found := keeps(*a)]) or found)
     panels = ["SELECT count(*) FROM {} GROUP BY *", "SELECT last(v) FROM {} AND k != 'x'", "SELECT * FROM {}"]
-    for step in range(120):
+    for step in range(by_profile(quick=120 // size, full=120)):
         name, second = f"m{step // 15}", START + step + rng.choice([0, 0, 0, DAY])
         tag, field = rng.choice([("", "")] * 6 + [(",k=x", ""), (",t=x", ""), ("", ",w=1"), ("", ',s="x"')])
         write(nodes[0], [f"{name},host={host}{tag} v={step}{field} {second}" for host in "abcd"], "d")

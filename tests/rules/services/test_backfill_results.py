@@ -9,6 +9,7 @@ import pytest
 
 from dsdbd.coordinator.continuous.schedule import due_run, parse_query, schedule_of, select_for_range
 from dsdbd.influxql import to_text
+from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import wait_until
 from tests.rules.downsampling import history
@@ -37,7 +38,8 @@ SELECTS = (
 def test_backfill_matches_the_schedule(cluster: InProcessCluster, seed: int, resample: str) -> None:
     rng, (node,), queries = random.Random(seed), cluster.grow(1), []
     history.create(node)
-    for number, select in enumerate(SELECTS):
+    chosen = by_profile(quick=SELECTS[seed % 2 :: 2], full=SELECTS)
+    for number, select in enumerate(chosen):
         text = f"CREATE CONTINUOUS QUERY q{number} ON d {resample and 'RESAMPLE'} {resample} BEGIN SELECT {select} END"
         node.rows(text.format(f"INTO backfilled{number}"))
         queries.append(parse_query(text.format(f"INTO scheduled{number}")))
@@ -49,7 +51,7 @@ def test_backfill_matches_the_schedule(cluster: InProcessCluster, seed: int, res
             node.rows(";".join(map(to_text, selects)), db="d")
         if second < START + 18 * HOUR and (hosts := [host for host in "abc" if rng.random() < 0.3]):
             history.write(node, [f"m,h={h} v={second - START},{rng.choice('uw')}=1 {second + 7}" for h in hosts])
-    for number, select in enumerate(SELECTS):
+    for number, select in enumerate(chosen):
         edges = [START - DAY, *sorted(rng.sample(range(START, START + 18 * HOUR, HOUR), 2)), START + DAY]
         for low, high in rng.sample(list(itertools.pairwise(edges)), 3):
             node.rows(f"BACKFILL CONTINUOUS QUERY q{number} ON d FROM {low}s TO {high}s")

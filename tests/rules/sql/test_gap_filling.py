@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 import psycopg
 import pytest
 
+from tests.helpers.examples import by_profile
 from tests.inprocess.cluster import InProcessCluster
 from tests.live.daemons import free_port
 
@@ -45,7 +46,7 @@ def session(node, request):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=6)))
 def test_filling_matches_influxql(node, session, seed):
     source = random.Random(seed)
     width = source.choice([60, 70, 300])

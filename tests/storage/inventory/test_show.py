@@ -237,7 +237,7 @@ class History:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", by_profile(quick=range(1, 4), full=range(6)))
+@pytest.mark.parametrize("seed", by_profile(quick=range(1, 3), full=range(6)))
 def test_results_equal_the_model(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 4 > 1:
         monkeypatch.setattr(shard_set, "_MIN_INVENTORY_MEASUREMENTS", 1)

@@ -10,6 +10,7 @@ from dsdb_cli.commands.import_options import parse_import
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.source import SourceError
 from tests.cli.importing.tables.reading import read_text
+from tests.helpers.examples import by_profile
 
 
 def error_of(tmp_path, text, *flags):
@@ -56,7 +57,7 @@ def test_conflicts_outside_the_selected_time_range_are_ignored(tmp_path):
     assert read_text(tmp_path, text, "-since", "2026-01-02")[0] == ["t v=3i 2026-01-03T00:00:00Z"]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(by_profile(quick=6, full=20)))
 @pytest.mark.slow
 def test_conflicts_anywhere_in_a_file_agree_with_a_dictionary(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("dsdb_cli.importing.text_input._CHUNK_BYTES", 2_000)

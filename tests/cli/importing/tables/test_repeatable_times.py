@@ -13,6 +13,7 @@ import pytest
 
 from dsdb_cli.importing.source import SourceError
 from tests.cli.importing.tables.reading import read, read_text
+from tests.helpers.examples import by_profile
 
 _FLAGS = re.compile(r"(?:Use|or) (-[a-z].*?)(?= if | or -|\.$)")
 
@@ -183,8 +184,8 @@ def random_local_times(generator):
 @pytest.mark.slow
 @pytest.mark.parametrize("make", [random_dates, random_clocks, random_local_times])
 def test_parts_agree_with_the_whole(tmp_path, make):
-    generator = random.Random(1)
-    assert sum(compare_parts(tmp_path, generator, *make(generator)) for _ in range(15)) > 15
+    generator, count = random.Random(1), by_profile(quick=6, full=15)
+    assert sum(compare_parts(tmp_path, generator, *make(generator)) for _ in range(count)) > count
 
 
 @pytest.mark.slow
