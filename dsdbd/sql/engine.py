@@ -62,7 +62,7 @@ class SqlEngine:
         self._queries = services.queries
         self._stats = services.query_stats
         self._system = SystemTables(services)
-        shutil.rmtree(temp_root(node.config), ignore_errors=True)  # left behind if the daemon was killed
+        self._cleanup: asyncio.Future[None] | None = None
         self._pool = WorkerPool(lambda: node.config, node.memory)
         self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
         threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT
@@ -172,6 +172,13 @@ class SqlEngine:
             owner is not None and any(are_partitioned(one.shard_groups) for one in owner.policies.values()),
         )
 
+    async def _remove_old_files(self, cancelled: Cancellation) -> None:
+        """Before the first statement, remove the temporary files that a killed daemon has left behind."""
+        if self._cleanup is None:
+            self._cleanup = asyncio.wrap_future(self._threads.submit(shutil.rmtree, temp_root(self._node.config), True))
+        if not self._cleanup.done():
+            await cancelled.guard(asyncio.shield(self._cleanup))
+
     async def _start_execution(
         self, text: str, session: SqlSession, options: ReadOptions, stack: contextlib.ExitStack, *, is_lazy: bool
     ) -> Execution:
@@ -194,6 +201,7 @@ class SqlEngine:
         tracking = stack.enter_context(contextlib.ExitStack())
         tracking.enter_context(self._tracked(text, session, cancelled, stop))
         job = current_job.get()
+        await self._remove_old_files(cancelled)
         lease = await self._pool.acquire(Owner(job.tenant, session.dialect), cancelled)
         reads = Reads(self._reader.rows, self._node.scheduler, session.shards, options, is_lazy=is_lazy)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
