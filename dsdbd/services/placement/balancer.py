@@ -67,6 +67,7 @@ class Balancer(LeaderJob):
         """The metadata, the time and the condition of the disks for the last plan, or None if a plan is due."""
         self._failure = ""
         self._shortages: list[Check] = []
+        self._full: Collection[int] = ()
         node.health.register(self._checks)
         services.status.balancing = self.status
 
@@ -151,6 +152,11 @@ class Balancer(LeaderJob):
             self._ends.forget()
             self._discard_plan()
             return False
+        was_full, self._full = self._full, full_nodes(self._node, self._detector)
+        if self._shortages and any(one not in self._full for one in was_full):
+            # Space was freed, so the advice to expand a disk is outdated. The next check renews it if necessary.
+            self._shortages = []
+            self._discard_plan()
         if self._planned is not None and self._queue.started and not self._queue.unfinished(state):
             self._planned, self._check_s = None, now_s
         return now_s >= self._check_s or bool(self._queue.waiting)

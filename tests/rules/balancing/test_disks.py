@@ -84,3 +84,14 @@ def test_reserved_blocks_do_not_make_a_disk_look_full(cluster, monkeypatch):
     world.join(1)
     world.wait()
     assert world.replicas() == [3, 3]
+
+
+def test_the_advice_to_expand_a_disk_ends_when_it_has_space(set_free, cluster, monkeypatch):
+    world = Growing(cluster, 2, "WITH REPLICATION 2")
+    world.write_weeks(1)
+    set_free(world.nodes[1], 1_500_000)
+    monkeypatch.setattr("dsdbd.services.placement.balancer._CHECK_S", 3600.0)
+    world.wait("limited")
+    assert "cannot relieve the disk" in str(world.status()["problems"])
+    set_free(world.nodes[1], 100 * MIN_RESERVE_BYTES)
+    wait_until(lambda: "cannot relieve" not in str(world.status()["problems"]), "the advice ends", 5, 0.5)
