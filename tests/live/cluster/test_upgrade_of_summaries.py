@@ -98,7 +98,7 @@ def test_results_are_unchanged(cluster, tmp_path, version):
         node.start()
         wait_until(lambda: not any(b"is down" in one.get("/health").body for one in nodes), "all nodes are up")
         # The quick profile reads through one node of each version.
-        for reader in by_profile(quick=dict.fromkeys([node, nodes[-1]]), full=nodes):
+        for reader in by_profile(quick=[node] if node is nodes[-1] else [node, nodes[-1]], full=nodes):
             for found, before in zip(results(reader), expected, strict=True):
                 assert history.is_close(found, before), (found, before)
         if version == "0.3.0" and node is not nodes[-1]:
