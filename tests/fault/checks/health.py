@@ -77,8 +77,6 @@ class Detection(NamedTuple):
 class _Sample:
     t: float
     messages: tuple[str, ...]
-    asked_s: float | None = None
-    """When the request was sent; ``t`` is the time of its response."""
 
 
 class _PageHistory:
@@ -177,8 +175,7 @@ def detections(history: Iterable[dict[str, Any]], nodes: Iterable[int]) -> list[
     for record in records:
         if record["kind"] == "page":
             key = (record["node"], record["page"])
-            sample = _Sample(record["t"], tuple(record["messages"]), record.get("asked"))
-            pages.setdefault(key, _PageHistory()).samples.append(sample)
+            pages.setdefault(key, _PageHistory()).samples.append(_Sample(record["t"], tuple(record["messages"])))
     found = []
     for fault in faults:
         if fault["name"] in JUDGED:
@@ -235,25 +232,14 @@ def _detection(
     for node in witnesses:
         later = [one for one in others if one["begun"] > healed_s and (any_later_fault or node in one["touched"])]
         until_s = min([end_s, *(one["begun"] for one in later)])
-        samples = []
-        for sample in pages[node, page].between(fault["begun"], until_s - _ROUNDING_S):
-            message = reporting_message(fault, node, page, _without_other_faults(fault, others, sample), healthy)
-            samples.append((sample.t if message else _cleared_s(page, sample, others), message))
+        samples = [
+            (sample.t, reporting_message(fault, node, page, _without_other_faults(fault, others, sample), healthy))
+            for sample in pages[node, page].between(fault["begun"], until_s - _ROUNDING_S)
+        ]
         if samples and samples[0][1] and samples[0][0] <= fault["begun"]:
             continue
         reports.append(_report(samples, begun_s, _recovered_s(fault, others), until_s))
     return _combine(result, reports) if reports else result._replace(skipped="reported before it began")
-
-
-def _cleared_s(page: str, sample: _Sample, others: list[dict[str, Any]]) -> float:
-    """Return the time that counts for a sample that does not report the fault.
-
-    The status waits for every node, so a slow link to another node delays a response that is otherwise complete.
-    """
-    if page != "status" or (asked_s := sample.asked_s) is None:
-        return sample.t
-    is_delayed = any(one["name"] == "slow_link" and one["begun"] <= asked_s < one["healed"] for one in others)
-    return asked_s if is_delayed else sample.t
 
 
 def _recovered_s(fault: dict[str, Any], others: list[dict[str, Any]]) -> float:

@@ -68,13 +68,6 @@ def test_packets_lost_after_a_slow_link_are_retransmitted_late(slow_until, clear
     assert detection([*faults, *reports], "health") == (0.5, cleared, "")
 
 
-@pytest.mark.parametrize(("slow_until", "cleared"), [(16, 3.0), (13, 6.0)])
-def test_status_that_waits_for_a_slow_link_is_timed_from_its_request(slow_until, cleared):
-    faults = [fault("kill", 10, 11, [3]), fault("slow_link", 10.1, slow_until, [1])]
-    reports = [page(10.5, 2, "status", said.DOWN), page(17, 2, "status") | {"asked": 14}]
-    assert detection([*faults, *reports], "status") == (0.5, cleared, "")
-
-
 def test_message_lasting_until_next_fault_is_not_stale() -> None:
     reports = [page(11, 1, "health", said.DOWN), page(11, 2, "health", said.DOWN)]
     history = [fault("pause", 10, 14, [3]), *reports, fault("loss", 16, 17, [1, 2], [1, 2])]
