@@ -99,9 +99,7 @@ class ClusterStatus:
         node = self._node
         state, now_ns = node.metadata.state, node.clock.now_ns()
         rows = _registered(state, now_ns)
-        responses = await asyncio.gather(
-            *(self._fetch_status(uuid, row["tcp_addr"], with_activity) for uuid, row in rows.items())
-        )
+        responses = await self._fetch_all({uuid: row["tcp_addr"] for uuid, row in rows.items()}, with_activity)
         leader_addr = node.metadata.leader()
         silent, problems, notes = self._fill_rows(rows, responses, leader_addr, with_activity=with_activity)
         notes = [*recovery.notices(state, now_ns), *nodes_without_zone(state), *backfill_notices(state), *notes]
@@ -184,6 +182,19 @@ class ClusterStatus:
         set_clocks(rows.values(), self._detector.clocks.clocks_ahead_s())
         problems += [*slow.values(), *_broken_links(unreached, rows.values())]
         return list(_unreachable_messages(rows.values())), problems, notes
+
+    async def _fetch_all(self, addresses: dict[str, str], with_activity: bool) -> list[StatusResponse | str]:
+        """Return each node's status or error, in order. A node that returns while a slow one responds is included."""
+
+        async def fetch(uuids: list[str]) -> dict[str, StatusResponse | str]:
+            found = await asyncio.gather(*(self._fetch_status(one, addresses[one], with_activity) for one in uuids))
+            return dict(zip(uuids, found, strict=True))
+
+        was_down = set(self._detector.down_reasons())
+        responses = await fetch(list(addresses))
+        returned = was_down.difference(self._detector.down_reasons())
+        responses |= await fetch([uuid for uuid, address in addresses.items() if address in returned])
+        return list(responses.values())
 
     async def _fetch_status(self, uuid: str, address: str, with_activity: bool) -> StatusResponse | str:
         if uuid == self._node.uuid:

@@ -56,3 +56,17 @@ def test_status_distinguishes_healthy_and_degraded_cluster(cluster: InProcessClu
     wait_until(lambda: first.status()["status"] == "pass", "a whole cluster again")
     first.kill()
     assert shown(first).returncode == 2
+
+
+def test_node_that_returns_while_the_status_waits_is_up(cluster, monkeypatch):
+    monkeypatch.setattr("dsdbd.coordinator.cluster_status._STATUS_TIMEOUT_S", 10.0)
+    first, slow, returning = cluster.grow(3)
+    returning.kill()
+    first.wait_down(returning)
+    with cluster.network.delay(first, slow, 4, "/cluster/state") as fault:
+        status = cluster.background(first.status)
+        cluster.advance(0.1)
+        returning.start()
+        assert not status.done()
+        assert [row["state"] for row in status.result()["nodes"]] == ["up"] * 3
+        assert fault.hits
