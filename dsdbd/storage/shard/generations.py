@@ -135,7 +135,7 @@ class Generations:
     def remove(self, paths: Iterable[Path] = ()) -> None:
         """Delete replaced segment files, postponing those that queries may still read through an old shard state.
 
-        No lock is held while the disk is busy, and a query on the event loop leaves the deletion to a thread.
+        ``_lock`` is released before the deletion, and a query on the event loop leaves the deletion to a thread.
         """
         unused: list[Path] = []
         with self._lock:

@@ -612,8 +612,7 @@ class ShardState:
                 segment.pins -= 1
                 if segment.obsolete and segment.pins == 0:
                     unused.append(segment)
-        if unused:
-            self._delete(unused)
+        self._delete(unused)
 
     @contextlib.contextmanager
     def replacing(self) -> Iterator[list[Segment | SharedSegment]]:
@@ -632,7 +631,9 @@ class ShardState:
         self._delete(unused)
 
     def _delete(self, segments: Sequence[Segment | SharedSegment]) -> None:
-        # A crash before the deletion leaves a file whose number range lies within another file's. The next load
+        if not segments:
+            return
+        # A crash before the deletion leaves a file whose number range is contained in another file's. The next load
         # removes it.
         for segment in segments:
             segment.close()
