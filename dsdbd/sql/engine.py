@@ -175,7 +175,8 @@ class SqlEngine:
     async def _remove_old_files(self, cancelled: Cancellation) -> None:
         """Before the first statement, remove the temporary files that a killed daemon has left behind."""
         if self._cleanup is None:
-            self._cleanup = asyncio.wrap_future(self._threads.submit(shutil.rmtree, temp_root(self._node.config), True))
+            removal = self._threads.submit(shutil.rmtree, temp_root(self._node.config), ignore_errors=True)
+            self._cleanup = asyncio.wrap_future(removal)
         if not self._cleanup.done():
             await cancelled.guard(asyncio.shield(self._cleanup))
 
