@@ -34,7 +34,7 @@ class Clients:
     def refresh(self, nodes, stage):
         """Send every panel to every node, and write through the nodes in turn.
 
-        The quick profile skips a node if another one runs the same version, choosing differently for each panel.
+        The quick profile sends each panel to only one node of each version, and rotates through these nodes.
         """
         writers = itertools.cycle(nodes)
         versions = [one for one in nodes if one.environ], [one for one in nodes if not one.environ]
