@@ -50,6 +50,7 @@ NO_LEADER = ("the meta nodes have no leader", "no meta node reports a leader")
 COPY_BLOCKED = "cannot be copied to this node yet: "
 LINK_PROBLEMS = ("packet loss: ", "high latency: ", "the node is responding too slowly")
 WRITE_BACKLOG = ("of hints are queued for data node", "is missing writes for shards", "unverified since this node")
+OTHER_OWNERS_DOWN = "may lack writes that only unreachable owners have"
 DISK_CHECKS = ("disk", "storage")
 PARTITION_CHECK = "partition"
 _BLOCKED_COPY = re.compile(".*" + re.escape(COPY_BLOCKED))
@@ -162,8 +163,8 @@ def _without_other_faults(fault: dict[str, Any], others: list[dict[str, Any]], s
     return tuple(
         message
         for message in sample.messages
-        # Another fault may have caused the loss of the leader.
-        if not _contains(message, ends) and not (recent and _contains(message, NO_LEADER))
+        # These messages do not name the nodes that are down, so another fault may have caused them.
+        if not _contains(message, ends) and not (recent and _contains(message, (*NO_LEADER, OTHER_OWNERS_DOWN)))
     )
 
 
@@ -217,7 +218,7 @@ def _detection(
     result = Detection(kind, page, begun_s, length_s=round(healed_s - begun_s, 2))
     overlapping = [one for one in others if set(one["touched"]) & set(touched)]
     end_s = min([last_s, *(one["begun"] for one in overlapping if one["begun"] > fault["begun"])])
-    if any(one["begun"] <= fault["begun"] < one["healed"] for one in overlapping) or end_s < healed_s:
+    if any(one["begun"] <= fault["begun"] < _recovered_s(one, others) for one in overlapping) or end_s < healed_s:
         return result._replace(skipped="another fault of the same node")
     healthy = [node for node in nodes if not _is_hit(node, touched, others, fault["begun"], healed_s)]
     if page == "ready" and len(healthy) < len(nodes):

@@ -17,6 +17,10 @@ LEADERLESS = (
     "10.77.0.3:8088: the meta nodes have no leader: 2 of 3 voters are reachable; "
     "start the missing nodes or check the network: 10.77.0.9:8088"
 )
+STRANDED = (
+    "10.77.0.3:8088: this node's replicas may lack writes that only unreachable owners have, "
+    "so queries warn or fail until one of those owners returns: 1"
+)
 SLOW_LINK = "network: 10.77.0.3:8088: high latency: the round-trip time is 80 ms, up from 0.2 ms"
 LOSSY_LINK = "network: 10.77.0.3:8088: packet loss: 9 of the last 40 packets were retransmitted"
 CLOCK_AHEAD = "clock: the clock of 10.77.0.3:8088 is Ns ahead of this node's"

@@ -68,6 +68,13 @@ def test_packets_lost_after_a_slow_link_are_retransmitted_late(slow_until, clear
     assert detection([*faults, *reports], "health") == (0.5, cleared, "")
 
 
+@pytest.mark.parametrize(("slow_until", "paused", "is_judged"), [(9, 12, False), (9, 15, True), (4, 12, True)])
+def test_a_fault_overlaps_an_isolation_until_its_packets_are_retransmitted(slow_until, paused, is_judged):
+    faults = [fault("slow_link", 1, slow_until, [1]), fault("isolate", 10, 11, [3]), fault("pause", paused, 20, [3])]
+    reasons = {one.skipped for one in detections([*QUIET, *faults], [1, 2, 3]) if one.kind == "pause"}
+    assert reasons == {"" if is_judged else "another fault of the same node"}
+
+
 def test_message_lasting_until_next_fault_is_not_stale() -> None:
     reports = [page(11, 1, "health", said.DOWN), page(11, 2, "health", said.DOWN)]
     history = [fault("pause", 10, 14, [3]), *reports, fault("loss", 16, 17, [1, 2], [1, 2])]
@@ -114,9 +121,10 @@ def test_messages_explained_by_other_fault_are_ignored_after_heal() -> None:
     later = [page(15, 1, "status"), page(17, 1, "status", unreached), page(24, 1, "status")]
     assert detection([pause, cut, *reports, *later], "status")[1] == 1.0, "it reports the fault of node 2"
     assert detection([pause, *reports, *later], "status")[1] == 10.0, "without that fault it is about node 3"
-    later[1] = page(17, 1, "status", said.LEADERLESS)
-    assert detection([pause, cut, *reports, *later], "status")[1] == 1.0
-    assert detection([pause, *reports, *later], "status")[1] == 10.0
+    for message in (said.STRANDED, said.LEADERLESS):
+        later[1] = page(17, 1, "status", message)
+        assert detection([pause, cut, *reports, *later], "status")[1] == 1.0
+        assert detection([pause, *reports, *later], "status")[1] == 10.0
     clock = fault("clock", 16, 20, [2])
     assert detection([pause, clock, *reports, *later], "status")[1] == 10.0, "a wrong clock takes no leader away"
     later[1] = page(17, 1, "status", said.UNANSWERED)

@@ -58,7 +58,10 @@ def test_reworded_message_is_detected() -> None:
     assert not is_of_the_product("network: 10.77.0.3:8088: the link is too slow for packets")
 
 
-@pytest.mark.parametrize("part", [*health.NO_LEADER, health.COPY_BLOCKED, *health.LINK_PROBLEMS, *health.WRITE_BACKLOG])
+@pytest.mark.parametrize(
+    "part",
+    [*health.NO_LEADER, health.COPY_BLOCKED, health.OTHER_OWNERS_DOWN, *health.LINK_PROBLEMS, *health.WRITE_BACKLOG],
+)
 def test_checker_fragments_exist_in_product_messages(part: str) -> None:
     assert any(part in template for template in templates())
 
