@@ -193,6 +193,10 @@ class ClusterStatus:
         was_down = set(self._detector.down_reasons())
         responses = await fetch(list(addresses))
         returned = was_down.difference(self._detector.down_reasons())
+        # The earlier responses list these nodes as unreachable, which would now be taken for broken links.
+        for uuid, one in responses.items():
+            if isinstance(one, StatusResponse):
+                responses[uuid] = msgspec.structs.replace(one, silent=tuple(sorted(set(one.silent) - returned)))
         responses |= await fetch([uuid for uuid, address in addresses.items() if address in returned])
         return list(responses.values())
 

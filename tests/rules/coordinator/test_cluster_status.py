@@ -62,11 +62,13 @@ def test_node_that_returns_while_the_status_waits_is_up(cluster, monkeypatch):
     monkeypatch.setattr("dsdbd.coordinator.cluster_status._STATUS_TIMEOUT_S", 10.0)
     first, slow, returning = cluster.grow(3)
     returning.kill()
-    first.wait_down(returning)
+    for node in (first, slow):
+        node.wait_down(returning)
     with cluster.network.delay(first, slow, 4, "/cluster/state") as fault:
         status = cluster.background(first.status)
         cluster.advance(0.1)
         returning.start()
         assert not status.done()
         assert [row["state"] for row in status.result()["nodes"]] == ["up"] * 3
+        assert not [one for one in status.result()["problems"] if "check the network" in one]
         assert fault.hits
