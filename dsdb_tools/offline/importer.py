@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shlex
 import time
 from collections import Counter
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import numpy as np
 
+from dsdb_cli.errors import ShellError
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.causes import Cause, has_cause, merged_reason
 from dsdb_tools.offline.omissions import omissions
@@ -85,10 +87,7 @@ class Importer:
             if self._is_own(shard) and (live := self._live_shard(shard)):
                 shard.database, shard.policy = live.database, live.policy
             if self._was_dropped(shard) and not self._options.node.force:
-                self._findings.problem(
-                    f"{shard.label} was not imported: this cluster has dropped it, or it has expired. "
-                    + _alternatives(shard)
-                )
+                self._skip_dropped(shard)
             else:
                 by_database.setdefault(self._options.node.new_database or shard.database, []).append(shard)
         if not by_database:
@@ -136,6 +135,25 @@ class Importer:
         shard_id = shard.reader.key.shard_id
         return self._is_own(shard) and shard_id not in self._live and not self._before.never_knew(shard_id)
 
+    def _skip_dropped(self, shard: SourceShard) -> None:
+        """Skip a shard that the cluster no longer has, which is an error unless other shards have all of its rows.
+
+        Balancing leaves such copies behind when it abandons the early end of a shard group.
+        """
+        compared = Compared(missing=shard.rows)
+        if find_policy(self._before, shard.database, shard.policy) is not None:
+            # Rows that cannot be compared, for example because their field types conflict, count as missing.
+            with contextlib.suppress(ShellError):
+                policies = plan_database(shard.database, [shard], self._before, 1).policies
+                compared = self._compare(shard, shard.database, {one.name: one for one in policies}[shard.policy])
+        if compared.missing:
+            self._findings.problem(
+                f"{shard.label} was not imported: this cluster has dropped it, or it has expired. "
+                + _alternatives(shard)
+            )
+        else:
+            self._record(shard, compared, 0)
+
     def _describe_policies(self, database: DatabaseEntry, shards: Sequence[SourceShard]) -> None:
         guessed = {shard.policy for shard in shards} - {shard.policy for shard in shards if shard.metadata is not None}
         for policy in database.policies:
@@ -147,16 +165,19 @@ class Importer:
             elif policy.duration_ns and any(shard.policy == policy.name for shard in shards):
                 self._findings.note(f"Points in the existing retention policy {name} expire after {duration}.")
 
-    def _import(self, shard: SourceShard, database: str, policy: Policy, newest_version: int) -> None:
+    def _compare(self, shard: SourceShard, database: str, policy: Policy) -> Compared:
+        """Return how many rows of a shard the cluster is missing, and how many it has deleted."""
+        if not self._overlaps_existing_shards(shard, database):
+            return Compared(missing=shard.rows)
         target = {"database": database, "retention": policy.name}
-        compared = Compared(missing=shard.rows)
-        if self._overlaps_existing_shards(shard, database):
-            results = [
-                self._client.call("POST", "/cluster/restore/compare", Compared, target, body)
-                for _, body in self._requests(shard, policy)
-            ]
-            compared = Compared(sum(one.missing for one in results), sum(one.deleted for one in results))
-        present = shard.rows - compared.missing - compared.deleted
+        results = [
+            self._client.call("POST", "/cluster/restore/compare", Compared, target, body)
+            for _, body in self._requests(shard, policy)
+        ]
+        return Compared(sum(one.missing for one in results), sum(one.deleted for one in results))
+
+    def _import(self, shard: SourceShard, database: str, policy: Policy, newest_version: int) -> None:
+        compared = self._compare(shard, database, policy)
         if compared.missing and self._may_be_deleted(shard, newest_version):
             self._findings.problem(
                 (
@@ -167,10 +188,14 @@ class Importer:
                 + _alternatives(shard)
             )
             return
-        if present and not self._is_own(shard) and not shard.reader.replicas:
+        if compared.missing + compared.deleted < shard.rows and not self._is_own(shard) and not shard.reader.replicas:
             self._warn_about_replicas(shard, compared)
-        dropped = self._send(shard, target, policy) if compared.missing else 0
-        counts = {"added": max(0, compared.missing - dropped), "present": present, "deleted": compared.deleted}
+        dropped = self._send(shard, {"database": database, "retention": policy.name}, policy) if compared.missing else 0
+        self._record(shard, compared, max(0, compared.missing - dropped))
+
+    def _record(self, shard: SourceShard, compared: Compared, added: int) -> None:
+        present = shard.rows - compared.missing - compared.deleted
+        counts = {"added": added, "present": present, "deleted": compared.deleted}
         self.counts.update(counts)
         self._findings.note(f"{shard.label}: {describe_counts(Counter(counts))}")
 

@@ -12,7 +12,7 @@ from dsdb_cli.server.endpoint import Endpoint
 from dsdb_cli.server.rewrites import RewriteWatch
 from dsdbd import limits
 from dsdbd.cluster.shard_map import key_of
-from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites
+from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites, PrepareSuccessor
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
@@ -302,6 +302,27 @@ def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_gro
     old = tmp_path / f"old/data/d/autogen/{world.shards()[0].id}"
     assert "is missing 30 of the shard's 60 rows" in run_import(world.first, old, "-meta-dir", "none", code=1)
     run_import(world.first, old, "-force")
+    assert world.first.rows("SELECT count(v) FROM m", db="d")[0][1] == 30
+
+
+@pytest.mark.slow
+def test_an_old_directory_with_an_abandoned_successor_is_imported_without_errors(cluster, tmp_path):
+    world = Growing(cluster, 1)
+    world.write(0)
+    successor = CreateShardGroups("d", "autogen", (time.time_ns() + 10**9,))
+    world.first.call(lambda services: services.node.metadata.propose(PrepareSuccessor(successor)))
+    world.write(600)
+    world.first.call(lambda services: services.node.metadata.propose(HoldWrites((("d", "autogen"),), None)))
+    world.first.stop()
+    shutil.copytree(world.first.root, tmp_path / "old")
+    world.first.start()
+    words = (tmp_path / "old", "-meta-dir", "none")
+    assert "Total: 0 rows added, 90 already in the cluster" in run_import(world.first, *words)
+    world.check_points()
+
+    world.first.rows(f"DROP SHARD {world.shards()[0].id} NOW")
+    world.write(0)
+    assert run_import(world.first, *words, code=1).count("this cluster has dropped it") == 2
     assert world.first.rows("SELECT count(v) FROM m", db="d")[0][1] == 30
 
 
