@@ -118,3 +118,15 @@ def test_a_node_that_stops_responding_postpones_the_end_of_a_group(cluster):
         with cluster.network.drop(None, second, SURVEY):
             wait_until(lambda: "could not end early" in str(world.status()["notices"]), "the attempt fails", 5, 0.2)
     assert len(world.groups()) == 1 and not world.policy().pending_end
+
+
+def test_a_group_does_not_end_while_hints_are_queued(cluster):
+    world = Growing(cluster, 2, "WITH REPLICATION 2")
+    world.write(0)
+    with cluster.network.drop(None, world.nodes[1], "/internal/shards"):
+        world.write(600)
+        world.join()
+        wait_until(lambda: "hints are waiting" in str(world.status()["notices"]), "the end is postponed", 60, 0.5)
+        assert len(world.groups()) == 1
+    wait_until(lambda: len(world.groups()) == 2, "the group ends", 60, 1)
+    world.check_points()

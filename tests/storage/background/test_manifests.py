@@ -6,6 +6,7 @@ import pytest
 
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE, read_manifest, read_note_index
 from tests.inprocess.cluster import simulated
+from tests.storage.shard.test_quarantine_caches import cold_times
 from tests.storage.storage_model import KEY, open_store, put
 
 
@@ -47,5 +48,22 @@ def test_a_large_shard_gets_its_notes_but_its_inventory_waits_while_its_points_a
         time.sleep(7)
         notes = {key.split(".")[0] for key in read_note_index(store.shard(KEY.shard_id).directory / MANIFEST_FILE)}
         assert ("usage" in notes, "inventory" in notes) == (True, not is_recent)
+    finally:
+        store.close()
+
+
+@simulated
+def test_a_missing_file_that_is_put_back_is_added_without_a_restart(tmp_path):
+    store = open_store(tmp_path)
+    try:
+        put(store, 1, [("a", 1, {"f": 1.0})], measurement="m")
+        store.flush()
+        shard, (path,) = store.shard(KEY.shard_id), tmp_path.rglob("*.parquet")
+        path.rename(tmp_path / "saved")
+        shard.files.verify()
+        assert cold_times(shard) == []
+        (tmp_path / "saved").rename(path)
+        time.sleep(3)
+        assert cold_times(shard) == [1]
     finally:
         store.close()
