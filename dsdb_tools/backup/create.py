@@ -100,7 +100,7 @@ class Backup:
         self._copied_bytes = 0
         self._has_freed_space = False
         self._keep = options.keep
-        """The number of backups to keep. It becomes 0, which keeps all backups, if a shard lacks points."""
+        """The number of backups to keep. It becomes 0, which keeps all backups, if a shard may lack points."""
 
     def run(self) -> None:
         """Take the backup. Raises ShellError, CorruptData or OSError on failure.
@@ -461,9 +461,11 @@ class Backup:
             else:
                 break
         if not (opened.clean or opened.has_gaps or opened.doubts):
+            self._keep = 0
+            kept = "; all earlier backups are kept, because they may have points that it lacks"
             self._report(
                 f"shard {entry.id}: a majority of its owners is not reachable; the replica on data node "
-                f"{opened.owner} was copied as is"
+                f"{opened.owner} was copied as is{kept if self._options.keep else ''}"
             )
         return record
 

@@ -50,6 +50,20 @@ def test_backups_warn_and_are_all_kept_until_a_lost_disk_is_acknowledged(cluster
     assert backup(node, path) == ("", [True])
 
 
+def test_backups_are_all_kept_while_most_owners_of_a_shard_are_unreachable(cluster, tmp_path):
+    replicas, path = Replicas(cluster, 2), tmp_path / "backups"
+    assert backup(replicas.meta, path) == ("", [True])
+    replicas.owners[1].kill()
+    replicas.meta.wait_down(replicas.owners[1])
+    assert replicas.meta.write("m v=2 1", db="d").status == 204
+    for kept in ([True, False], [True, False, False]):  # The shard is unchanged at the second backup.
+        warning, complete = backup(replicas.meta, path)
+        assert "copied as is; all earlier backups are kept" in warning and complete == kept
+    replicas.owners[1].start()
+    cluster.advance(3)
+    assert backup(replicas.meta, path) == ("", [True])
+
+
 @pytest.mark.slow_except(is_heir_down=[False])
 @pytest.mark.parametrize("is_heir_down", [False, True])
 def test_dropping_the_last_replica_is_a_loss(cluster, tmp_path, is_heir_down):
