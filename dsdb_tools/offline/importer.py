@@ -15,6 +15,7 @@ from dsdb_cli.errors import ShellError
 from dsdb_cli.output.table import counted
 from dsdb_cli.server.causes import Cause, has_cause, merged_reason
 from dsdb_tools.offline.omissions import omissions
+from dsdb_tools.offline.survey import part_of
 from dsdb_tools.offline.target import find_policy, plan_database, source_databases, with_keys
 from dsdbd import limits
 from dsdbd.coordinator.backup.manifest import Contents
@@ -77,6 +78,8 @@ class Importer:
         self._live = {shard.id: shard for shard in self._before.shards}
         self.counts: Counter[str] = Counter()
         self.has_written = False
+        self._beyond_end: list[tuple[SourceShard, Policy]] = []
+        """The rows that shards still have for the time after their groups ended early."""
 
     def run(self, shards: Sequence[SourceShard]) -> None:
         """Import the shards. Raises ShellError, CorruptData or OSError; rows that are already stored remain stored."""
@@ -86,7 +89,7 @@ class Importer:
             newest[shard.node.data] = max(newest.get(shard.node.data, 0), shard.reader.newest_version)
             if self._is_own(shard) and (live := self._live_shard(shard)):
                 shard.database, shard.policy = live.database, live.policy
-            if self._was_dropped(shard) and not self._options.node.force:
+            if self.skips(shard):
                 self._skip_dropped(shard)
             else:
                 by_database.setdefault(self._options.node.new_database or shard.database, []).append(shard)
@@ -106,6 +109,14 @@ class Importer:
             policies = {policy.name: policy for policy in database.policies}
             for shard in by_database[database.name]:
                 self._import(shard, database.name, policies[shard.policy], newest[shard.node.data])
+        # The successors have been imported by now, so rows that are still missing may have been dropped with them.
+        for shard, policy in self._beyond_end:
+            if missing := self._compare(shard, shard.database, policy).missing:
+                self._findings.problem(
+                    f"{shard.label} was imported only up to the early end of its shard group. The cluster is missing "
+                    f"{counted(missing, 'later row')}, which may have been dropped with a later shard. "
+                    + _alternatives(shard)
+                )
 
     def _is_own(self, shard: SourceShard) -> bool:
         """Return True if a shard is being imported into the same cluster and database that it came from."""
@@ -131,15 +142,20 @@ class Importer:
         names = self._before.stored_names.get(live.id, (live.database, live.policy))
         return live if names == (key.database, key.policy) else None
 
-    def _was_dropped(self, shard: SourceShard) -> bool:
+    def skips(self, shard: SourceShard) -> bool:
+        """Return True if the cluster has dropped a shard, and the import is not forced."""
         shard_id = shard.reader.key.shard_id
-        return self._is_own(shard) and shard_id not in self._live and not self._before.never_knew(shard_id)
+        is_gone = shard_id not in self._live and not self._before.never_knew(shard_id)
+        return is_gone and self._is_own(shard) and not self._options.node.force
 
     def _skip_dropped(self, shard: SourceShard) -> None:
         """Skip a shard that the cluster no longer has, which is an error unless other shards have all of its rows.
 
         Balancing leaves such copies behind when it abandons the early end of a shard group.
         """
+        if any(one.shard.id == shard.reader.key.shard_id and one.dropped_ns is None for one in self._before.retired):
+            self._findings.note(f"Skipping {shard.label}: downsampling has replaced its points with summaries.")
+            return
         compared = Compared(missing=shard.rows)
         if find_policy(self._before, shard.database, shard.policy) is not None:
             # Rows that cannot be compared, for example because their field types conflict, count as missing.
@@ -188,6 +204,11 @@ class Importer:
                 + _alternatives(shard)
             )
             return
+        live = self._live_shard(shard) if self._is_own(shard) and not self._options.node.force else None
+        if compared.missing and live is not None and shard.max_ns >= live.end_ns:
+            self._beyond_end.append((part_of(shard, live.end_ns, shard.max_ns), policy))
+            shard = part_of(shard, shard.min_ns, live.end_ns - 1)
+            compared = self._compare(shard, database, policy) if shard.rows else Compared(missing=0)
         if compared.missing + compared.deleted < shard.rows and not self._is_own(shard) and not shard.reader.replicas:
             self._warn_about_replicas(shard, compared)
         dropped = self._send(shard, {"database": database, "retention": policy.name}, policy) if compared.missing else 0

@@ -61,7 +61,7 @@ def _run(options: ImportOptions) -> int:
         files = _file_sizes(nodes)
         for node in nodes:
             _show(f"Reading {node.selected} (WAL: {node.wal or 'none'}, metadata: {'yes' if node.metadata else 'no'})")
-        shards = _select(nodes, options, findings)
+        shards = _select(nodes, options, findings, importer)
         if importer is None:
             outcome = _list(shards)
         else:
@@ -85,9 +85,11 @@ def _run(options: ImportOptions) -> int:
     return 1 if findings.problems else 0
 
 
-def _select(nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings) -> list[SourceShard]:
+def _select(
+    nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings, importer: Importer | None
+) -> list[SourceShard]:
     found = find_shards(nodes, findings)
-    shards = survey(found, options, findings)
+    shards = survey(found, options, findings, lambda shard: importer is not None and importer.skips(shard))
     if not shards:
         policies = ", ".join(sorted({f"{shard.database}.{shard.policy}" for shard in found})) or "none"
         raise ShellError(f"found no points to import; retention policies in the directory: {policies}")

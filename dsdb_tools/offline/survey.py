@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
@@ -28,7 +28,7 @@ from dsdbd.storage.shard.roster import ROSTER_DIR
 from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from pathlib import Path
 
     from dsdb_cli.commands.import_options import ImportOptions
@@ -176,8 +176,13 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
             )
 
 
-def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Findings) -> list[SourceShard]:
-    """Scan the shards that the command-line flags select, and return those that have rows to import."""
+def survey(
+    shards: Sequence[SourceShard], options: ImportOptions, findings: Findings, is_skipped: Callable[[SourceShard], bool]
+) -> list[SourceShard]:
+    """Scan the shards that the command-line flags select, and return those that have rows to import.
+
+    ``is_skipped`` identifies the shards that the target cluster will not accept.
+    """
     source, found = options.source, []
     for shard in shards:
         if source.database not in ("", shard.database) or source.retention_policy not in ("", shard.policy):
@@ -193,7 +198,15 @@ def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Find
                 found += [shard] if shard.rows else []
         except (DSDBError, OSError) as error:
             findings.problem(f"{shard.label} was not read: {error}")
-    return [shard for shard in found if not _duplicates_raw_points(shard, found, findings)]
+    accepted = [shard for shard in found if not is_skipped(shard)]
+    return [shard for shard in found if not _duplicates_raw_points(shard, accepted, findings)]
+
+
+def part_of(shard: SourceShard, min_ns: int, max_ns: int) -> SourceShard:
+    """Return the part of a surveyed shard that is within an inclusive time range."""
+    part = replace(shard)
+    _count_rows(part, max(min_ns, shard.min_ns), min(max_ns, shard.max_ns))
+    return part
 
 
 def shards_of_other_nodes(

@@ -306,6 +306,32 @@ def test_an_old_directory_does_not_bring_back_the_deleted_points_of_an_ended_gro
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_dropped", [False, True])
+def test_an_import_without_metadata_takes_the_later_rows_only_from_the_successor(cluster, tmp_path, is_dropped):
+    world = Growing(cluster, 1)
+    world.write(0, 600)
+    node, (shard,), end_ns = world.first, world.shards(), time.time_ns() + 10**9
+    successor = CreateShardGroups("d", "autogen", (end_ns,))
+    index = node.call(lambda services: services.node.metadata.propose(PrepareSuccessor(successor))).index
+    lines = "\n".join(f"m,host={host} v={v}i {at_ns}" for (at_ns, host), v in world.points.items() if at_ns >= end_ns)
+    assert node.write(lines, db="d").status == 204
+    node.call(lambda services: services.node.metadata.propose(EndShardGroup(index, (shard,), successor)))
+    if is_dropped:
+        node.rows(f"DROP SHARD {world.shards()[1].id} NOW")
+    node.stop()
+    shutil.copytree(node.root / "data", tmp_path / "data")
+    for name in ("d", ".shards"):  # The node loses its shards without noticing.
+        shutil.rmtree(node.root / "data" / name)
+    node.start()
+    words = (tmp_path / "data", "-meta-dir", "none", "-wal-dir", "none")
+    output = run_import(node, *words, code=int(is_dropped))
+    assert ("The cluster is missing 30 later rows" in output) == is_dropped
+    assert node.rows("SELECT count(v) FROM m", db="d")[0][1] == (30 if is_dropped else 60)
+    run_import(node, *words, "-force")
+    world.check_points()
+
+
+@pytest.mark.slow
 def test_an_old_directory_with_an_abandoned_successor_is_imported_without_errors(cluster, tmp_path):
     world = Growing(cluster, 1)
     world.write(0)

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import math
 import random
+import shutil
 import time
 
 import pytest
@@ -218,6 +219,21 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
     assert_equal_to_raw(target)
     assert target.write(f"m,host=a v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
+
+
+@pytest.mark.slow
+def test_offline_import_into_the_same_cluster_recovers_the_summaries(cluster, tmp_path):
+    (node,) = loaded(cluster)
+    history.downsample(node)
+    node.stop()
+    shutil.copytree(node.root / "data", tmp_path / "data")
+    for name in ("d", ".shards"):  # The node loses its shards without noticing.
+        shutil.rmtree(node.root / "data" / name)
+    node.start()
+    assert not node.rows("SELECT count(v) FROM m", db="d")
+    done = run_cli("-host", node.address, "import", "-meta-dir", "none", "-wal-dir", "none", tmp_path / "data")
+    assert done.returncode == 0 and "downsampling has replaced its points" in done.stderr, done
+    assert_equal_to_raw(node)
 
 
 @pytest.mark.slow
