@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import io
+import shutil
 from typing import TYPE_CHECKING, Any
 
 from dsdb_tools.offline import program
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT, load_identity
+from dsdbd.storage.shard.roster import ROSTER_DIR
 from tests.live import daemons
 from tests.live.daemons import wait_until
 
@@ -25,6 +27,15 @@ def run_import(target: Daemon | None, *words: str | Path, code: int = 0) -> str:
         status = daemons.timekeeper.run(lambda: program.run([*server, *map(str, words)], {}))
     assert status == code, output.getvalue()
     return output.getvalue()
+
+
+def take_shards(node: Daemon, target: Path) -> None:
+    """Copy a node's data directory, and restart the node without the shards of ``d`` or any record of their loss."""
+    node.stop()
+    shutil.copytree(node.root / "data", target)
+    for name in ("d", ROSTER_DIR):
+        shutil.rmtree(node.root / "data" / name)
+    node.start()
 
 
 def wait_for_newest_format(node: Daemon) -> None:

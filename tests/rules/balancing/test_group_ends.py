@@ -16,7 +16,7 @@ from dsdbd.meta.commands import CreateShardGroups, EndShardGroup, HoldWrites, Pr
 from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.helpers.examples import by_profile
 from tests.live.daemons import wait_until
-from tests.live.offline.imports import run_import
+from tests.live.offline.imports import run_import, take_shards
 from tests.rules.balancing.growing import DAY_S, SURVEY, WEEK_S, Growing, data_id
 from tests.storage.storage_model import make_batch
 
@@ -318,11 +318,7 @@ def test_an_import_without_metadata_takes_the_later_rows_only_from_the_successor
     node.call(lambda services: services.node.metadata.propose(EndShardGroup(index, (shard,), successor)))
     if is_dropped:
         node.rows(f"DROP SHARD {world.shards()[1].id} NOW")
-    node.stop()
-    shutil.copytree(node.root / "data", tmp_path / "data")
-    for name in ("d", ".shards"):  # The node loses its shards without noticing.
-        shutil.rmtree(node.root / "data" / name)
-    node.start()
+    take_shards(node, tmp_path / "data")
     words = (tmp_path / "data", "-meta-dir", "none", "-wal-dir", "none")
     output = run_import(node, *words, code=int(is_dropped))
     assert ("The cluster is missing 30 later rows" in output) == is_dropped

@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import math
 import random
-import shutil
 import time
 
 import pytest
@@ -12,6 +11,7 @@ import pytest
 from dsdbd.replication.transfer.file_server import tree_bytes
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
+from tests.live.offline.imports import take_shards
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, OLD_DAYS, RAW_FROM, START, is_close, result
 
@@ -225,11 +225,7 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
 def test_offline_import_into_the_same_cluster_recovers_the_summaries(cluster, tmp_path):
     (node,) = loaded(cluster)
     history.downsample(node)
-    node.stop()
-    shutil.copytree(node.root / "data", tmp_path / "data")
-    for name in ("d", ".shards"):  # The node loses its shards without noticing.
-        shutil.rmtree(node.root / "data" / name)
-    node.start()
+    take_shards(node, tmp_path / "data")
     assert not node.rows("SELECT count(v) FROM m", db="d")
     done = run_cli("-host", node.address, "import", "-meta-dir", "none", "-wal-dir", "none", tmp_path / "data")
     assert done.returncode == 0 and "downsampling has replaced its points" in done.stderr, done
