@@ -158,7 +158,7 @@ class Importer:
             return
         compared = Compared(missing=shard.rows)
         if find_policy(self._before, shard.database, shard.policy) is not None:
-            # Rows that cannot be compared, for example because their field types conflict, count as missing.
+            # Rows that cannot be compared, for example because their field types conflict, are treated as missing.
             with contextlib.suppress(ShellError):
                 policies = plan_database(shard.database, [shard], self._before, 1).policies
                 compared = self._compare(shard, shard.database, {one.name: one for one in policies}[shard.policy])
