@@ -1,7 +1,8 @@
 """Changes the timing of forked test daemons (``tests.live.preloaded``). Installed and released daemons are unaffected.
 
-``pytest --stalls=SEED`` blocks each daemon's event loop at random, and delays its view of committed metadata. This
-exposes races, such as a test that reads from one node before it has applied a change that another node confirmed.
+``pytest --stalls=SEED`` blocks each daemon's event loop at random, and delays its thread pools and its view of
+committed metadata. This exposes races, such as a test that reads from one node before it has applied a change that
+another node confirmed.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ import os
 import random
 import sys
 import time
+import weakref
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -55,7 +58,9 @@ def apply() -> None:
         values[name] = value
     if seed := os.environ.get(STALLS_VARIABLE):
         node = [Path(word).parent.name for word in sys.argv if word.endswith(".conf")]
-        _inject_stalls(random.Random(f"{seed} {os.environ.get('PYTEST_CURRENT_TEST')} {node}"))
+        rng = random.Random(f"{seed} {os.environ.get('PYTEST_CURRENT_TEST')} {node}")
+        _inject_stalls(rng)
+        _delay_thread_pools(rng)
 
 
 def _inject_stalls(rng: random.Random) -> None:
@@ -76,3 +81,23 @@ def _inject_stalls(rng: random.Random) -> None:
         asyncio.get_running_loop().call_later(rng.choice([0, rng.uniform(0, _MAX_STALL_S)]), take_published, self)
 
     Metadata.__init__, Metadata._take_published = initialize_and_stall, take_published_later
+
+
+def _delay_thread_pools(rng: random.Random) -> None:
+    """Delay the first task of each thread pool, and then about two tasks per second."""
+    submit = ThreadPoolExecutor.submit
+    next_delay_s: weakref.WeakKeyDictionary[ThreadPoolExecutor, float] = weakref.WeakKeyDictionary()
+
+    def submit_delayed(pool: ThreadPoolExecutor, function: Any, /, *arguments: Any, **keywords: Any) -> Any:
+        if time.monotonic() < next_delay_s.get(pool, 0.0):
+            return submit(pool, function, *arguments, **keywords)
+        duration_s = rng.uniform(0, _MAX_STALL_S)
+        next_delay_s[pool] = time.monotonic() + duration_s + rng.uniform(0, _MAX_INTERVAL_S)
+
+        def delayed() -> Any:
+            time.sleep(duration_s)
+            return function(*arguments, **keywords)
+
+        return submit(pool, delayed)
+
+    ThreadPoolExecutor.submit = submit_delayed
