@@ -20,6 +20,8 @@ def test_a_panel_runs_while_reports_hold_all_workers(cluster):
     with contextlib.ExitStack() as stack:
         for _ in range(4):
             stack.enter_context(socket.create_connection((node.host, node.http_port))).sendall(message)
+        # The first statements are already listed while they wait for the removal of old temporary files.
+        wait_until(lambda: workers(node.process.pid), "the first report has a worker")
         wait_until(lambda: len(node.rows("SHOW QUERIES")) == 5, "the reports have arrived")
         reports = workers(node.process.pid)
         assert len(reports) == 2
