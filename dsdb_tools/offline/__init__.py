@@ -4,6 +4,7 @@
 - ``wal_index`` finds the WAL records of each shard without changing the WAL.
 - ``shard_reader`` opens one shard at a time with the storage engine, on links in a temporary directory.
 - ``survey`` reads every shard once before anything is written: names, field types, timestamps and corrupt files.
+- ``conflicts`` finds the shards that cannot be imported together when the metadata is missing.
 - ``losses`` finds the shards and files that the daemon has recorded, but that are not there.
 - ``target`` decides which databases, retention policies and field keys the rows get in the cluster.
 - ``omissions`` names the options that the cluster does not take over.

@@ -16,6 +16,7 @@ from dsdb_cli.output.table import counted
 from dsdb_cli.process_list import hide_passwords
 from dsdb_cli.terminal import shown_lines
 from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.offline.conflicts import without_conflicts
 from dsdb_tools.offline.directories import find_nodes
 from dsdb_tools.offline.findings import Findings
 from dsdb_tools.offline.importer import Importer, describe_counts
@@ -88,8 +89,9 @@ def _run(options: ImportOptions) -> int:
 def _select(
     nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings, importer: Importer | None
 ) -> list[SourceShard]:
-    found = find_shards(nodes, findings)
-    shards = survey(found, options, findings, lambda shard: importer is not None and importer.skips(shard))
+    found = find_shards(nodes, options, findings)
+    is_skipped = (lambda _: False) if importer is None else importer.skips
+    shards = without_conflicts(survey(found, options, findings), findings, is_skipped, force=options.node.force)
     if not shards:
         policies = ", ".join(sorted({f"{shard.database}.{shard.policy}" for shard in found})) or "none"
         raise ShellError(f"found no points to import; retention policies in the directory: {policies}")

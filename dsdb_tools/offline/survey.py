@@ -18,7 +18,6 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData, DSDBError
 from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import INTERNAL_DATABASE, lookups
-from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.storage import ShardKey
 from dsdbd.storage.path_names import escape_name
@@ -28,7 +27,7 @@ from dsdbd.storage.shard.roster import ROSTER_DIR
 from dsdbd.system.disk.durable_files import TEMPORARY_SUFFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
     from dsdb_cli.commands.import_options import ImportOptions
@@ -69,7 +68,7 @@ class SourceShard:
         return f"shard {self.reader.key.shard_id} of {self.database}.{self.policy} ({self.reader.directory})"
 
 
-def find_shards(nodes: Sequence[NodeFiles], findings: Findings) -> list[SourceShard]:
+def find_shards(nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings) -> list[SourceShard]:
     """Return the shards in the directories being imported, except those that the metadata shows as dropped."""
     wals = {wal: WalIndex(wal, findings) for wal in dict.fromkeys(node.wal for node in nodes)}
     shards = [
@@ -89,7 +88,7 @@ def find_shards(nodes: Sequence[NodeFiles], findings: Findings) -> list[SourceSh
     for cluster_id in dict.fromkeys(node.cluster_id for node in nodes):
         own = [shard for shard in shards if shard.node.cluster_id == cluster_id]
         states = [node.metadata for node in nodes if node.cluster_id == cluster_id and node.metadata is not None]
-        live += _apply_metadata(own, max(states, key=lambda state: state.index), findings) if states else own
+        live += _apply_metadata(own, max(states, key=lambda state: state.index), options, findings) if states else own
     return live
 
 
@@ -157,7 +156,9 @@ def _read_key(directory: Path, findings: Findings) -> ShardKey | None:
     return ShardKey(database, policy, int(directory.name))
 
 
-def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findings) -> Iterator[SourceShard]:
+def _apply_metadata(
+    shards: list[SourceShard], state: MetaState, options: ImportOptions, findings: Findings
+) -> Iterator[SourceShard]:
     """Yield the shards that were not dropped, with the database and retention policy names from the metadata."""
     live = {place.shard.id: place for place in lookups.all_shards(state)}
     for shard in shards:
@@ -170,22 +171,21 @@ def _apply_metadata(shards: list[SourceShard], state: MetaState, findings: Findi
         elif place is not None or key.shard_id > state.max_shard_id or is_given_up(state, key.shard_id):
             # The shard is still live, or it is missing only because this copy of the metadata predates it.
             yield shard
-        elif key.database != INTERNAL_DATABASE:
+        elif key.database != INTERNAL_DATABASE and _is_selected(shard, options):
             findings.note(
                 f"Skipping {shard.label}: it was dropped or has expired. To import it anyway, use -meta-dir none."
             )
 
 
-def survey(
-    shards: Sequence[SourceShard], options: ImportOptions, findings: Findings, is_skipped: Callable[[SourceShard], bool]
-) -> list[SourceShard]:
-    """Scan the shards that the command-line flags select, and return those that have rows to import.
+def _is_selected(shard: SourceShard, options: ImportOptions) -> bool:
+    return options.source.database in ("", shard.database) and options.source.retention_policy in ("", shard.policy)
 
-    ``is_skipped`` identifies the shards that the target cluster will not accept.
-    """
+
+def survey(shards: Sequence[SourceShard], options: ImportOptions, findings: Findings) -> list[SourceShard]:
+    """Scan the shards that the command-line flags select, and return those that have rows to import."""
     source, found = options.source, []
     for shard in shards:
-        if source.database not in ("", shard.database) or source.retention_policy not in ("", shard.policy):
+        if not _is_selected(shard, options):
             continue
         if shard.database == INTERNAL_DATABASE and not source.database:
             findings.note(f"Skipping the monitoring database. To import it, use -database {INTERNAL_DATABASE}.")
@@ -198,8 +198,7 @@ def survey(
                 found += [shard] if shard.rows else []
         except (DSDBError, OSError) as error:
             findings.problem(f"{shard.label} was not read: {error}")
-    accepted = [shard for shard in found if not is_skipped(shard)]
-    return [shard for shard in found if not _duplicates_raw_points(shard, accepted, findings)]
+    return found
 
 
 def part_of(shard: SourceShard, min_ns: int, max_ns: int) -> SourceShard:
@@ -234,22 +233,6 @@ def shards_of_other_nodes(
             ):
                 found.setdefault(place.database.name, []).append(place.shard.id)
     return found
-
-
-def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], findings: Findings) -> bool:
-    """Return True for a downsampled shard whose raw points may also be imported, because there is no metadata."""
-    names = {name for name, types in shard.fields.items() if may_have_summaries(types)}
-    for other in shards if names and shard.metadata is None else ():
-        overlaps = max(shard.min_ns, other.min_ns) <= min(shard.max_ns, other.max_ns)
-        if not overlaps or (other.database, other.policy) != (shard.database, shard.policy):
-            continue
-        if not names.isdisjoint(other.fields) and not any(map(may_have_summaries, other.fields.values())):
-            findings.problem(
-                f"{shard.label} was not imported: it is downsampled, and {other.label} has raw points for its time "
-                "range. If the raw points are incomplete, import the downsampled shard separately with -newdb"
-            )
-            return True
-    return False
 
 
 def _has_intact_tombstones(shard: SourceShard, options: ImportOptions, findings: Findings) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 import shutil
 import time
 from typing import TYPE_CHECKING
@@ -46,6 +48,7 @@ def test_metadata_supplies_names_durations_and_drops(cluster: Cluster, target: D
     node.rows("DROP DATABASE gone; DROP DATABASE old; UNDROP DATABASE old AS new")
     node.stop()
 
+    assert "it was dropped" not in run_import(None, node.root, "-database", "d")
     assert "it was dropped" in run_import(target, node.root)
     assert target.rows("SHOW DATABASES") == [["d"], ["new"]]
     assert [(row[0], row[1], row[4]) for row in target.rows("SHOW RETENTION POLICIES ON d")] == [
@@ -86,6 +89,70 @@ def test_field_types_expiry_and_selection(cluster: Cluster, target: Daemon) -> N
     write(target, f"m v=7i {30 * DAY_NS}", "late")
     assert [row[1] for row in target.rows("SELECT v FROM m", db="late")] == [7, 3]
     assert "in the directory: d.autogen" in run_import(target, node.root, "-database", "typo", code=1)
+
+
+@pytest.mark.parametrize("current_ns", [1, 2, 30 * DAY_NS])
+@pytest.mark.parametrize(
+    ("recreation", "dropped", "current", "expected"),
+    [
+        ("DROP DATABASE d; CREATE DATABASE d", "1.5", "7i", 7),
+        (
+            "DROP RETENTION POLICY autogen ON d; CREATE DATABASE d WITH NAME autogen",
+            '"text"',
+            "true",
+            True,
+        ),
+    ],
+    ids=["database", "policy"],
+)
+def test_dropped_values_of_another_type_do_not_hide_current_ones(
+    cluster, target, recreation, dropped, current, expected, current_ns
+):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, f"m v={dropped} 1")
+    node.rows(recreation)
+    write(node, f"m v={current} {current_ns}")
+    node.stop()
+
+    output = run_import(target, node.root, "-meta-dir", "none", code=1)
+    assert points(target) == {("m", current_ns, "v"): expected}
+    (skipped,) = re.findall(r'\(([^()]+)\) was not imported: field "v" of "m"', output)
+    run_import(target, skipped, "-meta-dir", "none", "-database", "d", "-newdb", "old")
+    assert points(target, "old") == {("m", 1, "v"): json.loads(dropped)}
+
+    target.rows("DROP DATABASE d NOW")
+    run_import(target, node.root, "-meta-dir", "none", "-force")
+    assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == (1 if current_ns == 1 else 2)
+
+
+def test_the_type_written_last_is_imported_after_undrop(cluster, target):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, f"m v=1i 1\nm v=2i {30 * DAY_NS}")
+    node.rows("DROP DATABASE d; CREATE DATABASE d")
+    write(node, "m v=0.5 1")
+    node.rows("DROP DATABASE d")
+    node.rows(f"UNDROP {min(row[0] for row in node.rows('SHOW DROPPED'))}")
+    write(node, f"m v=3i {60 * DAY_NS}")
+    expected = points(node)
+    node.stop()
+
+    assert run_import(target, node.root, "-meta-dir", "none", code=1).count("was not imported") == 1
+    assert points(target) == expected
+
+
+def test_a_type_that_changed_without_a_drop_is_imported_without_metadata(cluster, target):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, f'm v=0.5 1\nn v=0.5 1\nn v="text" {30 * DAY_NS}')
+    node.rows("DROP MEASUREMENT m", db="d")
+    write(node, f"m v=2i {30 * DAY_NS}")
+    node.stop()
+
+    run_import(target, node.root, "-meta-dir", "none")
+    assert target.rows("SELECT v FROM m", db="d", epoch="ns") == [[30 * DAY_NS, 2]]
+    assert target.rows("SELECT count(v) FROM n", db="d")[0][1] == 2
 
 
 def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
