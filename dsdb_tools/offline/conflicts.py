@@ -8,9 +8,10 @@ from dsdbd.model.field_type import field_of
 from dsdbd.model.summary_fields import may_have_summaries
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from dsdb_tools.offline.findings import Findings
+    from dsdb_tools.offline.importer import Importer
     from dsdb_tools.offline.survey import SourceShard
     from dsdbd.model.field_type import FieldType
 
@@ -19,17 +20,17 @@ _Column = tuple[str, str, str, str, str]
 
 
 def without_conflicts(
-    shards: Sequence[SourceShard], findings: Findings, is_skipped: Callable[[SourceShard], bool], *, force: bool
+    shards: Sequence[SourceShard], importer: Importer | None, findings: Findings, *, force: bool
 ) -> list[SourceShard]:
-    """Return the surveyed shards that can be imported together, and report the others.
+    """Return the surveyed shards that can be imported together, and report the others. A dry run has no importer."""
 
-    ``is_skipped`` identifies the shards that the target cluster will not accept.
-    """
-    if not force:
-        by_age = sorted(shards, key=lambda shard: (shard.reader.newest_version, shard.reader.key.shard_id))
-        newest = {column: (shard, kind) for shard in by_age if not is_skipped(shard) for column, kind in _types(shard)}
-        shards = [shard for shard in shards if is_skipped(shard) or not _has_outdated_type(shard, newest, findings)]
-    accepted = [shard for shard in shards if not is_skipped(shard)]
+    def is_doubtful(shard: SourceShard) -> bool:
+        return not force and (importer is None or not importer.knows(shard))
+
+    by_age = sorted(shards, key=lambda shard: (shard.reader.newest_version, shard.reader.key.shard_id))
+    newest = {column: (shard, kind) for shard in filter(is_doubtful, by_age) for column, kind in _types(shard)}
+    shards = [shard for shard in shards if not (is_doubtful(shard) and _has_outdated_type(shard, newest, findings))]
+    accepted = [shard for shard in shards if importer is None or not importer.skips(shard)]
     return [shard for shard in shards if not _duplicates_raw_points(shard, accepted, findings)]
 
 

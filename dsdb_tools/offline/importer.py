@@ -142,6 +142,10 @@ class Importer:
         names = self._before.stored_names.get(live.id, (live.database, live.policy))
         return live if names == (key.database, key.policy) else None
 
+    def knows(self, shard: SourceShard) -> bool:
+        """Return True if the cluster's own metadata decides whether a shard is imported, and into which database."""
+        return self.skips(shard) or (self._is_own(shard) and self._live_shard(shard) is not None)
+
     def skips(self, shard: SourceShard) -> bool:
         """Return True if the cluster has dropped a shard, and the import is not forced."""
         shard_id = shard.reader.key.shard_id

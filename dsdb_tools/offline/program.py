@@ -90,8 +90,7 @@ def _select(
     nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings, importer: Importer | None
 ) -> list[SourceShard]:
     found = find_shards(nodes, options, findings)
-    is_skipped = (lambda _: False) if importer is None else importer.skips
-    shards = without_conflicts(survey(found, options, findings), findings, is_skipped, force=options.node.force)
+    shards = without_conflicts(survey(found, options, findings), importer, findings, force=options.node.force)
     if not shards:
         policies = ", ".join(sorted({f"{shard.database}.{shard.policy}" for shard in found})) or "none"
         raise ShellError(f"found no points to import; retention policies in the directory: {policies}")

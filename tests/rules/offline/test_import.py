@@ -14,7 +14,7 @@ from dsdbd import limits
 from tests.helpers.databases import data_id, owned
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import META_ONLY, Cluster, wait_until
-from tests.live.offline.imports import points, run_import, write
+from tests.live.offline.imports import points, run_import, take_shards, write
 
 if TYPE_CHECKING:
     from tests.live.daemons import Daemon
@@ -140,6 +140,18 @@ def test_the_type_written_last_is_imported_after_undrop(cluster, target):
 
     assert run_import(target, node.root, "-meta-dir", "none", code=1).count("was not imported") == 1
     assert points(target) == expected
+
+
+def test_the_original_cluster_tells_databases_with_one_name_on_disk_apart(cluster, tmp_path):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, "m v=0.5 1")
+    node.rows("DROP DATABASE d; CREATE DATABASE d; UNDROP DATABASE d AS old")
+    write(node, "m v=2i 1")
+    take_shards(node, tmp_path / "data")
+
+    run_import(node, tmp_path / "data", "-meta-dir", "none", "-wal-dir", "none")
+    assert (points(node, "old"), points(node)) == ({("m", 1, "v"): 0.5}, {("m", 1, "v"): 2})
 
 
 def test_a_type_that_changed_without_a_drop_is_imported_without_metadata(cluster, target):
