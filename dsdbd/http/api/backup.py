@@ -16,6 +16,7 @@ from dsdbd.coordinator.backup.restore import Restore
 from dsdbd.coordinator.backup.restore_plan import Preparation
 from dsdbd.coordinator.backup.snapshot import BackupSource
 from dsdbd.coordinator.backup.unchanged import UnchangedShards
+from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.writes.consistency import parse_consistency
 from dsdbd.decoding import decode_json
 from dsdbd.errors import RequestError
@@ -45,6 +46,7 @@ class BackupRoutes:
 
     def __init__(self, services: Services, auth: RequestAuthorizer) -> None:
         self._node = services.node
+        self._detector = services.detector
         self._auth = auth
         self._source = BackupSource(services.node, services.storage, services.repair.verdict)
         self._unchanged = UnchangedShards(services.node, services.storage, services.repair.verdict)
@@ -181,6 +183,7 @@ class BackupRoutes:
             for user in wanted.users:
                 log_operation(request, "restore user", name=user.name)
             prepared = await self._restore.prepare(wanted)
+        await propagate_metadata(self._node, self._detector)  # A load balancer may send the rows to another node.
         names = [wanted.new_database or one.name for one in wanted.databases]
         message = f"A restore into {', '.join(names) or 'the cluster'} began."
         record_order(self._node, request, "restore_start", message, database=names[0] if len(names) == 1 else "")

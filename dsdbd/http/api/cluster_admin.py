@@ -15,6 +15,7 @@ from dsdbd.cluster.membership.messages import JoinRequest
 from dsdbd.cluster.membership.open_join import OpenJoin
 from dsdbd.cluster.rpc.signing import CLUSTER_HEADER
 from dsdbd.cluster.secrets.renewal import renew_secret
+from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.auth.node_signature import is_from_this_host
@@ -81,6 +82,8 @@ class ClusterAdmin:
         self._unfinished_s = {one: at_s for one, at_s in self._unfinished_s.items() if one[0].node != operation.node}
         if not applied["done"]:
             self._unfinished_s[key] = now_s
+        # The client may poll another node, and takes an empty list of moves to mean that they have finished.
+        await propagate_metadata(self._services.node, self._services.detector)
         return json_response(applied)
 
     def _recorded(
