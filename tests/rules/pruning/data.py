@@ -29,7 +29,15 @@ def start(cluster, size):
         cluster.add(join=[first.meta_address], pgsql_port=free_port(), settings=history.SETTINGS).start()
     cluster.wait_servers(size)
     wait_until(lambda: first.call(lambda services: services.node.metadata.state.feature_level) >= 5, "feature level 5")
+    wait_until(lambda: all(node.call(_trusts_all_nodes) for node in cluster.running()), "all nodes have been probed")
     return cluster.running()
+
+
+def _trusts_all_nodes(services):
+    """New members doubt their replicas until they have exchanged probes, and a refused read costs another request."""
+    verdict, own = services.repair.verdict, services.node.data_id
+    peers = [services.detector.peer(one.id) for one in services.node.metadata.state.data_nodes if one.id != own]
+    return verdict.is_settled() and all(peer and peer.started_ns and peer.report.settled for peer in peers)
 
 
 def create(node, database, partitions, shard_count=0):
