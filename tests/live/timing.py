@@ -66,7 +66,7 @@ def apply() -> None:
 def _inject_stalls(rng: random.Random) -> None:
     from dsdbd.meta.metadata import Metadata
 
-    initialize, take_published = Metadata.__init__, Metadata._take_published
+    initialize, take_published, barrier = Metadata.__init__, Metadata._take_published, Metadata.barrier
 
     def stall() -> None:
         duration_s = rng.uniform(0, _MAX_STALL_S)
@@ -80,7 +80,13 @@ def _inject_stalls(rng: random.Random) -> None:
     def take_published_later(self: Metadata) -> None:
         asyncio.get_running_loop().call_later(rng.choice([0, rng.uniform(0, _MAX_STALL_S)]), take_published, self)
 
+    async def barrier_and_take(self: Metadata, timeout_s: float) -> None:
+        """Preserve the order of callbacks on the event loop, on which a barrier relies."""
+        await barrier(self, timeout_s)
+        take_published(self)
+
     Metadata.__init__, Metadata._take_published = initialize_and_stall, take_published_later
+    Metadata.barrier = barrier_and_take
 
 
 def _delay_thread_pools(rng: random.Random) -> None:
