@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import functools
+from collections import defaultdict
 from typing import TYPE_CHECKING
+
+import numpy as np
 
 from dsdbd.model.field_type import field_of
 from dsdbd.model.summary_fields import may_have_summaries
@@ -13,68 +17,124 @@ if TYPE_CHECKING:
     from dsdb_tools.offline.findings import Findings
     from dsdb_tools.offline.importer import Importer
     from dsdb_tools.offline.survey import SourceShard
+    from dsdbd.model.columns import Int64s
     from dsdbd.model.field_type import FieldType
 
 _Column = tuple[str, str, str, str, str]
 """The cluster ID, database, retention policy, measurement and storage key of a field."""
+_TypeConflict = tuple["SourceShard", str, str]
+"""The shard that was written later, the measurement, and the field."""
+_CACHED_SHARDS = 64
+_ALONE = "import only its directory, with -meta-dir none, -database and -newdb"
 
 
 def without_conflicts(
     shards: Sequence[SourceShard], importer: Importer | None, findings: Findings, *, force: bool
 ) -> list[SourceShard]:
     """Return the surveyed shards that can be imported together, and report the others. A dry run has no importer."""
-
-    def is_doubtful(shard: SourceShard) -> bool:
-        return not force and (importer is None or not importer.knows(shard))
-
-    by_age = sorted(shards, key=lambda shard: (shard.reader.newest_version, shard.reader.key.shard_id))
-    newest = {column: (shard, kind) for shard in filter(is_doubtful, by_age) for column, kind in _types(shard)}
-    shards = [shard for shard in shards if not (is_doubtful(shard) and _has_outdated_type(shard, newest, findings))]
+    doubtful = [shard for shard in shards if not force and (importer is None or not importer.knows(shard))]
+    doubtful.sort(key=lambda shard: (shard.reader.newest_version, shard.reader.key.shard_id))
+    outdated = dict(_with_reused_keys(doubtful))
+    outdated.update(_with_replaced_points([shard for shard in doubtful if shard not in outdated]))
+    for shard, (other, measurement, field) in outdated.items():
+        findings.problem(
+            f'{shard.label} was not imported: field "{field}" of "{measurement}" is '
+            f"{_names(shard, measurement, field)} there, but {_names(other, measurement, field)} in {other.label}, "
+            f"which was written later. One of them was probably dropped. To inspect the skipped shard, {_ALONE}"
+        )
+    shards = [shard for shard in shards if shard not in outdated]
     accepted = [shard for shard in shards if importer is None or not importer.skips(shard)]
     return [shard for shard in shards if not _duplicates_raw_points(shard, accepted, findings)]
 
 
-def _types(shard: SourceShard) -> Iterator[tuple[_Column, FieldType]]:
-    for measurement, types in shard.fields.items():
-        for key, kind in types.items():
-            yield (shard.node.cluster_id, shard.database, shard.policy, measurement, key), kind
+# --- field types. Queries prefer a value by its type and not by its age, so dropped values could hide current ones.
+# The shard IDs do not show which shard was dropped, because UNDROP can restore the earlier one.
 
 
-def _has_outdated_type(
-    shard: SourceShard, newest: dict[_Column, tuple[SourceShard, FieldType]], findings: Findings
-) -> bool:
-    """Return True if a shard that was written later has another type under one of the shard's storage keys.
+def _with_reused_keys(by_age: Sequence[SourceShard]) -> Iterator[tuple[SourceShard, _TypeConflict]]:
+    """Yield the shards that have another type under a storage key than the shard that was written last.
 
     A field whose type changes gets a new key, so the shards belong to different retention policies of the same name.
-    Queries prefer a value by its type and not by its age, so the dropped values could hide the current ones. The shard
-    IDs do not show which policy was dropped, because UNDROP can restore the earlier one.
     """
-    for column, kind in _types(shard):
-        other, other_kind = newest[column]
-        are_listed = shard.metadata is not None and other.metadata is not None
-        if kind is not other_kind and not are_listed and shard.reader.key != other.reader.key:
-            *_, measurement, key = column
-            findings.problem(
-                f'{shard.label} was not imported: field "{field_of(key)}" of "{measurement}" is {kind.value} there, '
-                f"but {other_kind.value} in {other.label}, which was written later. One of them probably belongs to a "
-                "dropped database or retention policy of the same name. To inspect the skipped shard, import only its "
-                "directory, with -database and -newdb"
-            )
-            return True
-    return False
+    newest = {column: (shard, kind) for shard in by_age for column, kind in _columns(shard)}
+    for shard in by_age:
+        for column, kind in _columns(shard):
+            other, other_kind = newest[column]
+            if kind is not other_kind and _may_replace(other, shard):
+                yield shard, (other, column[3], field_of(column[4]))
+                break
+
+
+def _with_replaced_points(by_age: Sequence[SourceShard]) -> Iterator[tuple[SourceShard, _TypeConflict]]:
+    """Yield the shards whose series were written again for the same time with another type, as after DROP SHARD."""
+    kinds: dict[_Column, set[FieldType]] = defaultdict(set)
+    for shard in by_age:
+        for column, kind in _columns(shard):
+            kinds[*column[:4], field_of(column[4])].add(kind)
+    for *place, measurement, field in (column for column, found in kinds.items() if len(found) > 1):
+        typed = [(one, _types(one, measurement, field)) for one in by_age if list(_place(one)) == place]
+        for position, (shard, types) in enumerate(typed):
+            for other, other_types in typed[position + 1 :] if types else ():
+                differs = other_types and types.isdisjoint(other_types) and _overlap(shard, other)
+                if differs and _may_replace(other, shard) and _have_common_series(shard, other, measurement):
+                    yield shard, (other, measurement, field)
+
+
+def _may_replace(shard: SourceShard, other: SourceShard) -> bool:
+    """Return False for the replicas of one shard, and for two shards that the metadata lists."""
+    return shard.reader.key != other.reader.key and (shard.metadata is None or other.metadata is None)
+
+
+def _place(shard: SourceShard) -> tuple[str, str, str]:
+    return shard.node.cluster_id, shard.database, shard.policy
+
+
+def _columns(shard: SourceShard) -> Iterator[tuple[_Column, FieldType]]:
+    for measurement, types in shard.fields.items():
+        for key, kind in types.items():
+            yield (*_place(shard), measurement, key), kind
+
+
+def _types(shard: SourceShard, measurement: str, field: str) -> set[FieldType]:
+    return {kind for key, kind in shard.fields.get(measurement, {}).items() if field_of(key) == field}
+
+
+def _names(shard: SourceShard, measurement: str, field: str) -> str:
+    return "/".join(sorted(kind.value for kind in _types(shard, measurement, field)))
+
+
+# --- summaries and series
 
 
 def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], findings: Findings) -> bool:
     """Return True for a downsampled shard whose raw points may also be imported, because there is no metadata."""
     names = {name for name, types in shard.fields.items() if may_have_summaries(types)}
     for other in shards if names and shard.metadata is None else ():
-        overlaps = max(shard.min_ns, other.min_ns) <= min(shard.max_ns, other.max_ns)
-        if not overlaps or (other.database, other.policy) != (shard.database, shard.policy):
+        if _place(other)[1:] != _place(shard)[1:] or not _overlap(shard, other):
             continue
-        if not names.isdisjoint(other.fields) and not any(map(may_have_summaries, other.fields.values())):
+        # A shard of the same downsampled group has no summaries if its series are sparse, but it has other series.
+        is_raw = not any(map(may_have_summaries, other.fields.values()))
+        if is_raw and any(_have_common_series(shard, other, name) for name in names if name in other.fields):
             findings.problem(
                 f"{shard.label} was not imported: it is downsampled, and {other.label} has raw points for its time "
-                "range. If the raw points are incomplete, import the downsampled shard separately with -newdb"
+                f"range. If the raw points are incomplete, inspect the skipped shard: {_ALONE}"
             )
             return True
     return False
+
+
+def _overlap(shard: SourceShard, other: SourceShard) -> bool:
+    return max(shard.min_ns, other.min_ns) <= min(shard.max_ns, other.max_ns)
+
+
+def _have_common_series(shard: SourceShard, other: SourceShard, measurement: str) -> bool:
+    return bool(np.isin(_series(shard).get(measurement, ()), _series(other).get(measurement, ())).any())
+
+
+@functools.lru_cache(_CACHED_SHARDS)
+def _series(shard: SourceShard) -> dict[str, Int64s]:
+    """Read a shard again, and return the hashes of its series by measurement. Few shards need this."""
+    found: dict[str, set[int]] = defaultdict(set)
+    for points in shard.reader.rows(shard.min_ns, shard.max_ns):
+        found[points.measurement].update(hash(points.series[at]) for at in np.unique(points.series_index))
+    return {name: np.fromiter(hashes, np.int64) for name, hashes in found.items()}

@@ -22,10 +22,13 @@ from dsdb_cli.importing.node_directories import (
 )
 from dsdb_tools.offline.losses import is_empty_directory
 from dsdbd.cluster.disks.identity import MARK_FILE, Kind, Mark
+from dsdbd.cluster.disks.losses import LOSSES_FILE, Losses
 from dsdbd.config.processes import process_directory
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError
+from dsdbd.errors import DSDBError, StartError
 from dsdbd.meta.identity import load_identity
+from dsdbd.meta.refusals import named_shards
+from dsdbd.meta.state import lookups
 from dsdbd.meta.stored_metadata import read_metadata
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
 from dsdbd.storage.wal.format import HEADER_BYTES
@@ -226,10 +229,27 @@ def _metadata(data: Path, mark: Mark | None, flag: str, findings: Findings) -> M
         findings.problem(f"cannot read the metadata in {directory}: {error}. Pass -meta-dir none to ignore it")
         return None
     if state.cluster_id and (mark is None or mark.cluster_id == state.cluster_id):
+        _warn_about_losses(directory, state, findings)
         return state
     if flag:
         raise ShellError(f"-meta-dir: {directory} does not hold the metadata of the cluster that wrote {data}")
     return None
+
+
+def _warn_about_losses(directory: Path, state: MetaState, findings: Findings) -> None:
+    """Name the shards that have lost points with a disk, unless an administrator has acknowledged the loss."""
+    try:
+        losses = Losses(directory)
+    except StartError:
+        findings.note(f"warning: {directory / LOSSES_FILE} cannot be read, so shards that lost points are not named.")
+        return
+    affected = [place for place in lookups.all_shards(state) if losses.affect(place.shard.id)]
+    for name in sorted({place.database.name for place in affected}):
+        ids = [place.shard.id for place in affected if place.database.name == name]
+        findings.note(
+            f"warning: {named_shards(ids)} of {name} lost points with a disk or a node, and the import cannot recover "
+            "them. Restore a backup if you have one."
+        )
 
 
 def _is_metadata_of(directory: Path, mark: Mark | None) -> bool:

@@ -97,7 +97,8 @@ def _select(
     if any(shard.node.metadata is None for shard in shards):
         findings.note(
             "Without the metadata, the import cannot detect databases, retention policies and shards that were "
-            "dropped shortly before the node stopped, and cannot copy their options, such as a replica label."
+            "dropped shortly before the node stopped, and cannot copy their options, such as a replica label. Dropped "
+            "points are imported too, and replace any points with the same series and time that were written earlier."
         )
     for state in {node.cluster_id: node.metadata for node in nodes if node.metadata}.values():
         read = sum(node.cluster_id == state.cluster_id for node in nodes)

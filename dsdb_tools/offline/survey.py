@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from dsdbd.model.field_type import FieldType
 
 
-@dataclass
+@dataclass(eq=False)
 class SourceShard:
     """A shard to import.
 

@@ -15,6 +15,7 @@ from tests.backup.stand_in_node import back_up
 from tests.helpers.databases import data_id
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import wait_until
+from tests.live.offline.imports import run_import
 from tests.rules.cluster.test_disks import fill, flag_of, started_without_disk
 from tests.rules.cluster.test_events import held
 from tests.rules.replication.replicas import Replicas
@@ -46,8 +47,13 @@ def test_backups_warn_and_are_all_kept_until_a_lost_disk_is_acknowledged(cluster
         warning, complete = backup(node, path)
         assert LOSS in warning and "earlier backups are kept" in warning and "majority" not in warning
         assert complete == kept
+    node.stop()
+    assert "of d lost points with a disk" in run_import(None, node.root)
+    node.start()
     assert run_cli("node", "-host", node.address, "acknowledge-loss", str(data_id(node))).returncode == 0
     assert backup(node, path) == ("", [True])
+    node.stop()
+    assert "lost points" not in run_import(None, node.root)
 
 
 def test_backups_are_all_kept_while_most_owners_of_a_shard_are_unreachable(cluster, tmp_path):

@@ -11,7 +11,7 @@ import pytest
 from dsdbd.replication.transfer.file_server import tree_bytes
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
-from tests.live.offline.imports import take_shards
+from tests.live.offline.imports import run_import, take_shards
 from tests.rules.downsampling import history
 from tests.rules.downsampling.history import DAY, OLD_DAYS, RAW_FROM, START, is_close, result
 
@@ -219,6 +219,25 @@ def test_offline_import_reads_either_the_raw_points_or_the_summaries(cluster, ha
     assert ("it is downsampled" in done.stdout + done.stderr) != has_metadata, done
     assert_equal_to_raw(target)
     assert target.write(f"m,host=a v=1 {START}", db="d", precision="s").status == (400 if has_metadata else 204)
+
+
+@pytest.mark.slow
+def test_offline_import_keeps_the_summaries_next_to_a_shard_of_sparse_series(cluster):
+    node = cluster.add(settings=history.SETTINGS).start()
+    history.create(node)
+    node.rows("ALTER RETENTION POLICY autogen ON d SHARDS 3")
+    history.write_regular(node)
+    history.write(node, [f"m,host=sparse{number} v=1 {START + DAY // 2}" for number in range(20)])
+    history.downsample(node)
+    for number, *_ in node.rows("SHOW DROPPED"):
+        node.rows(f"DROP DROPPED {number}")
+    live = {str(row[0]) for row in node.rows("SHOW SHARDS")}
+    wait_until(lambda: {one.name for one in (node.root / "data/d/autogen").iterdir()} <= live, "the raw files are gone")
+    expected = result(node, TOTALS)
+    node.stop()
+    target = cluster.add().start()
+    run_import(target, node.root, "-meta-dir", "none")
+    assert is_close(result(target, TOTALS)["series"], expected["series"])
 
 
 @pytest.mark.slow

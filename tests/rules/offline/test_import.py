@@ -126,6 +126,18 @@ def test_dropped_values_of_another_type_do_not_hide_current_ones(
     assert target.rows("SELECT count(v) FROM m", db="d")[0][1] == (1 if current_ns == 1 else 2)
 
 
+def test_a_dropped_shard_of_another_type_does_not_hide_its_replacement(cluster, target):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, "m v=1.5 1")
+    node.rows(f"DROP SHARD {node.rows('SHOW SHARDS')[0][0]}")
+    write(node, "m v=2i 1")
+    node.stop()
+
+    assert '"m" is float there, but integer in' in run_import(target, node.root, "-meta-dir", "none", code=1)
+    assert points(target) == {("m", 1, "v"): 2}
+
+
 def test_the_type_written_last_is_imported_after_undrop(cluster, target):
     node = cluster.add().start()
     node.rows("CREATE DATABASE d")
