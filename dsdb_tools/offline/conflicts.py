@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import functools
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from dsdbd.model.field_type import field_of
 from dsdbd.model.summary_fields import may_have_summaries
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -25,6 +26,7 @@ _Column = tuple[str, str, str, str, str]
 _TypeConflict = tuple["SourceShard", str, str]
 """The shard that was written later, the measurement, and the field."""
 _CACHED_SHARDS = 64
+_NO_TIMES = MAX_TIME_NS, MIN_TIME_NS
 _ALONE = "import only its directory, with -meta-dir none, -database and -newdb"
 
 
@@ -76,7 +78,7 @@ def _with_replaced_points(by_age: Sequence[SourceShard]) -> Iterator[tuple[Sourc
         for position, (shard, types) in enumerate(typed):
             for other, other_types in typed[position + 1 :] if types else ():
                 differs = other_types and types.isdisjoint(other_types) and _overlap(shard, other)
-                if differs and _may_replace(other, shard) and _have_common_series(shard, other, measurement):
+                if differs and _may_replace(other, shard) and _have_common_values(shard, other, measurement, field):
                     yield shard, (other, measurement, field)
 
 
@@ -103,7 +105,7 @@ def _names(shard: SourceShard, measurement: str, field: str) -> str:
     return "/".join(sorted(kind.value for kind in _types(shard, measurement, field)))
 
 
-# --- summaries and series
+# --- summaries
 
 
 def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], findings: Findings) -> bool:
@@ -123,18 +125,42 @@ def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], fi
     return False
 
 
+# --- what two shards have in common
+
+
+class _Extent(NamedTuple):
+    """The hashes of a shard's series by measurement, and its first and last time by measurement and field."""
+
+    series: dict[str, Int64s]
+    times: dict[tuple[str, str], tuple[int, int]]
+
+
 def _overlap(shard: SourceShard, other: SourceShard) -> bool:
     return max(shard.min_ns, other.min_ns) <= min(shard.max_ns, other.max_ns)
 
 
 def _have_common_series(shard: SourceShard, other: SourceShard, measurement: str) -> bool:
-    return bool(np.isin(_series(shard).get(measurement, ()), _series(other).get(measurement, ())).any())
+    return bool(np.isin(_extent(shard).series.get(measurement, ()), _extent(other).series.get(measurement, ())).any())
+
+
+def _have_common_values(shard: SourceShard, other: SourceShard, measurement: str, field: str) -> bool:
+    """Compare the times of one field, because a shard whose group ended early overlaps its successor."""
+    starts, ends = zip(
+        *(_extent(one).times.get((measurement, field), _NO_TIMES) for one in (shard, other)), strict=True
+    )
+    return max(starts) <= min(ends) and _have_common_series(shard, other, measurement)
 
 
 @functools.lru_cache(_CACHED_SHARDS)
-def _series(shard: SourceShard) -> dict[str, Int64s]:
-    """Read a shard again, and return the hashes of its series by measurement. Few shards need this."""
-    found: dict[str, set[int]] = defaultdict(set)
+def _extent(shard: SourceShard) -> _Extent:
+    """Read a shard again. Few shards need this, so the survey does not store it."""
+    series: dict[str, set[int]] = defaultdict(set)
+    times: dict[tuple[str, str], tuple[int, int]] = {}
     for points in shard.reader.rows(shard.min_ns, shard.max_ns):
-        found[points.measurement].update(hash(points.series[at]) for at in np.unique(points.series_index))
-    return {name: np.fromiter(hashes, np.int64) for name, hashes in found.items()}
+        series[points.measurement].update(hash(points.series[at]) for at in np.unique(points.series_index))
+        for key, column in points.fields.items():
+            name = points.measurement, field_of(key)
+            first_ns, last_ns = times.get(name, _NO_TIMES)
+            time_ns = points.time_ns if column.valid is None else points.time_ns[column.valid]
+            times[name] = int(time_ns.min(initial=first_ns)), int(time_ns.max(initial=last_ns))
+    return _Extent({name: np.fromiter(hashes, np.int64) for name, hashes in series.items()}, times)
