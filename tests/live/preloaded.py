@@ -28,6 +28,7 @@ import sys
 import tempfile
 import threading
 import time
+import weakref
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
@@ -59,12 +60,10 @@ class ForkedProcess:
         self.returncode: int | None = None
         self._reports = reports
         self._lock = threading.Lock()
+        # No thread can be waiting on the socket by then. In a reference cycle, ``__del__`` could run after its warning.
+        weakref.finalize(self, reports.close).atexit = False
         reports.settimeout(_ANSWER_TIMEOUT_S)
-        try:
-            self.pid = self._number()
-        except BaseException:
-            reports.close()
-            raise
+        self.pid = self._number()
 
     def _number(self) -> int:
         message = self._reports.recv(64)
@@ -96,10 +95,6 @@ class ForkedProcess:
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
-
-    def __del__(self) -> None:
-        # Close the socket only here, when no other thread can be waiting on it.
-        self._reports.close()
 
 
 @dataclass
