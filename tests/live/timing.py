@@ -66,7 +66,7 @@ def apply() -> None:
 def _inject_stalls(rng: random.Random) -> None:
     from dsdbd.meta.metadata import Metadata
 
-    initialize, take_published, barrier = Metadata.__init__, Metadata._take_published, Metadata.barrier
+    initialize, take_published = Metadata.__init__, Metadata._take_published
 
     def stall() -> None:
         duration_s = rng.uniform(0, _MAX_STALL_S)
@@ -80,13 +80,18 @@ def _inject_stalls(rng: random.Random) -> None:
     def take_published_later(self: Metadata) -> None:
         asyncio.get_running_loop().call_later(rng.choice([0, rng.uniform(0, _MAX_STALL_S)]), take_published, self)
 
-    async def barrier_and_take(self: Metadata, timeout_s: float) -> None:
-        """Preserve the order of callbacks on the event loop, on which a barrier relies."""
-        await barrier(self, timeout_s)
-        take_published(self)
+    def in_order(commit: Any) -> Any:
+        """Preserve the guarantee that a voter sees a state before it sees the result of the commit that made it."""
+
+        async def commit_and_take(self: Metadata, *arguments: Any, **keywords: Any) -> Any:
+            result = await commit(self, *arguments, **keywords)
+            take_published(self)
+            return result
+
+        return commit_and_take
 
     Metadata.__init__, Metadata._take_published = initialize_and_stall, take_published_later
-    Metadata.barrier = barrier_and_take
+    Metadata.barrier, Metadata.propose_encoded = in_order(Metadata.barrier), in_order(Metadata.propose_encoded)
 
 
 def _delay_thread_pools(rng: random.Random) -> None:
