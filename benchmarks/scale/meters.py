@@ -7,7 +7,7 @@ import re
 import time
 from typing import TYPE_CHECKING
 
-from benchmarks.tsbs.processes import process_family
+from benchmarks.tsbs.processes import cpu_clock_s, process_family
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,7 +43,7 @@ def _cpu_clocks_s(pids: Sequence[int]) -> dict[int, float]:
     clocks_s = {}
     for pid in pids:
         with contextlib.suppress(OSError):  # an idle SQL worker has exited
-            clocks_s[pid] = time.clock_gettime(~pid << 3 | 2)  # the ID that clock_getcpuclockid(3) returns
+            clocks_s[pid] = cpu_clock_s(pid)
     return clocks_s
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -35,22 +36,28 @@ def process_family(pid: int) -> list[int]:
     return found
 
 
+def cpu_clock_s(pid: int) -> float:
+    """Return a process's own CPU time, without the 10 ms steps of /proc. Raise OSError if the process has exited."""
+    return time.clock_gettime(~pid << 3 | 2)  # the ID that clock_getcpuclockid(3) returns
+
+
 def usage(pid: int) -> Usage:
     """Return the resource usage of a process and its descendants. Raise OSError if the process has exited."""
-    cpu_ticks = rss_kb = peak_kb = 0
+    cpu_s, rss_kb, peak_kb = 0.0, 0, 0
     for one in process_family(pid):
         try:
             fields = Path(f"/proc/{one}/stat").read_text().rpartition(")")[2].split()
             status = Path(f"/proc/{one}/status").read_text()
+            own_s = cpu_clock_s(one)
         except OSError:
             if one == pid:
                 raise
             continue
-        cpu_ticks += sum(int(fields[place]) for place in (11, 12, 13, 14))
+        cpu_s += own_s + (int(fields[13]) + int(fields[14])) / _TICKS_PER_S  # with the children that have exited
         values = dict(line.split(":", 1) for line in status.splitlines())
         rss_kb += int(values["VmRSS"].split()[0])
         peak_kb += int(values["VmHWM"].split()[0])
-    return Usage(cpu_ticks / _TICKS_PER_S, rss_kb * 1024, peak_kb * 1024)
+    return Usage(cpu_s, rss_kb * 1024, peak_kb * 1024)
 
 
 def _stats(directory: Path) -> Iterator[tuple[str, os.stat_result]]:
