@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import functools
+import itertools
 from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
+from dsdbd.model.columns import used_series
 from dsdbd.model.field_type import field_of
 from dsdbd.model.summary_fields import may_have_summaries
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -34,6 +36,8 @@ def without_conflicts(
     shards: Sequence[SourceShard], importer: Importer | None, findings: Findings, *, force: bool
 ) -> list[SourceShard]:
     """Return the surveyed shards that can be imported together, and report the others. A dry run has no importer."""
+    if all(shard.metadata is not None for shard in shards):
+        return list(shards)
     doubtful = [shard for shard in shards if not force and (importer is None or not importer.knows(shard))]
     doubtful.sort(key=lambda shard: (shard.reader.newest_version, shard.reader.key.shard_id))
     outdated = dict(_with_reused_keys(doubtful))
@@ -69,17 +73,24 @@ def _with_reused_keys(by_age: Sequence[SourceShard]) -> Iterator[tuple[SourceSha
 
 def _with_replaced_points(by_age: Sequence[SourceShard]) -> Iterator[tuple[SourceShard, _TypeConflict]]:
     """Yield the shards whose series were written again for the same time with another type, as after DROP SHARD."""
+    for (*_, measurement, field), holders in _fields_with_several_types(by_age).items():
+        for (shard, types), (other, other_types) in itertools.combinations(holders.items(), 2):
+            differs = types.isdisjoint(other_types) and _overlap(shard, other)
+            if differs and _may_replace(other, shard) and _have_common_values(shard, other, measurement, field):
+                yield shard, (other, measurement, field)
+
+
+def _fields_with_several_types(shards: Sequence[SourceShard]) -> dict[_Column, dict[SourceShard, set[FieldType]]]:
+    """Return the types that each shard has of those fields, in the order of the shards."""
     kinds: dict[_Column, set[FieldType]] = defaultdict(set)
-    for shard in by_age:
+    for shard in shards:
         for column, kind in _columns(shard):
             kinds[*column[:4], field_of(column[4])].add(kind)
-    for *place, measurement, field in (column for column, found in kinds.items() if len(found) > 1):
-        typed = [(one, _types(one, measurement, field)) for one in by_age if list(_place(one)) == place]
-        for position, (shard, types) in enumerate(typed):
-            for other, other_types in typed[position + 1 :] if types else ():
-                differs = other_types and types.isdisjoint(other_types) and _overlap(shard, other)
-                if differs and _may_replace(other, shard) and _have_common_values(shard, other, measurement, field):
-                    yield shard, (other, measurement, field)
+    return {
+        column: {one: types for one in shards if _place(one) == column[:3] and (types := _types(one, *column[3:]))}
+        for column, found in kinds.items()
+        if len(found) > 1
+    }
 
 
 def _may_replace(shard: SourceShard, other: SourceShard) -> bool:
@@ -112,7 +123,7 @@ def _duplicates_raw_points(shard: SourceShard, shards: Sequence[SourceShard], fi
     """Return True for a downsampled shard whose raw points may also be imported, because there is no metadata."""
     names = {name for name, types in shard.fields.items() if may_have_summaries(types)}
     for other in shards if names and shard.metadata is None else ():
-        if _place(other)[1:] != _place(shard)[1:] or not _overlap(shard, other):
+        if (other.database, other.policy) != (shard.database, shard.policy) or not _overlap(shard, other):
             continue
         # A shard of the same downsampled group has no summaries if its series are sparse, but it has other series.
         is_raw = not any(map(may_have_summaries, other.fields.values()))
@@ -157,7 +168,8 @@ def _extent(shard: SourceShard) -> _Extent:
     series: dict[str, set[int]] = defaultdict(set)
     times: dict[tuple[str, str], tuple[int, int]] = {}
     for points in shard.reader.rows(shard.min_ns, shard.max_ns):
-        series[points.measurement].update(hash(points.series[at]) for at in np.unique(points.series_index))
+        keys, _ = used_series(points.series, points.series_index)
+        series[points.measurement].update(map(hash, keys))
         for key, column in points.fields.items():
             name = points.measurement, field_of(key)
             first_ns, last_ns = times.get(name, _NO_TIMES)
