@@ -21,7 +21,7 @@ _FIELDS = rb'(?>[^\\\n=]++|=(?!")|="(?>[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
 _LINE = re.compile(rb"[ \t\0]*+(?:#[^\n]*+|" + _KEY + _FIELDS + rb")\n")
 _SERIES = re.compile(_KEY + rb"[ ]++")
 _FIELD = re.compile(rb'((?>[^\\=, ]++|\\[\s\S])++)=("(?>[^"\\]++|\\[\s\S])*+"|[^, ]++)([, ])')
-_LONG_UNSIGNED = re.compile(rb"=([0-9]{19,20})u")
+_LONG_UNSIGNED = re.compile(rb"=0*+([0-9]{19,20})[0-9]*+u")
 _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")
 
 
@@ -41,7 +41,8 @@ def parse_plain(block: bytes, precision: str) -> Sequence[Points] | None:
         parsed = parse_lines(block, precision=precision, default_time_ns=0)
     except DSDBError:
         return None
-    return parsed.points if parsed.rows == block.count(b"\n") and times_of(parsed.points).all() else None
+    is_plain = parsed.is_complete and parsed.rows == block.count(b"\n")
+    return parsed.points if is_plain and times_of(parsed.points).all() else None
 
 
 def complete_lines(text: bytes) -> tuple[bytes, bytes]:

@@ -40,4 +40,6 @@ def _both(one: Parsed, other: Parsed) -> Parsed:
         one.rows + other.rows,
         one.error_count + other.error_count,
         one.conflict_count + other.conflict_count,
+        omissions=one.omissions + other.omissions,
+        omission_count=one.omission_count + other.omission_count,
     )

@@ -17,7 +17,7 @@ KNOWN_BUGS = {
     ),
     "millisecond-skipped": ("coordinator/reads/promql_executor.py _read", "middle_ms + 1", "middle_ms + 2"),
     "read-permits-writes": ("auth/authorizer.py may_write", "Privilege.WRITE", "Privilege.READ"),
-    "parse-errors-ignored": ("http/api/writes/coalescer.py _join_lines", "parsed.error_count", "0"),
+    "parse-errors-ignored": ("http/api/writes/coalescer.py _join_lines", "not parsed.is_complete", "False"),
     "counter-reset-ignored": ("promql/evaluation/range_functions.py _irate", "last < previous", "False"),
     "empty-summary-verified": ("query/downsampling/verify.py _are_equal", "expected is found", "True"),
     "unstable-clock-trusted": (

@@ -33,6 +33,9 @@ class RejectionLog:
         if count:
             first = (parsed.errors or parsed.conflicts)[0]
             self.add(count, f"{first.reason}: {first.text[:MAX_LOGGED_PATH_CHARS]}")
+        if parsed.omissions:
+            reason = parsed.omissions[0].reason
+            self.add(parsed.omission_count, f"{reason}; the other fields of the point were stored")
         return count
 
     def add_dropped(self, dropped: list[DroppedPoints]) -> int:

@@ -50,7 +50,8 @@ struct Field {
     int32_t place = -1;
 };
 
-// A parsed field value. `bits` holds the number, or the length of the unescaped string.
+// A parsed field value. `bits` holds the number, or the length of the unescaped string. The type is UNKNOWN for an
+// unsigned value that is too large.
 struct Cell {
     Field* field;
     Type type;
@@ -88,9 +89,9 @@ struct Row {
     int64_t time_ns;
 };
 
-enum Reason : uint8_t { SYNTAX, TAG_TIME, FIELD_TIME };
+enum Reason : uint8_t { SYNTAX, TAG_TIME, FIELD_TIME, LARGE_UNSIGNED };
 
-// A rejected line.
+// A line that is rejected, or that is stored without some of its values.
 struct RefusedLine {
     int64_t number;
     string_view line;
@@ -115,9 +116,9 @@ public:
     std::vector<uint64_t> words;
     std::vector<int32_t> text_ends;
     std::string texts;
-    // The first few invalid lines, and the first few well-formed lines that were dropped.
-    std::vector<RefusedLine> errors, conflicts;
-    int64_t error_count = 0, conflict_count = 0;
+    // The first few lines that are invalid, that are well-formed but were dropped, and that have omitted values.
+    std::vector<RefusedLine> errors, conflicts, omissions;
+    int64_t error_count = 0, conflict_count = 0, omission_count = 0;
     // Returns true if parsing stopped because there were too many parts, fields or sets of tag keys.
     bool has_too_many_parts() const {
         return std::max(parts.size(), tag_sets_.size()) > limits_.parts ||
@@ -177,6 +178,8 @@ private:
         if (!series && !is_final) return false;
         if (series && !series->known->has_tag_time && choose_fields()) {
             add_row(*series, time_ns);
+            refused.reason = LARGE_UNSIGNED;
+            if (has_omitted_ && size_t(omission_count++) < limits_.reported_lines) omissions.push_back(refused);
             return true;
         }
         if (series) {
@@ -228,6 +231,7 @@ private:
 
     bool read_cells(Measurement& measurement, size_t key_bytes, const char*& at, const char* end) {
         cells_.clear();
+        has_omitted_ = false;
         as_last_ = measurement.last != nullptr;
         for (;; at++) {
             const size_t count = cells_.size();
@@ -245,10 +249,15 @@ private:
             const size_t separators = 3;  // the 4-byte separator, minus the equals sign
             if (!cell.field || key_bytes + separators + (at - name) > limits_.key_bytes) return false;
             if (!read_value(at, end, cell)) return false;
+            if (cell.type == UNKNOWN) {
+                cells_.pop_back();
+                has_omitted_ = true;
+            }
             if (at == end || *at == ' ') break;
         }
         as_last_ = as_last_ && cells_.size() == measurement.last->width;
-        return true;
+        const auto is_stored = [](const Cell& cell) { return !cell.field->is_time; };
+        return !has_omitted_ || std::any_of(cells_.begin(), cells_.end(), is_stored);
     }
 
     // Parses a field name and returns its field, or null if the name is missing.
@@ -308,9 +317,9 @@ private:
         at = skip_digits(digits, end);
         if (at == digits && (at == end || *at != '.')) return false;
         if (at < end && (*at == 'i' || (*at == 'u' && digits == start))) {
-            int64_t value;
-            cell.type = INTEGER;
-            if (!read_integer(start, at++, value)) return false;
+            int64_t value = 0;
+            cell.type = read_integer(start, at, value) ? INTEGER : UNKNOWN;
+            if (*at++ == 'i' && cell.type == UNKNOWN) return false;
             cell.bits = value;
         } else {
             double value;
@@ -446,6 +455,8 @@ private:
     std::vector<Cell> cells_;
     // True if the cells have the same fields as the measurement's last part.
     bool as_last_ = false;
+    // True if the line has an unsigned value that is too large, and that is therefore not in `cells_`.
+    bool has_omitted_ = false;
 };
 
 }  // namespace line_protocol

@@ -18,7 +18,7 @@ from dsdbd.model.columns import Column, Points
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.memo import SERIES_MEMOS
 from dsdbd.model.row_parts import MOST_CELLS, Part, points_of
-from dsdbd.model.line_protocol.grammar import problem_of
+from dsdbd.model.line_protocol.grammar import out_of_range, problem_of, read_point
 from dsdbd.model.line_protocol.parsed import LineError, Parsed, reserved_name, too_many_fields
 from dsdbd.model.samples import SampledField, Samples, are_small
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -35,7 +35,7 @@ cdef extern from "body_reader.hpp" namespace "line_protocol" nogil:
     cdef enum Type:
         FLOAT, INTEGER, STRING, BOOLEAN, UNKNOWN
     cdef enum Reason:
-        SYNTAX, TAG_TIME, FIELD_TIME
+        SYNTAX, TAG_TIME, FIELD_TIME, LARGE_UNSIGNED
     cdef struct Limits:
         size_t line_bytes, key_bytes, string_bytes, reported_lines, parts, columns
         int64_t min_time_ns, max_time_ns
@@ -71,8 +71,8 @@ cdef extern from "body_reader.hpp" namespace "line_protocol" nogil:
         vector[uint64_t] words
         vector[int32_t] text_ends
         string texts
-        vector[RefusedLine] errors, conflicts
-        int64_t error_count, conflict_count
+        vector[RefusedLine] errors, conflicts, omissions
+        int64_t error_count, conflict_count, omission_count
         bint has_too_many_parts()
 
 cdef extern from "tables.hpp" namespace "line_protocol" nogil:
@@ -169,6 +169,8 @@ def read_bodies(bodies, int64_t unit_ns, list rows):
             reader.rows.size(),
             reader.error_count,
             reader.conflict_count,
+            omissions=tuple([_error(line, unit_ns) for line in reader.omissions]),
+            omission_count=reader.omission_count,
         )
     finally:
         if reader.rows.size() < _KEYS_AT_ONCE:
@@ -230,6 +232,8 @@ cdef object _error(RefusedLine& refused, int64_t unit_ns):
     line = refused.line.data()[:refused.line.size()]
     if refused.reason == SYNTAX:
         return LineError.of(refused.number, line, problem_of(line, unit_ns))
+    if refused.reason == LARGE_UNSIGNED:
+        return LineError.of(refused.number, line, out_of_range(read_point(line, unit_ns).omitted))
     kind = "tag" if refused.reason == TAG_TIME else "field"
     return LineError.of(refused.number, line, reserved_name(kind, _text(refused.measurement)))
 

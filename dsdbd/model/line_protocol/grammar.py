@@ -11,6 +11,7 @@ backslashes.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from dsdbd import limits
@@ -49,13 +50,15 @@ class ScannedPoint(NamedTuple):
     """A parsed line of line protocol.
 
     ``key`` is the escaped measurement and tags as written, and ``cells`` holds the fields in order. ``time`` is in the
-    precision of the request, or None if the line has no timestamp.
+    precision of the request, or None if the line has no timestamp. ``omitted`` names the fields whose unsigned values
+    are too large to be stored. They are not in ``cells``.
     """
 
     key: str
     series: Series
     cells: list[tuple[str, Value]]
     time: int | None
+    omitted: tuple[str, ...] = ()
 
 
 def read_point(line: bytes, unit_ns: int) -> ScannedPoint:
@@ -80,6 +83,13 @@ def problem_of(line: bytes, unit_ns: int) -> str:
     raise AssertionError(f"the compiled reader rejected a valid line: {line[:200]!r}")
 
 
+def out_of_range(fields: Iterable[str]) -> str:
+    """Return the reason why the unsigned values of some fields cannot be stored."""
+    names = [f'"{name}"' for name in dict.fromkeys(fields)]
+    subject = f"value of field {names[0]} is" if len(names) == 1 else f"values of fields {', '.join(names)} are"
+    return f"unsigned {subject} out of range: DSDB stores signed integers, so the range is 0 to {_MAX_INTEGER}"
+
+
 def scan_point(line: str) -> ScannedPoint:
     """Parse a line that has no leading whitespace or line terminator. Raises LineProblem if it is invalid."""
     key_end, series = _scan_key(line)
@@ -89,8 +99,10 @@ def scan_point(line: str) -> ScannedPoint:
     key_bytes = len(key.encode())
     if key_bytes > limits.MAX_KEY_BYTES:
         raise LineProblem(f"max key length exceeded: {key_bytes} > {limits.MAX_KEY_BYTES}")
-    fields_end, cells = _scan_fields(line, _skip(line, key_end), key_bytes)
-    return ScannedPoint(key, series, cells, _scan_time(line, _skip(line, fields_end)))
+    fields_end, cells, omitted = _scan_fields(line, _skip(line, key_end), key_bytes)
+    if omitted and all(name == "time" for name, _ in cells):
+        raise LineProblem(out_of_range(omitted))
+    return ScannedPoint(key, series, cells, _scan_time(line, _skip(line, fields_end)), omitted)
 
 
 def _skip(line: str, at: int) -> int:
@@ -136,8 +148,9 @@ def _scan_tag(line: str, start: int) -> tuple[int, str, str]:
     return end.start(), unescape_tag(line[start : equals.start()]), unescape_tag(line[value_start : end.start()])
 
 
-def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[str, Value]]]:
+def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[str, Value]], tuple[str, ...]]:
     cells: list[tuple[str, Value]] = []
+    omitted: list[str] = []
     while True:
         match = _FIELD_KEY.match(line, at)
         assert match is not None, "the pattern matches the empty string"
@@ -154,14 +167,20 @@ def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[st
             raise LineProblem(f"max key length exceeded: {size} > {limits.MAX_KEY_BYTES}")
         key = _FIELD_KEY_ESCAPE.sub(r"\1", key) if "\\" in key else key
         at, value = _scan_value(line, key_end + 1, key)
-        cells.append((key, value))
+        if value is None:
+            omitted.append(key)
+        else:
+            cells.append((key, value))
         if at >= len(line) or line[at] == " ":
-            return at, cells
+            return at, cells, tuple(omitted)
         at += 1
 
 
-def _scan_value(line: str, start: int, key: str) -> tuple[int, Value]:
-    """Parse a field value, and return its end offset (at a comma, a space or the end of the line) and the value."""
+def _scan_value(line: str, start: int, key: str) -> tuple[int, Value | None]:
+    """Parse a field value, and return its end offset (at a comma, a space or the end of the line) and the value.
+
+    The value is None if it is unsigned and too large.
+    """
     if start >= len(line) or line[start] in ", ":
         raise LineProblem("missing field value")
     if line[start] == '"':
@@ -199,15 +218,12 @@ def _int64(text: str) -> int | None:
     return value if -_MAX_INTEGER - 1 <= value <= _MAX_INTEGER else None
 
 
-def _number(token: str, key: str) -> float | int:
+def _number(token: str, key: str) -> float | int | None:
     if _INTEGER.fullmatch(token):
         value = _int64(token[:-1])
-        if token[-1] == "u" and (value is None or token[0] == "-"):
-            raise LineProblem(
-                f'unsigned value of field "{key}" is out of range: it must be between 0 and {_MAX_INTEGER}, because '
-                "it is stored as a signed integer"
-            )
-        if value is None:
+        if token[-1] == "u" and token[0] == "-":
+            raise LineProblem(out_of_range([key]))
+        if value is None and token[-1] == "i":
             raise LineProblem(f"unable to parse integer {token[:-1]}: value out of range")
         return value
     if _FLOAT.fullmatch(token):

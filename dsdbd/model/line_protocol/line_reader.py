@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from dsdbd import limits
-from dsdbd.model.line_protocol.grammar import LineProblem, read_point
+from dsdbd.model.columns import Points
+from dsdbd.model.line_protocol.grammar import LineProblem, out_of_range, read_point
 from dsdbd.model.line_protocol.measurement_rows import MeasurementRows, samples_of
 from dsdbd.model.line_protocol.parsed import Parsed, Refused, reserved_name, too_many_fields
 from dsdbd.model.samples import are_small
@@ -23,7 +24,7 @@ def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[in
     timestamps in the lines.
     """
     measurements: dict[str, MeasurementRows] = {}
-    errors, conflicts = Refused(), Refused()
+    errors, conflicts, omissions = Refused(), Refused(), Refused()
     parts = columns = tag_keys = 0
     tag_sets: set[tuple[str, ...]] = {()}
     counts = [0] * len(bodies)
@@ -58,19 +59,27 @@ def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[in
                 raise too_many_fields()
         if reason is not None:
             conflicts.add(number, line, reason)
+        elif point.omitted:
+            omissions.add(number, line, out_of_range(point.omitted))
     rows += counts
     found_rows = measurements.values()
-    values = sum(len(names) * len(held) for found in found_rows for names, held in found.rows.items())
     return Parsed(
-        samples_of(found_rows)
-        if are_small(columns, values, len(bodies))
-        else tuple(points for found in found_rows for points in found.points()),
+        _points_of(found_rows, columns, len(bodies)),
         tuple(errors.first),
         tuple(conflicts.first),
         sum(found.count for found in found_rows),
         errors.count,
         conflicts.count,
+        omissions=tuple(omissions.first),
+        omission_count=omissions.count,
     )
+
+
+def _points_of(measurements: Collection[MeasurementRows], columns: int, bodies: int) -> Sequence[Points]:
+    values = sum(len(names) * len(held) for found in measurements for names, held in found.rows.items())
+    if are_small(columns, values, bodies):
+        return samples_of(measurements)
+    return tuple(points for found in measurements for points in found.points())
 
 
 def numbered_lines(body: bytes) -> Iterator[tuple[int, bytes]]:

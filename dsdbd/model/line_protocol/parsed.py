@@ -58,6 +58,8 @@ class Refused:
 class _Described(msgspec.Struct, frozen=True, kw_only=True):
     descriptions: Collection[MetricDescription] = ()
     mixed_types: MixedTypes | None = None
+    omissions: tuple[LineError, ...] = ()
+    omission_count: int = 0
 
 
 class Parsed(_Described, frozen=True):
@@ -75,6 +77,8 @@ class Parsed(_Described, frozen=True):
         conflict_count: The total number of lines dropped because of the reserved name.
         descriptions: The types, help texts and units of metrics, in the formats that have them.
         mixed_types: The types that may share a shard group, if the request is part of a copy and declares them.
+        omissions: The first lines that are in ``points`` without some unsigned values, which are too large.
+        omission_count: The total number of such lines.
     """
 
     points: Sequence[Points]
@@ -83,6 +87,11 @@ class Parsed(_Described, frozen=True):
     rows: int
     error_count: int
     conflict_count: int
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether ``points`` has everything that was sent."""
+        return not (self.error_count or self.conflict_count or self.omission_count)
 
     @property
     def keep_whole(self) -> KeepWhole | None:

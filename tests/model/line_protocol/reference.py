@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from dsdbd import limits
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
+from dsdbd.model.line_protocol.grammar import LineProblem, out_of_range, scan_point
 from dsdbd.model.line_protocol.parsed import Parsed
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
@@ -19,11 +19,12 @@ Row = tuple[bytes, int, dict[str, str]]
 
 
 class Outcome(NamedTuple):
-    """Rows by measurement in line order, plus errors and conflicts as (line number, reason) pairs."""
+    """Rows by measurement in line order, plus errors, conflicts and omissions as (line number, reason) pairs."""
 
     rows: dict[str, list[Row]]
     errors: list[tuple[int, str]]
     conflicts: list[tuple[int, str]]
+    omissions: list[tuple[int, str]]
 
 
 def reference_lines(body: bytes) -> list[tuple[int, bytes]]:
@@ -63,7 +64,7 @@ def reference_lines(body: bytes) -> list[tuple[int, bytes]]:
 
 def reference(body: bytes, precision: str) -> Outcome:
     unit = PRECISION_NS[precision]
-    outcome = Outcome({}, [], [])
+    outcome = Outcome({}, [], [], [])
     first_types: dict[str, dict[str, FieldType]] = {}
     for number, raw in reference_lines(body):
         try:
@@ -87,6 +88,8 @@ def reference(body: bytes, precision: str) -> Outcome:
             reason = f'invalid field name: input field "time" on measurement "{name}" is invalid'
             outcome.conflicts.append((number, reason))
             continue
+        if point.omitted:
+            outcome.omissions.append((number, out_of_range(point.omitted)))
         types = first_types.setdefault(name, {})
         given = {}
         for key, value in cells:
@@ -147,6 +150,8 @@ def check(body: bytes, precision: str = "ns") -> Parsed:
     most = limits.MAX_REPORTED_LINES
     assert [(error.line_number, error.reason) for error in result.errors] == expected.errors[:most]
     assert [(conflict.line_number, conflict.reason) for conflict in result.conflicts] == expected.conflicts[:most]
+    assert [(line.line_number, line.reason) for line in result.omissions] == expected.omissions[:most]
+    assert result.omission_count == len(expected.omissions)
     counts = sum(map(len, expected.rows.values())), len(expected.errors), len(expected.conflicts)
     assert (result.rows, result.error_count, result.conflict_count) == counts
     return result

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import threading
 
 import pytest
@@ -286,3 +287,15 @@ def test_concurrent_parsing_is_thread_safe() -> None:
     for thread in threads:
         thread.join()
     assert not failures
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=20, full=2000)))
+def test_large_unsigned_values_in_any_position(seed: int) -> None:
+    choose = random.Random(seed)
+    values = [f"{2**63 - 1}u", f"{2**63}u", f"00{2**64 - 1}u", "7u", "7u", "1.5", '"x"', f"{2**63}i"]
+
+    def line(row: int) -> str:
+        names = choose.choice(["a b c", "a b c", "a b", "b a a", "c", "time a"]).split()
+        return f"m{row % 2},t={row % 3} {','.join(f'{name}={choose.choice(values)}' for name in names)} {row}"
+
+    check("\n".join(map(line, range(choose.choice((3, 200))))).encode())

@@ -231,9 +231,19 @@ def test_unsigned_values_are_integers() -> None:
     assert [repr(row[2]) for row in rows] == [repr({"v": value}) for value in (0, -1, 2**63 - 1, 7)]
 
 
-@pytest.mark.parametrize("digits", [2**63, 2**64 - 1, 2**64 + 1, 10**30, -1, "-0"])
-def test_unsigned_value_out_of_range_names_the_field(digits: object) -> None:
+@pytest.mark.parametrize("digits", [2**63, 2**64 - 1, 2**64 + 1, 10**30])
+def test_large_unsigned_value_costs_only_its_field(digits: int) -> None:
     parsed = parse(f"m v=1u 1\nm v=2u,in\\ use={digits}u 2\nm v=3u 3".encode())
+    assert [row[2] for row in rows_of(parsed)] == [{"v": 1}, {"v": 2}, {"v": 3}]
+    (omission,) = parsed.omissions
+    assert not parsed.errors and omission.line_number == 2 and 'field "in use" is out of range' in omission.reason
+
+
+@pytest.mark.parametrize(
+    "fields", ["v=2u,in\\ use=-1u", "v=2u,in\\ use=-0u", f"in\\ use={2**63}u", f"time=1,in\\ use={2**63}u"]
+)
+def test_unsigned_value_out_of_range_names_the_field(fields: str) -> None:
+    parsed = parse(f"m v=1u 1\nm {fields} 2\nm v=3u 3".encode())
     assert [row[2] for row in rows_of(parsed)] == [{"v": 1}, {"v": 3}]
     assert 'field "in use" is out of range' in parsed.errors[0].reason
 

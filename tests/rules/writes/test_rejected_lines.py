@@ -161,3 +161,30 @@ def test_otlp_counts_every_cause(node):
     partial = json.loads(post(node, "/v1/metrics?db=d", body(*points), JSON).body)["partialSuccess"]
     assert int(partial["rejectedDataPoints"]) == len(points) - (count(node) - 1)
     assert "retention policy" in partial["errorMessage"] and "cannot create series" in partial["errorMessage"]
+
+
+def test_large_unsigned_value_costs_only_that_value(cluster):
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    lines = [f"procstat,pid={pid} rss=8u,hard={2**64 - 1}u,soft={2**64 - 1}u 1" for pid in range(30)]
+    cause = 'unsigned values of fields "hard", "soft" are out of range'
+
+    refused = write(node, lines, accept_partial="false")
+    assert refused.status == 400 and cause in refused.json["data"]["error_message"]
+    assert "stored" not in refused.json["data"]["error_message"] and count(node) == 0
+
+    listed = write(node, [*lines, "procstat rss="]).json
+    assert (listed["error"], listed["rejected_lines"]) == ("partial write of line protocol occurred", 1)
+    assert [cause in one["error_message"] for one in listed["data"]] == [True] * 30 + [False]
+    assert node.rows("SELECT * FROM procstat GROUP BY pid", db="d", epoch="s") == [[1, 8]] * 30
+
+    url = node.url("/api/v3/write_lp", db="d")
+    assert cause in request("POST", url, lines[0].encode(), {"User-Agent": "Telegraf/1.39.3"}).json["error"]
+
+    # Concurrent requests are combined, but each has its own response.
+    bodies = ["other v=1u 1", f"other v=2u,hard={2**63}u 2", "other v=3u 3"]
+    responses = cluster.map(lambda body: node.write(body, db="d"), bodies)
+    assert [one.status for one in responses] == [204, 400, 204]
+    error = responses[1].json["error"]
+    assert error.startswith('partial write: unsigned value of field "hard"') and error.endswith("dropped=0")
+    assert node.rows("SELECT * FROM other", db="d", epoch="ns") == [[1, 1], [2, 2], [3, 3]]

@@ -217,7 +217,7 @@ class WriteCoalescer:
             parsed = await self._intake.decode(read, sum([len(lines.body) for lines in group]), INLINE_COMPILED_BYTES)
         except Exception:  # the bodies are retried separately, and each reports its own error
             return None
-        if parsed.error_count or parsed.conflict_count or not parsed.rows:
+        if not parsed.is_complete or not parsed.rows:
             return None
         return parsed.points, rows
 

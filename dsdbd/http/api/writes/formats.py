@@ -143,6 +143,10 @@ def raise_if_rejected(parsed: Parsed, dropped: list[DroppedPoints]) -> None:
     if reasons and not parsed.rows and not parsed.conflicts:
         raise UnparsablePoints("\n".join(reasons))
     reasons += [conflict.reason for conflict in parsed.conflicts[:1]] + [drop.reason for drop in dropped]
+    reasons += dict.fromkeys(line.reason for line in parsed.omissions)
+    if parsed.omissions and parsed.rows and parsed.stores_rest:
+        lines = "1 line" if parsed.omission_count == 1 else f"{parsed.omission_count} lines"
+        reasons[-1] += f"; such values were omitted from {lines}, which does not affect the other fields"
     if reasons:
         count = parsed.conflict_count + sum(drop.count for drop in dropped)
         raise PartialWrite(f"partial write: {chr(10).join(reasons)} dropped={count}")

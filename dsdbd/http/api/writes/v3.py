@@ -18,7 +18,7 @@ from dsdbd.http.api.writes.formats import BodyFormat, Target, target_of
 from dsdbd.http.server.request_params import normalize_params
 from dsdbd.http.server.responses import error_response, no_content
 from dsdbd.limits import MAX_LISTED_LINES
-from dsdbd.model.line_protocol.grammar import LineProblem, read_point
+from dsdbd.model.line_protocol.grammar import LineProblem, out_of_range, read_point
 from dsdbd.model.line_protocol.line_reader import numbered_lines
 from dsdbd.model.line_protocol.measurement_rows import VALUE_TYPES
 from dsdbd.model.line_protocol.parsed import LineError, Parsed, reserved_name
@@ -89,7 +89,10 @@ class V3Format(BodyFormat):
             self.check(parsed, dropped)
         except (PartialWrite, UnparsablePoints) as error:
             response = error_response(error, request)
-            response.body = await asyncio.to_thread(_error_body, parsed, dropped, error.code) or response.body
+            # Unless it logs debug messages, Telegraf shows only the key "error". Libraries compare that key's text.
+            shows_cause = request.headers.get("User-Agent", "").startswith("Telegraf")
+            body = await asyncio.to_thread(_error_body, parsed, dropped, error, shows_cause=shows_cause)
+            response.body = body or response.body
             return response
         del target
         return no_content(request)
@@ -131,13 +134,14 @@ def _guessed(times: Int64s) -> Int64s:
     return np.select([size < limit for limit, _ in _GUESSES], [times * unit_ns for _, unit_ns in _GUESSES], times)
 
 
-def _error_body(sent: _Request, dropped: Sequence[DroppedPoints], code: str) -> bytes:
+def _error_body(sent: _Request, dropped: Sequence[DroppedPoints], error: RequestError, *, shows_cause: bool) -> bytes:
     """Return the document that lists the rejected lines, or nothing if the counts of ``/write`` must be reported."""
     count = sent.error_count + sent.conflict_count + sum(one.count for one in dropped)
     if dropped and sent.stores_rest and count > MAX_LISTED_LINES:
         return b""
-    listed = min(count, MAX_LISTED_LINES) if sent.stores_rest else 1
-    rejected = sorted((*sent.errors, *sent.conflicts), key=lambda line: line.line_number)
+    listed = min(count + sent.omission_count, MAX_LISTED_LINES) if sent.stores_rest else 1
+    omissions = [replace(line, reason=_omitted(line.reason, sent)) for line in sent.omissions]
+    rejected = sorted((*sent.errors, *sent.conflicts, *omissions), key=lambda line: line.line_number)
     if dropped or len(rejected) < listed:
         rejected = list(islice(_rejected_lines(sent, [one.explain for one in dropped if one.explain]), listed))
     if not rejected:
@@ -148,13 +152,19 @@ def _error_body(sent: _Request, dropped: Sequence[DroppedPoints], code: str) -> 
             more = f"{rejected[-1].reason}; {count - len(rejected)} more lines were also rejected"
             rejected[-1] = replace(rejected[-1], reason=more)
         document = {**rejection_document(rejected, stored_rest=True), "rejected_lines": count}
+        if shows_cause:
+            document["error"] = f"{document['error']}: {error.message.removeprefix('partial write: ')}"
     else:
         document = rejection_document(rejected, stored_rest=False)
-    return msgspec.json.encode({**document, "code": code}) + b"\n"
+    return msgspec.json.encode({**document, "code": error.code}) + b"\n"
+
+
+def _omitted(reason: str, sent: _Request) -> str:
+    return f"{reason}; the other fields of the line were stored" if sent.stores_rest else reason
 
 
 def _rejected_lines(sent: _Request, causes: Sequence[Callable[[SentPoint], str]]) -> Iterator[LineError]:
-    """Yield the lines that were invalid or dropped. The body is read again, because columns have no line numbers."""
+    """Yield the lines that were not stored whole. The body is read again, because columns have no line numbers."""
     is_guessed = sent.target.precision == GUESSED
     unit_ns = 1 if is_guessed else PRECISION_NS[sent.target.precision]
     for number, line in numbered_lines(as_text(sent.body)):
@@ -175,6 +185,8 @@ def _rejected_lines(sent: _Request, causes: Sequence[Callable[[SentPoint], str]]
         row = SentPoint(name, point.series.key(), time_ns, types)
         if reason := next(filter(None, (explain(row) for explain in causes)), ""):
             yield LineError.of(number, line, reason)
+        elif point.omitted:
+            yield LineError.of(number, line, _omitted(out_of_range(point.omitted), sent))
 
 
 def rejection_document(rejected: list[LineError], *, stored_rest: bool) -> dict[str, object]:
