@@ -17,8 +17,9 @@ from dsdbd.text.redaction import redact
 if TYPE_CHECKING:
     from dsdbd.auth.credentials import Credentials, UserPassword
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state import MetaState, User
 
+_NO_USER = "user not found"
 _PRIVILEGES = {
     ast.Privilege.READ: Privilege.READ,
     ast.Privilege.WRITE: Privilege.WRITE,
@@ -51,39 +52,64 @@ class Authorizer:
         return self._has_admin
 
     async def log_in(self, credentials: UserPassword, address: str) -> str:
-        """Verify a password sent from ``address``, and return the user name. Raises Unauthenticated or Overloaded."""
-        user = self._node.metadata.state.users.get(credentials.name)
-        if not await self._passwords.check(credentials, None if user is None else user.hash, address):
-            raise Unauthenticated("authorization failed")
+        """Verify a password sent from ``address``, and return the user name. Raises Unauthenticated or Unavailable."""
+        await self.account(credentials, address)
         return credentials.name
+
+    async def account(self, credentials: UserPassword, address: str) -> User:
+        """Do what ``log_in`` does, and return the account that was verified. It may have been replaced since."""
+        return await self._node.metadata.decide(lambda: self._verify(credentials, address))
+
+    async def log_in_with_token(self, token: BearerToken) -> str:
+        """Return the user that a bearer token identifies. Raises Unauthenticated or Unavailable."""
+        if (name := self._name_in(token)) not in self._node.metadata.state.users:
+            await self._node.metadata.confirm(_NO_USER)
+            if name not in self._node.metadata.state.users:
+                raise Unauthenticated(_NO_USER)
+        return name
+
+    async def confirm_admin(self) -> None:
+        """If logins are required but no administrator is known, make sure that none exists. Raises Unavailable."""
+        if self.enabled and not self._has_admin:
+            await self._node.metadata.confirm("no administrator exists")
+            self._update(self._node.metadata.state)
+
+    async def confirm_read(self, user: str | None, database: str) -> None:
+        """If ``may_read`` is false, make sure that it is not because of outdated metadata. Raises Unavailable."""
+        if not self.may_read(user, database):
+            await self._node.metadata.confirm(f'permission denied for database "{database}"')
+
+    async def _verify(self, credentials: UserPassword, address: str) -> User:
+        user = self._node.metadata.state.users.get(credentials.name)
+        if not await self._passwords.check(credentials, None if user is None else user.hash, address) or user is None:
+            raise Unauthenticated("authorization failed")
+        return user
 
     def known_user(self, credentials: Credentials | None) -> str | None:
         """Return the user if the credentials can be verified without hashing a password.
 
-        Otherwise return None; the caller must then call ``log_in`` or ``bearer_user``.
+        Otherwise return None; the caller must then call ``log_in`` or ``log_in_with_token``.
         """
         if credentials is None or not self._has_admin:
             return None
         if isinstance(credentials, BearerToken):
             try:
-                return self.bearer_user(credentials)
+                name = self._name_in(credentials)
             except Unauthenticated:
                 return None
+            return name if name in self._node.metadata.state.users else None
         user = self._node.metadata.state.users.get(credentials.name)
         return credentials.name if user is not None and self._passwords.known(credentials, user.hash) else None
 
-    def bearer_user(self, token: BearerToken) -> str:
-        """Return the user that a bearer token identifies. Raises Unauthenticated if the token is invalid."""
+    def _name_in(self, token: BearerToken) -> str:
+        """Return the user name in a bearer token. Raises Unauthenticated if the token is invalid."""
         secret = self._node.config.http.shared_secret
         if not secret:
             raise Unauthenticated(f"bearer auth disabled because [http] shared-secret is not set: {LOGIN_HINT}")
         # Imported lazily, because few clusters use bearer tokens.
         from dsdbd.auth.jwt_tokens import user_of_token
 
-        name = user_of_token(token.text, secret, self._node.clock.now_ns() / 1e9)
-        if name not in self._node.metadata.state.users:
-            raise Unauthenticated("user not found")
-        return name
+        return user_of_token(token.text, secret, self._node.clock.now_ns() / 1e9)
 
     def is_administrator(self, user: str | None) -> bool:
         """Return True if ``user`` is an administrator or authentication is disabled."""
@@ -105,10 +131,12 @@ class Authorizer:
         if reason:
             raise Forbidden(f"error authorizing query: {reason}")
 
-    def authorize_write(self, user: str | None, database: str) -> None:
-        """Raise Forbidden unless ``user`` may write to ``database``."""
-        if not self.enabled:
-            return
+    async def authorize_write(self, user: str | None, database: str) -> None:
+        """Raise Forbidden unless ``user`` may write to ``database``, or Unavailable if that cannot be decided."""
+        if self.enabled:
+            await self._node.metadata.decide(lambda: self._check_write(user, database))
+
+    async def _check_write(self, user: str | None, database: str) -> None:
         if user is None:
             raise Forbidden(f'user is required to write to database "{database}"')
         if not self.may_write(user, database):

@@ -89,11 +89,13 @@ class Intake:
             check_cardinality(self._node.memory, parsed.points)
         return parsed
 
-    async def store(self, parsed: Parsed, destination: Destination, sender: str) -> list[DroppedPoints]:
+    async def store(
+        self, parsed: Parsed, destination: Destination, sender: str, *, can_retry: bool = False
+    ) -> list[DroppedPoints]:
         """Store the points, wait until they are durable on enough shard owners, and return any dropped points.
 
-        ``sender`` is the user, or the address or listener if there is no user. Raises DSDBError if nothing is stored or
-        the outcome is unknown.
+        ``sender`` is the user, or the address or listener if there is no user. ``can_retry`` is as for
+        ``PointsWriter.write``. Raises DSDBError if nothing is stored or the outcome is unknown.
         """
         if not parsed.rows:
             return []
@@ -106,6 +108,7 @@ class Intake:
             keep_whole=parsed.keep_whole,
             mixed_types=parsed.mixed_types,
             stores_rest=parsed.stores_rest,
+            can_retry=can_retry,
         )
         self._writer.recent.senders.add(sender, parsed.rows)
         return dropped

@@ -8,8 +8,9 @@ without a restart.
 from __future__ import annotations
 
 import asyncio
+import math
 import uuid
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from dsdbd import limits
 from dsdbd.errors import DiskFull, MetaRejected, NoLeader, OutcomeUnknown, RequestError
@@ -21,7 +22,7 @@ from dsdbd.meta.results import Result, decode_result
 from dsdbd.meta.state import MetaState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from dsdbd.system.clock import Clock
 
@@ -33,6 +34,12 @@ _CATCH_UP_S = 10.0
 
 A non-voter can spend half of this time in a long poll to a partitioned meta node.
 """
+_CONFIRMED_S = 0.5
+"""How long a confirmation of the metadata is reused, which limits the Raft entries that rejected requests can cause.
+
+It is shorter than the time for which a change waits for a lagging node (``propagate_metadata``).
+"""
+_Decision = TypeVar("_Decision")
 
 
 class ProposalFailed(Exception):
@@ -83,6 +90,8 @@ class Metadata:
         self._listeners: list[Callable[[MetaState], None]] = []
         self._published: MetaState | None = None
         self._stopping = False
+        self._confirmation: asyncio.Task[bool] | None = None
+        self._confirmation_s = -math.inf
 
     def on_change(self, listener: Callable[[MetaState], None]) -> None:
         """Register ``listener`` to be called on the event loop after metadata changes; calls may be coalesced."""
@@ -218,3 +227,40 @@ class Metadata:
             raise NoLeader(f"cannot read the latest metadata: {error.reason}") from error
         if not await self.wait_index(index, timeout_s):
             raise NoLeader(f"this node did not catch up with the metadata within {timeout_s:g}s")
+
+    async def confirm(self, rejection: str) -> None:
+        """Bring the state up to date before a request is rejected because of it. The caller must then decide again.
+
+        Agents discard a rejected batch, although a newer user, privilege or retention policy may allow it. Raises
+        NoLeader, which they retry, if the state may be outdated. Any client can cause this call, so the error does not
+        describe the cluster.
+        """
+        if self._confirmation is None or self._loop.time() - self._confirmation_s > _CONFIRMED_S:
+            self._confirmation_s = self._loop.time()
+            self._confirmation = self._loop.create_task(self._is_current(), name="confirm metadata")
+        if not await asyncio.shield(self._confirmation):
+            raise NoLeader(
+                "this node cannot reach a majority of the meta nodes, so its metadata may be outdated; retry, or use "
+                f"another node. According to that metadata, the request would be rejected: {rejection}"
+            )
+
+    async def decide(self, check: Callable[[], Awaitable[_Decision]]) -> _Decision:
+        """Return the result of ``check``, whose RequestError is raised only if ``confirm`` does not change it."""
+        index = self.state.index
+        try:
+            return await check()
+        except RequestError as error:
+            await self.confirm(error.message)
+            if self.state.index == index:
+                raise
+        return await check()
+
+    async def _is_current(self) -> bool:
+        try:
+            if self.raft is None or not await self.raft.has_applied_all(_ATTEMPT_TIMEOUT_S):
+                await self.barrier(_ATTEMPT_TIMEOUT_S)
+        except DiskFull:  # The leader has responded, and it commits nothing until its disk has room.
+            return True
+        except NoLeader:
+            return False
+        return True

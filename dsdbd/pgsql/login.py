@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dsdbd.auth.credentials import UserPassword
-from dsdbd.errors import Unauthenticated, Unavailable
+from dsdbd.errors import NoLeader, Unauthenticated, Unavailable
 from dsdbd.pgsql.access import Login
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
@@ -45,8 +45,13 @@ async def log_in(
             "Use sslmode=require.",
         )
     name = parameters.get("user", "")
-    user = await _user(link, name, auth, state) if auth.enabled else None
     database = parameters.get("database") or name
+    try:
+        user = await _user(link, name, auth) if auth.enabled else None
+        if database in state().databases:
+            await auth.confirm_read(name, database)
+    except NoLeader as error:
+        raise PgsqlError(SqlState.NOT_READY, error.message) from error
     if database not in state().databases and database != _MAINTENANCE_DATABASE:
         try:
             await refresh()
@@ -69,8 +74,9 @@ async def log_in(
     return login
 
 
-async def _user(link: ClientLink, name: str, auth: Authorizer, state: Callable[[], MetaState]) -> User:
+async def _user(link: ClientLink, name: str, auth: Authorizer) -> User:
     """Request the password, and return the account against which it was verified."""
+    await auth.confirm_admin()
     if not auth.has_admin:
         raise PgsqlError(SqlState.NOT_AUTHORIZED, "create admin user first or disable authentication")
     # Passwords are stored as scrypt hashes, which work only with the protocol's cleartext password method.
@@ -79,8 +85,7 @@ async def _user(link: ClientLink, name: str, auth: Authorizer, state: Callable[[
     letter, content = await link.message()
     if letter != b"p":
         raise ProtocolViolation("expected a password")
-    users = state().users  # the account may have been replaced while the password was being verified
     try:
-        return users[await auth.log_in(UserPassword(name, client.parse_text(content)), link.address)]
+        return await auth.account(UserPassword(name, client.parse_text(content)), link.address)
     except Unauthenticated as error:
         raise PgsqlError(SqlState.WRONG_PASSWORD, f'password authentication failed for user "{name}"') from error

@@ -10,7 +10,7 @@ import asyncio
 import enum
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 import msgspec
 
@@ -110,6 +110,16 @@ class _Write(msgspec.Struct, frozen=True):
     newest_version: int = 0
     keep_whole: KeepWhole | None = None
     mixed_types: MixedTypes | None = None
+    can_retry: bool = False
+
+
+class _Admission(NamedTuple):
+    """The points of a write that can be stored, with the updated retention policy, and those that are dropped."""
+
+    policy: RetentionPolicy
+    points: Sequence[Points]
+    dropped: list[DroppedPoints]
+    late: Admitted | None = None
 
 
 _NEW_KINDS = (_Kind.SINGLE, _Kind.ALL_OR_NOTHING, _Kind.COMBINED)
@@ -167,15 +177,19 @@ class PointsWriter:
         keep_whole: KeepWhole | None = None,
         mixed_types: MixedTypes | None = None,
         stores_rest: bool = True,
+        can_retry: bool = False,
     ) -> list[DroppedPoints]:
         """Store points, and return any points that were dropped, with the reasons.
 
         If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Without
         ``stores_rest``, either all points are stored or all are dropped. Raises NotFound, RequestError, Unavailable
         (nothing was stored) or OutcomeUnknown. A copy lists in ``mixed_types`` the types that may share a shard group.
+
+        If the sender ``can_retry``, no point is dropped because of metadata that may be outdated: the write fails with
+        Unavailable instead. A listener cannot afford this, because it would lose all datagrams in the meantime.
         """
         kind = _Kind.SINGLE if stores_rest else _Kind.ALL_OR_NOTHING
-        write = _Write(kind, database, policy, points, consistency, 0, keep_whole, mixed_types)
+        write = _Write(kind, database, policy, points, consistency, 0, keep_whole, mixed_types, can_retry)
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
             return await self._write(write)
@@ -270,19 +284,12 @@ class PointsWriter:
         database, consistency, is_new = write.database, write.consistency, write.kind in _NEW_KINDS
         if self._node.metadata.state.index < self.metadata_floor.min_index:
             await self.metadata_floor.catch_up()
-        policy = self._policy(database, write.policy)
-        if consistency is None and policy.consistency is not None:
-            consistency = Consistency(policy.consistency)
         finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.in_flight.add(finished)
         try:
-            policy, points, dropped, is_copy = await self._storable(write, policy, finished)
-            late = None
-            if points and (is_copy or are_late(points, policy)):
-                is_refused = bool(dropped) and write.kind is _Kind.ALL_OR_NOTHING
-                late = await self.late.admit(database, policy, points, is_restore=not is_new, is_trial=is_refused)
-                policy, points = late.policy, late.points
-                dropped += late.dropped
+            policy, points, dropped, late = await self._admit_confirmed(write, finished)
+            if consistency is None and policy.consistency is not None:
+                consistency = Consistency(policy.consistency)
             if dropped and write.kind is _Kind.ALL_OR_NOTHING:
                 return await self._refuse(write, policy, dropped)
             if dropped and write.keep_whole is not None:
@@ -317,6 +324,38 @@ class PointsWriter:
         return dropped
 
     # --- preparing the metadata
+
+    async def _admit_confirmed(self, write: _Write, finished: asyncio.Future[None]) -> _Admission:
+        """Return the result of ``_admit``. If anything is rejected, make sure that the latest metadata agrees."""
+        metadata = self._node.metadata
+        index = metadata.state.index
+        try:
+            admission = await self._admit(write, finished)
+        except RequestError as error:
+            await metadata.confirm(error.message)
+            if metadata.state.index == index:
+                raise
+        else:
+            if not (admission.dropped and write.can_retry):
+                return admission
+            try:
+                await metadata.confirm(admission.dropped[0].reason)
+            except Unavailable:
+                await self._refuse(write, admission.policy, [])
+                raise
+            if metadata.state.index == index:
+                return admission
+        return await self._admit(write, finished)
+
+    async def _admit(self, write: _Write, finished: asyncio.Future[None]) -> _Admission:
+        """Prepare the metadata for a write, and decide which of its points are stored."""
+        policy = self._policy(write.database, write.policy)
+        policy, points, dropped, is_copy = await self._storable(write, policy, finished)
+        if not points or not (is_copy or are_late(points, policy)):
+            return _Admission(policy, points, dropped)
+        is_restore, is_refused = write.kind not in _NEW_KINDS, bool(dropped) and write.kind is _Kind.ALL_OR_NOTHING
+        late = await self.late.admit(write.database, policy, points, is_restore=is_restore, is_trial=is_refused)
+        return _Admission(late.policy, late.points, [*dropped, *late.dropped], late)
 
     async def _storable(
         self, write: _Write, policy: RetentionPolicy, finished: asyncio.Future[None]

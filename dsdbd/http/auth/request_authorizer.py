@@ -27,14 +27,15 @@ class RequestAuthorizer(Authorizer):
     async def user_of(self, request: web.Request, form: Mapping[str, str]) -> str | None:
         """Return the authenticated user, or None if authentication is disabled or no administrator exists yet.
 
-        Raises Unauthenticated with InfluxDB 1.x's error messages.
+        Raises Unauthenticated with InfluxDB 1.x's error messages, or Unavailable if a newer user could exist.
         """
+        await self.confirm_admin()
         if not self.enabled or not self.has_admin:
             return None
         params = {key: form.get(key) or request.query.get(key, "") for key in ("u", "p")}
         credentials = credentials_of(params, request.headers.get("Authorization", ""))
         if isinstance(credentials, BearerToken):
-            name = request[USER_NAME] = self.bearer_user(credentials)
+            name = request[USER_NAME] = await self.log_in_with_token(credentials)
             return name
         request[USER_NAME] = credentials.name
         return await self.log_in(credentials, request.remote or "")

@@ -26,6 +26,7 @@ from dsdbd.meta.raft.prevote import PreVote, Step
 from dsdbd.meta.raft.transport.messages import Message, drop_known_entries
 
 _INITIAL_INDEX: Final = 1
+_MAX_VOTERS_THAT_NEED_ALL: Final = 2
 """The index of the no-op entry that pysyncobj writes into every new Raft log."""
 log = structlog.get_logger("raft")
 
@@ -99,6 +100,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         others = [TCPNode(member) for member in recovery.members if member != self_address]
         transport.attach(self, others)
         self._starting = True
+        self._led_term = -1
         self.voters: tuple[str, ...] = ()
         super().__init__(TCPNode(self_address), others, configuration, transport=transport)
         self._SyncObj__serializer = self.store
@@ -307,6 +309,7 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
             self._fail_waiting(list(self._SyncObj__commandsWaitingCommit))
             self.announce_commit_at_s = NEVER_S
         if new == LEADER:
+            self._led_term = self.raftCurrentTerm
             self._network.dismiss_provisional()
         self.prevote.reset()
         if new != library.CANDIDATE:
@@ -572,6 +575,18 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         return self.is_voter and not any(
             parse_change(e.command) == own for e in self.journal.after(self.raftCommitIndex)
         )
+
+    def has_applied_all(self) -> bool:
+        """Return True if it is certain, without asking another node, that every committed command has been applied.
+
+        Among one or two voters, nothing commits without this node's log. An entry that it has appended as the leader
+        can be committed by the other voter only together with an entry of a later term.
+        """
+        if not self.is_voter or max(len(self.voters), len(self.committed_voters())) > _MAX_VOTERS_THAT_NEED_ALL:
+            return False
+        pending = list(self.journal.after(self.raftLastApplied))
+        are_own = self.raftLastApplied >= self.raftCommitIndex and all(one.term == self._led_term for one in pending)
+        return are_own or all(len(one.command) == 1 for one in pending)
 
     def has_open_change(self) -> bool:
         """Return True if the log contains an uncommitted membership change."""

@@ -367,6 +367,15 @@ class RaftNode:
         answer = await self._commit(lambda done: self._core.submit(b"", done), timeout_s)
         return int.from_bytes(answer, "little")
 
+    async def has_applied_all(self, timeout_s: float) -> bool:
+        """Return True if no barrier is needed, because nothing can have been committed without this node."""
+        try:
+            return bool(
+                await self._commit(lambda done: done(self._core.has_applied_all(), FAIL_REASON.SUCCESS), timeout_s)
+            )
+        except NotCommitted:
+            return False
+
     # --- members
 
     def reach(self, address: str) -> None:

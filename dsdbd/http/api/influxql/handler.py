@@ -141,7 +141,7 @@ class QueryHandler:
         try:
             query = Query(form, text, await _parse(text, form), user, is_v3=is_v3)
             self.log(client, query)
-            self._authorize(query)
+            await self._node.metadata.decide(lambda: self._check_privileges(query))
         except DSDBError:
             self._stats.reject("influxql", text, form.get("db", ""), user)
             raise
@@ -169,6 +169,9 @@ class QueryHandler:
         """Write the text of a query to the query log, if that is enabled."""
         if self._node.config.data.query_log_enabled:
             log_statement(query.text, query.form.get("db", ""), query.user, client.address or "-", client.request_id)
+
+    async def _check_privileges(self, query: Query) -> None:
+        self._authorize(query)
 
     def _authorize(self, query: Query) -> None:
         for statement in query.statements:

@@ -18,6 +18,7 @@ async def readable_policy(
     node: LocalNode, auth: RequestAuthorizer, catch_up: MetadataCatchUp, user: str | None, database: str, name: str
 ) -> RetentionPolicy:
     """Return a retention policy, refreshing the metadata if it is not known locally. Raises Forbidden and NotFound."""
+    await auth.confirm_read(user, database)
     if auth.enabled and not auth.may_read(user, database):
         raise Forbidden(
             f'permission denied for database "{database}": {user or "an anonymous user"} does not have the READ '

@@ -78,6 +78,7 @@ class SqlHandler:
 
     async def _prepare(self) -> None:
         await self._catch_up.catch_up()
+        await self._auth.confirm_admin()
         if self._auth.enabled and not self._auth.has_admin:
             raise Forbidden("create admin user first or disable authentication")
 
@@ -88,6 +89,8 @@ class SqlHandler:
             )
         if sql_request.database and sql_request.database not in self._node.metadata.state.databases:
             await self._catch_up.newer()
+        if sql_request.database:
+            await self._auth.confirm_read(user, sql_request.database)
         session = SqlSession(
             may_read=lambda database: self._auth.may_read(user, database),
             database=sql_request.database,

@@ -110,7 +110,7 @@ class WriteHandler:
             await self._catch_up.newer() and database in self._node.metadata.state.databases
         ):
             raise NotFound(f'database not found: "{database}"')
-        self._auth.authorize_write(user, database)
+        await self._auth.authorize_write(user, database)
         target = body_format.target(params)
         with self.bodies.held() as hold:
             body = await read_body(request, self.max_body_bytes(), hold, body_format.packed)
@@ -196,7 +196,7 @@ class WriteHandler:
             if is_packed:
                 plain = decompress_gzip(body, self.max_body_bytes())
             parsed = body_format.read(plain, content_type, target, default_ns)
-            if not target.stores_rest and (parsed.errors or parsed.conflicts):
+            if not target.stores_rest and not parsed.is_complete:
                 return replace(parsed, points=(), rows=0)
             return parsed
 
@@ -217,7 +217,7 @@ class WriteHandler:
 
     async def _store_parsed(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
         try:
-            dropped = await self.intake.store(parsed, target.destination, sender)
+            dropped = await self.intake.store(parsed, target.destination, sender, can_retry=True)
         except Exception:
             self._stats.count_points(0, failed=parsed.rows)
             raise
