@@ -27,6 +27,10 @@ MAX_HISTOGRAM_BUCKETS = 1_000
 """Maximum buckets on each side of a histogram whose buckets are stored as separate series or fields."""
 MAX_NATIVE_BUCKETS = 65_536
 """Maximum buckets on each side of a native histogram. The stored histogram must also fit into a string field."""
+MAX_REMOTE_WRITE_ENTRIES = 1_000_000
+"""Maximum series, and maximum symbols or metadata entries, in one remote write request. More are rejected with 413."""
+MAX_REMOTE_WRITE_UNUSABLE = 100_000
+"""Maximum empty or invalid series in one remote write request. More are rejected with 413, and nothing is stored."""
 MAX_NEW_KEY_BYTES = 64 << 20
 """Total size of the series keys built for one Prometheus or OpenTelemetry request.
 

@@ -15,6 +15,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdbd.inputs.prometheus.descriptions import description_of
+from dsdbd.inputs.prometheus.entry_limits import check_entries
 from dsdbd.inputs.prometheus.known_series import ENTRY_BYTES, BadSeries, histogram_targets, target_of, too_many_labels
 from dsdbd.inputs.prometheus.samples import FLOAT_START, HISTOGRAM_START, NEXT_FIELD, NEXT_POINT, Values, marker_of
 from dsdbd.limits import MAX_KEY_BYTES, MAX_NATIVE_BUCKETS, MAX_NEW_KEY_BYTES, MAX_STRING_BYTES
@@ -65,6 +66,9 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
         HistogramReader packed
         vector[string_view] descriptions
         cbool read(string_view, int, Limits, const LabelTable*) except +
+    cdef struct Entries:
+        size_t series, symbols, parts
+    Entries count_entries(string_view, int)
     uint64_t hash_labels(string_view)
     cbool is_stale(double)
     cbool make_key(string_view, size_t, string_view&, string&) except +
@@ -260,11 +264,15 @@ cdef class RequestReader:
         cdef string_view text = string_view(PyBytes_AS_STRING(body), PyBytes_GET_SIZE(body))
         cdef Request* request = new Request()
         cdef cbool is_read
+        cdef Entries entries
         cdef _Generation searched = self.recent  # the generation can change before the request is finished
         try:
             if text.size() <= _BRIEF_BYTES:
                 is_read = request.read(text, version, limits, &searched.numbers)
             else:
+                with nogil:
+                    entries = count_entries(text, version)
+                check_entries(text.size(), entries.series, entries.symbols, entries.parts)
                 with nogil:
                     is_read = request.read(text, version, limits, NULL)
             return (self._values(request, searched, others), self._descriptions(request), others) if is_read else None

@@ -145,6 +145,27 @@ struct Limits {
     size_t string_bytes;
 };
 
+// The numbers of entries in a body. ``parts`` counts the samples and histograms, and the labels of version 1.0.
+struct Entries {
+    size_t series = 0, symbols = 0, parts = 0;
+};
+
+// Counts without allocating. An empty entry takes two bytes in a body, but dozens when it has been parsed.
+inline Entries count_entries(string_view body, int version) {
+    Entries found;
+    Message message(body);
+    Field field, part;
+    while (message.next(field)) {
+        if (field.kind != BYTES) continue;
+        if (field.number == (version == 1 ? 3u : 4u)) found.symbols++;
+        if (field.number != (version == 1 ? 1u : 5u)) continue;
+        found.series++;
+        for (Message series(field.bytes); series.next(part);)
+            found.parts += version == 1 || part.number == 2 || part.number == 3;
+    }
+    return found;
+}
+
 class Request {
 public:
     std::vector<Series> series;

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from dsdbd.errors import RequestError
 from dsdbd.inputs.prometheus.descriptions import description_of
+from dsdbd.inputs.prometheus.entry_limits import check_entries, check_unusable
 from dsdbd.inputs.prometheus.known_series import (
     BadSeries,
     KnownSeries,
@@ -16,7 +17,7 @@ from dsdbd.inputs.prometheus.known_series import (
     too_many_labels,
 )
 from dsdbd.inputs.prometheus.samples import FLOAT_START, HISTOGRAM_START, NEXT_FIELD, NEXT_POINT, ValueList
-from dsdbd.limits import MAX_HISTOGRAM_BUCKETS, MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
+from dsdbd.limits import MAX_HISTOGRAM_BUCKETS, MAX_KEY_BYTES, MAX_KNOWN_LABELS_BYTES, MAX_NEW_KEY_BYTES
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.classic import bounds_marker, classic_samples
 from dsdbd.model.histograms.packing import BadHistogram, pack, validated
@@ -78,14 +79,18 @@ class RemoteWriteReader:
             return plain.write(described)
         if version == 1:
             request, symbols = _parsed(messages.WriteRequest, body, "prometheus.WriteRequest"), None
+            check_entries(len(body), len(request.timeseries), len(request.metadata))
             if plain is None:
                 described = list(filter(None, map(description_of, request.metadata)))
         else:
             request = _parsed(messages.EncodedRequest2, body, "io.prometheus.write.v2.Request")
+            check_entries(len(body), len(request.timeseries), len(request.symbols))
             symbols = list(request.symbols)
         reader, all_series = _SeriesReader(self._known, symbols, packs_histograms), request.timeseries
+        unusable = 0
         for number in others or range(len(all_series)):
-            reader.read(number, all_series[number])
+            if not reader.read(number, all_series[number]):
+                check_unusable(unusable := unusable + 1)
         values = reader.found.values() if plain is None else plain.merged(reader.found.values())
         return values.write([*described, *filter(None, reader.described.values())], reader.refused, reader.invalid)
 
@@ -109,22 +114,22 @@ class _SeriesReader:
         self._known, self._symbols, self._packs_histograms = known, symbols, packs_histograms
         self._new_bytes = self._described_bytes = 0
 
-    def read(self, number: int, encoded: bytes) -> None:
-        """Add the samples and histograms of the series at index ``number`` in the request."""
+    def read(self, number: int, encoded: bytes) -> bool:
+        """Add the samples and histograms of the series at index ``number``. Return False if it is empty or invalid."""
         try:
             series = (messages.TimeSeries if self._symbols is None else messages.TimeSeries2).FromString(encoded)
         except messages.DecodeError:
             self._refuse(number, 1, b"series %d" % (number + 1), "the series is not a valid protobuf TimeSeries")
-            return
+            return False
         count = len(series.samples) + len(series.histograms)
         try:
             labels = self._labels(series)
             if not count:
-                return
+                return False
             target = self._known.find(labels) or self._remember(labels, target_of(labels))
         except BadSeries as error:
             self._refuse(number, count, *error.args)
-            return
+            return False
         for sample in series.samples:
             if self._has_valid_time(number, target, sample):
                 self.found.add(number, FLOAT_START, target, sample.timestamp * _NS_PER_MS, sample.value)
@@ -136,6 +141,7 @@ class _SeriesReader:
                 self._refuse(number, 1, *error.args)
             except BadHistogram as error:
                 self._refuse(number, 1, target.series, f"a histogram cannot be stored: {error}")
+        return True
 
     def _refuse(self, number: int, count: int, series: bytes, reason: str) -> None:
         self.refused.add(number + 1, series, reason)
@@ -149,7 +155,10 @@ class _SeriesReader:
 
     def _labels(self, series: Any) -> Labels:
         """Return the labels of a series, and record its metadata. Raises BadSeries."""
-        if (symbols := self._symbols) is None:
+        symbols = self._symbols
+        if len(series.labels if symbols is None else series.labels_refs) > MAX_KEY_BYTES:
+            raise BadSeries(b"{}", f"the series has too many labels for a key of {MAX_KEY_BYTES} bytes")
+        if symbols is None:
             return tuple([(one.name, one.value) for one in series.labels])
         places = list(series.labels_refs)
         texts = [symbols[place] if place < len(symbols) else b"?" for place in places]
