@@ -33,6 +33,8 @@ _MAX_PLAN_CHARS = 16 << 20
 _MAX_FUNCTION_BYTES = 64
 FIELDS = (VALUE, nonfinite_field(VALUE), STALE, HISTOGRAM)
 """The fields that ``select_statement`` reads, in order."""
+BUCKET_FIELDS = (*FIELDS, NATIVE)
+"""The fields for measurements that may have native histograms. With ``NATIVE``, a SELECT returns only stored rows."""
 
 
 class Hints(NamedTuple):

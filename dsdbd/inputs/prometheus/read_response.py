@@ -7,17 +7,16 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from dsdbd.inputs.prometheus import read_histograms
-from dsdbd.inputs.prometheus.read_request import FIELDS
+from dsdbd.inputs.prometheus.read_request import BUCKET_FIELDS
 from dsdbd.model.histograms import messages
-from dsdbd.model.metric_storage import HISTOGRAM, VALUE, original_label
-from dsdbd.promql.histograms.references import is_histogram
-from dsdbd.promql.labels import label_value
-from dsdbd.promql.reading.runs import Runs, sample_values
+from dsdbd.model.metric_storage import HISTOGRAM, INFINITE_BOUND, NAME_LABEL, NATIVE, VALUE, original_label
+from dsdbd.promql.labels import BOUND_LABEL, label_value
+from dsdbd.promql.reading.runs import sample_values, with_histograms
 from dsdbd.promql.reading.selection import inexact
 from dsdbd.promql.reading.series_labels import labels_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Container, Iterable, Sequence
 
     import numpy.typing as npt
 
@@ -44,13 +43,18 @@ def add_rows(found: FoundSamples, query: Selection, rows: SeriesRows) -> int:
     labels = labels_of(tags, original_label(rows.name))
     if not all(one.matches(label_value(labels, one.name)) for one in inexact(query.matchers)):
         return 0
-    time_ns, columns = rows.data[0].values, dict(zip(FIELDS, rows.data[1:], strict=True))
-    samples, marker = sample_values(columns, VALUE, len(time_ns)), columns[HISTOGRAM]
-    for runs, (values, valid) in ((found.runs, samples), (found.histograms, (marker.values, marker.valid))):
-        kept = slice(None) if valid is None else valid
-        if count := len(values[kept]):
-            runs.append(Runs([labels], np.array([0]), np.array([count]), time_ns[kept].copy(), values[kept].copy()))
-    return len(time_ns) * SAMPLE_BYTES
+    time_ns, columns = rows.data[0].values, dict(zip(BUCKET_FIELDS, rows.data[1:], strict=False))
+    values, valid = sample_values(columns, VALUE, len(time_ns))
+    packed = None
+    if NATIVE in columns and label_value(labels, BOUND_LABEL) == INFINITE_BOUND:
+        packed, values, valid = with_histograms(columns[NATIVE], values, valid)
+    runs = read_histograms.runs_of(labels, time_ns, values, valid)
+    if packed is not None and packed.histograms:
+        found.packed += [(one, packed) for one in runs]
+    else:
+        found.runs += runs
+    found.histograms += read_histograms.runs_of(labels, time_ns, columns[HISTOGRAM].values, columns[HISTOGRAM].valid)
+    return len(time_ns) * SAMPLE_BYTES + (0 if packed is None else len(packed.data))
 
 
 def _labels(labels: Labels) -> bytes:
@@ -59,15 +63,17 @@ def _labels(labels: Labels) -> bytes:
     return encoded
 
 
-def encode_result(samples: Samples, texts: Sequence[str] = ()) -> list[bytes]:
-    """Encode the series that one query returns. Its native histograms refer to the stored ``texts``."""
-    mask = is_histogram(samples.values)
-    floats = samples.where(~mask)
-    series = [_labels(labels) + _encode_samples(*floats.series(index)) for index, labels in enumerate(samples.labels)]
-    if not texts:
-        return series
-    histograms = samples.where(mask)
-    return [one + read_histograms.encode(texts, *histograms.series(index)) for index, one in enumerate(series)]
+def encode_result(samples: Samples, texts: Sequence[str] = (), native: Container[str] = ()) -> list[bytes]:
+    """Encode the series that one query returns. The histograms of the ``native`` metrics refer to the ``texts``."""
+    series = []
+    for index, labels in enumerate(samples.labels):
+        (time_ms, values), histograms = samples.series(index), b""
+        if label_value(labels, NAME_LABEL) in native:
+            mask = read_histograms.are_histograms(values)
+            histograms = read_histograms.encode(texts, time_ms[mask], values[mask])
+            time_ms, values = time_ms[~mask], values[~mask]
+        series.append(_labels(labels) + _encode_samples(time_ms, values) + histograms)
+    return series
 
 
 def encode_response(results: Iterable[list[bytes]]) -> bytes:

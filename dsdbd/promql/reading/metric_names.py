@@ -111,9 +111,14 @@ def _matches(selection: Selection, label: str, value: str) -> bool:
     return all(one.matches(value) for one in selection.on(label))
 
 
+def matches_native(selection: Selection, name: str) -> bool:
+    """Return True if the matchers on the name and on ``le`` allow a native histogram."""
+    return _matches(selection, NAME_LABEL, name) and _matches(selection, BOUND_LABEL, "")
+
+
 def returns_native(selection: Selection, name: str) -> bool:
     """Return True if a query gets a histogram as such. A pattern that also matches its buckets gets only those."""
-    if not (_matches(selection, NAME_LABEL, name) and _matches(selection, BOUND_LABEL, "")):
+    if not matches_native(selection, name):
         return False
     return selection.exact_names() is not None or not _matches(selection, NAME_LABEL, name + BUCKETS)
 

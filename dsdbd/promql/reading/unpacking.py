@@ -19,8 +19,11 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.system.memory import query_memory
 
 
-def unpacked(found: FoundSamples, selection: Selection, table: Table) -> FoundSamples:
-    """Add the packed histograms to a table, and their references to the runs. Raises EvaluationError and WouldBlock."""
+def unpacked(found: FoundSamples, selection: Selection | None, table: Table) -> FoundSamples:
+    """Add the packed histograms to a table, and their references to the runs. Raises EvaluationError and WouldBlock.
+
+    With a ``selection``, the histograms that it does not get as such are dropped.
+    """
     if not found.has_packed_histograms():
         return replace(found, packed=[])
     cost = sum(packed.cost() for _, packed in found.packed)
@@ -31,7 +34,7 @@ def unpacked(found: FoundSamples, selection: Selection, table: Table) -> FoundSa
         values = np.where(is_histogram(runs.values), references(rows_of(runs.values) + first), runs.values)
         added.append(runs._replace(values=values))
         first += packed.histograms
-    if selection.exact_names() is None:
+    if selection is not None and selection.exact_names() is None:
         added = [_selected(runs, selection) for runs in added]
     return replace(found, runs=found.runs + added, packed=[], table=table, table_cost=cost)
 

@@ -8,6 +8,7 @@ import pytest
 from dsdb_cli.output.promql_results import response_of
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
+from dsdbd.model.metric_storage import is_stale
 from tests.live.daemons import request, wait_until
 from tests.reference.promql.api import STALE, labels_of
 from tests.reference.promql.histograms import Histogram
@@ -89,8 +90,8 @@ def test_remote_read(api):
     response = decompress_snappy(request("POST", f"{api.url}/api/v1/read", body).body, 1 << 20)
     (series,) = map(messages.TimeSeries.FromString, messages.ReadResponse.FromString(response).results[0].timeseries)
     assert tuple((one.name.decode(), one.value.decode()) for one in series.labels) == RPC
-    assert list(series.histograms) == [of_count(2).message(1), of_count(2.5).message(2)]
-    assert [one.timestamp for one in series.samples] == [3]
+    assert list(series.histograms)[:2] == [of_count(2).message(1), of_count(2.5).message(2)]
+    assert not series.samples and [one.timestamp for one in series.histograms if is_stale(one.sum)] == [3]
 
 
 def test_switch_to_a_lagging_replica_is_not_a_reset(node, api):

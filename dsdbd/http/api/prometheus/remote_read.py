@@ -26,11 +26,20 @@ from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import header_text
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.inputs.prometheus import read_histograms
-from dsdbd.inputs.prometheus.read_request import FIELDS, measurements, portions, read_queries, select_statement
+from dsdbd.inputs.prometheus.read_request import (
+    BUCKET_FIELDS,
+    FIELDS,
+    measurements,
+    portions,
+    read_queries,
+    select_statement,
+)
 from dsdbd.inputs.prometheus.read_response import SAMPLE_BYTES, add_rows, encode_response, encode_result
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
+from dsdbd.model.metric_storage import NAME_LABEL
 from dsdbd.promql.histograms.table import Table
-from dsdbd.promql.labels import BOUND_LABEL
+from dsdbd.promql.labels import BOUND_LABEL, label_value
+from dsdbd.promql.reading.metric_names import BUCKETS
 from dsdbd.promql.reading.replicas import deduplicated, with_context
 from dsdbd.promql.reading.runs import FoundSamples
 from dsdbd.promql.reading.sparse_buckets import Scope, needs_all_bounds, selected_samples
@@ -48,6 +57,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.request_authorizer import RequestAuthorizer
     from dsdbd.influxql import ast
+    from dsdbd.inputs.prometheus.read_histograms import Native
     from dsdbd.meta.state import RetentionPolicy
     from dsdbd.promql.reading.selection import Selection
     from dsdbd.query import ResultPart, SeriesRows
@@ -97,10 +107,10 @@ class RemoteReadHandler:
                     options.summaries = SummaryUse.STORED if hints is None else SummaryUse.ESTIMATES
                 context = _Context(request, database, policy, hold, options, demands)
                 try:
-                    found = await self._read(context, query, with_context(query) if label else query)
+                    found, native = await self._read(context, query, with_context(query) if label else query)
                 except NeedsRawPoints as error:
                     raise NeedsRawPoints(error.message.replace("raw points", "raw samples", 1)) from None
-                results.append(await self._services.reader.work(_encode, found, query, label))
+                results.append(await self._services.reader.work(_encode, found, native, query, label))
             packed = await asyncio.to_thread(_encode_and_compress, results)
             headers = {"Content-Encoding": "snappy"}
             if warning := options.message():
@@ -109,16 +119,17 @@ class RemoteReadHandler:
                 headers[PARTIAL_HEADER] = "true"
             return web.Response(body=packed, content_type="application/x-protobuf", headers=headers)
 
-    async def _read(self, context: _Context, query: Selection, read: Selection) -> FoundSamples:
+    async def _read(self, context: _Context, query: Selection, read: Selection) -> tuple[FoundSamples, Native]:
         """Read the samples and histograms for a query. ``read`` also selects those that deduplication needs."""
         found = await self._select(context, read)
         if needs_all_bounds(found, query):
             found = await self._select(context, read.without(BOUND_LABEL))
+        native: Native = []
         for names in portions(query, read_histograms.measurements(query, context.policy.schema.items())):
             stored = read_histograms.stored_series(read)
             statement = select_statement(stored, context.database, context.policy.name, names, read_histograms.FIELDS)
-            await self._run(context, read, statement, partial(read_histograms.add_rows, found, query))
-        return found
+            await self._run(context, read, statement, partial(read_histograms.add_rows, native, query))
+        return found, native
 
     async def _select(self, context: _Context, query: Selection) -> FoundSamples:
         """Read the samples of a query. Raises RequestError if the result is too large."""
@@ -127,7 +138,8 @@ class RemoteReadHandler:
             query, (name for name, fields in policy.schema.items() if any(map(fields.get, FIELDS[:2])))
         )
         for some in portions(query, names):
-            statement = select_statement(query, context.database, policy.name, some)
+            fields = BUCKET_FIELDS if any(name.endswith(BUCKETS) for name in some) else FIELDS
+            statement = select_statement(query, context.database, policy.name, some, fields)
             await self._run(context, query, statement, partial(add_rows, found, query))
         return found
 
@@ -163,9 +175,10 @@ def _check_size(size_bytes: int) -> None:
         )
 
 
-def _encode(found: FoundSamples, query: Selection, replica_label: str) -> list[bytes]:
+def _encode(found: FoundSamples, native: Native, query: Selection, replica_label: str) -> list[bytes]:
+    found = read_histograms.combined(found, native, query)
     texts = [text for _, packed in found.packed for text in packed.texts()]
-    found = unpacked(found, query, Table())
+    found = unpacked(found, None, Table())
     if replica_label:
         found = deduplicated(found, query, replica_label, allows_conflicts=True)
     stored = sum(len(runs.values) for runs in found.runs)
@@ -174,7 +187,7 @@ def _encode(found: FoundSamples, query: Selection, replica_label: str) -> list[b
         _check_size((stored + completed) * SAMPLE_BYTES)
 
     samples = selected_samples({query: found}, {query: Scope()}, charge, set(), allows_conflicts=True)
-    return encode_result(samples[query].joined(), texts)
+    return encode_result(samples[query].joined(), texts, {label_value(one.labels[0], NAME_LABEL) for one, _ in native})
 
 
 def _encode_and_compress(results: list[list[bytes]]) -> bytes:

@@ -1,0 +1,115 @@
+"""Remote read returns the samples and histograms that remote write has sent."""
+
+import random
+import re
+from collections import defaultdict
+
+import pyarrow as pa
+import pytest
+
+from dsdbd.http.server.request_body import decompress_snappy
+from dsdbd.model.histograms import messages
+from tests.helpers.examples import by_profile
+from tests.inputs.prometheus.requests import STALE_NAN
+from tests.live.daemons import request
+from tests.reference.promql.api import labels_of
+from tests.reference.promql.histograms import Histogram
+
+DAY_MS = 86_400_000
+BOUNDS = ("1.0", "5.0", "+Inf")
+
+
+@pytest.fixture(scope="module")
+def node(shared_cluster):
+    return shared_cluster.grow(3)[0]
+
+
+def read(api, matchers, start_ms=0, end_ms=2**41):
+    """Return the encoded samples and histograms by series and timestamp. Each matcher is a label and a pattern."""
+    wanted = [{"type": 2, "name": name.encode(), "value": value.encode()} for name, value in matchers.items()]
+    query = {"start_timestamp_ms": start_ms, "end_timestamp_ms": end_ms, "matchers": wanted}
+    body = pa.compress(messages.ReadRequest(queries=[query]).SerializeToString(), "snappy", asbytes=True)
+    response = request("POST", f"{api.url}/api/v1/read", body)
+    assert response.status == 200, response.body
+    (result,) = messages.ReadResponse.FromString(bytes(decompress_snappy(response.body, 1 << 24))).results
+    found = {}
+    for series in map(messages.TimeSeries.FromString, result.timeseries):
+        labels = tuple((one.name.decode(), one.value.decode()) for one in series.labels)
+        found |= {(labels, one.timestamp): one.SerializeToString() for one in (*series.samples, *series.histograms)}
+    return found
+
+
+def encoded(time_ms, value):
+    one = value.message(time_ms) if isinstance(value, Histogram) else messages.Sample(value=value, timestamp=time_ms)
+    return one.SerializeToString()
+
+
+def scrapes(choose, pod, has_native, has_classic):
+    """Return a target's series. It has gaps, which Prometheus ends with stale markers."""
+    found, is_up = defaultdict(list), False
+    for step in range(1, 14):
+        was_up, is_up = is_up, choose.random() < 0.7
+        if not (was_up or is_up):
+            continue
+        buckets = {index: choose.randrange(1, 9) for index in choose.sample(range(5), 3)}
+        count = sum(buckets.values())
+        values = {("up", ""): 1.0}
+        if has_native:
+            values["rpc", ""] = Histogram(count, 1.5 * count, positive=buckets) if is_up else Histogram(0, STALE_NAN)
+        if has_classic:
+            values |= {("rpc_count", ""): count, ("rpc_sum", ""): 1.5 * count}
+            values |= {("rpc_bucket", bound): count - 2 + at for at, bound in enumerate(BOUNDS)}
+        for (name, bound), value in values.items():
+            labels = labels_of({"__name__": name, "pod": pod} | ({"le": bound} if bound else {}))
+            found[labels].append((step * DAY_MS, value if is_up or name == "rpc" else STALE_NAN))
+    return found
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=50)))
+def test_result_equals_what_was_sent(api, seed):
+    choose, sent = random.Random(seed), {}
+    for pod, has_native, has_classic in (("native", True, False), ("both", True, True), ("classic", False, True)):
+        sent |= scrapes(choose, pod, has_native, has_classic)
+    api.write(sent.items())
+    selectors = [
+        {"__name__": "rpc", "pod": "native|both"},
+        {"__name__": "rpc_bucket", "pod": "both|classic"},
+        {"__name__": "rpc_bucket", "pod": "both", "le": r"1\.0|2"},
+        {"__name__": "rpc_(sum|count)", "pod": "both|classic"},
+        {"__name__": "rpc.*"},
+        {"__name__": ".+"},
+        {"pod": "native"},
+    ]
+    for matchers in selectors * 3:
+        start_ms = choose.randrange(10) * DAY_MS
+        end_ms = start_ms + choose.choice((0, 3, 20)) * DAY_MS
+        expected = {
+            (labels, time_ms): encoded(time_ms, value)
+            for labels, samples in sent.items()
+            if all(re.fullmatch(pattern, dict(labels).get(name, "")) for name, pattern in matchers.items())
+            for time_ms, value in samples
+            if start_ms <= time_ms <= end_ms
+        }
+        found = read(api, matchers, start_ms, end_ms)
+        # Without a histogram in the range, the marker of both forms cannot be told from that of the classic form.
+        lone = (labels_of({"__name__": "rpc", "pod": "both"}), start_ms)
+        if [key for key in expected if key[0] == lone[0]] == [lone] and lone not in found:
+            assert messages.Histogram.FromString(expected.pop(lone)).count_int == 0
+        assert found == expected, (matchers, start_ms, end_ms)
+
+
+def test_classic_series_of_a_native_histogram_can_be_named(api):
+    api.write([(labels_of({"__name__": "rpc"}), [(1, Histogram(5, 9, positive={1: 2, 2: 3}))])])
+    found = read(api, {"__name__": "rpc_.*"})
+    values = {
+        " ".join(dict(labels).values()): messages.Sample.FromString(one).value for (labels, _), one in found.items()
+    }
+    buckets = {"rpc_bucket 1": 0, "rpc_bucket 2": 2, "rpc_bucket 4": 5, "rpc_bucket +Inf": 5}
+    assert values == {"rpc_count": 5, "rpc_sum": 9} | buckets
+
+
+def test_stale_marker_has_the_kind_of_the_sample_that_it_ends(api):
+    labels, one = labels_of({"__name__": "rpc"}), Histogram(1, 2, positive={1: 1})
+    samples = [(1, 7.0), (2, STALE_NAN), (3, one), (4, Histogram(0, STALE_NAN)), (5, 8.0)]
+    api.write([(labels, samples)])
+    assert read(api, {"__name__": "rpc"}) == {(labels, time_ms): encoded(time_ms, value) for time_ms, value in samples}
