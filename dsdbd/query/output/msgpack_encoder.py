@@ -28,6 +28,8 @@ _TIME_CODE = 5
 _TIME = np.dtype([("seconds", ">i8"), ("nanoseconds", ">u4")])
 """The timestamp extension of InfluxDB's MessagePack library: big-endian seconds and nanoseconds since the epoch."""
 _SECOND_NS = 1_000_000_000
+_MAX_FIXINT = 127
+_SIGNED_TYPES = ((0xD1, np.dtype(">i2")), (0xD2, np.dtype(">i4")), (0xD3, np.dtype(">i8")))
 _encode = msgspec.msgpack.Encoder().encode
 _Ext = msgspec.msgpack.Ext
 _PARTIAL = _encode("partial") + _encode(True)
@@ -181,8 +183,7 @@ def _encode_rows(rows: SeriesRows, start: int, stop: int, unit_ns: int | None) -
 
 def _times(times_ns: Int64s, unit_ns: int | None) -> list[Any]:
     if unit_ns is not None:
-        scaled: list[Any] = scaled_times(times_ns, unit_ns).tolist()
-        return scaled
+        return _signed(scaled_times(times_ns, unit_ns))
     moments = np.empty(len(times_ns), dtype=_TIME)
     moments["seconds"] = times_ns // _SECOND_NS
     moments["nanoseconds"] = times_ns % _SECOND_NS
@@ -193,11 +194,31 @@ def _cells(column: Column, start: int, stop: int) -> list[Any]:
     piece = column.slice(start, stop)
     if column.type is FieldType.STRING:
         values: list[Any] = decode_dictionary(piece).values.to_pylist()
+    elif column.type is FieldType.INTEGER:
+        values = _signed(piece.values)
     else:
         values = piece.values.tolist()
     if piece.valid is None:
         return values
     return [value if valid else None for value, valid in zip(values, piece.valid.tolist(), strict=True)]
+
+
+def _signed(numbers: Int64s) -> list[Any]:
+    """Return integers for the encoder, which would choose unsigned types for them.
+
+    influxdb-java derives the class of a value from its type, and cannot map the ``BigInteger`` of an unsigned one.
+    """
+    values, low = numbers.astype(object), _MAX_FIXINT
+    for code, kind in _SIGNED_TYPES:
+        high = np.iinfo(kind).max
+        if len(rows := np.flatnonzero((numbers > low) & (numbers <= high))):
+            encoded = np.empty(len(rows), [("code", "u1"), ("value", kind)])
+            encoded["code"], encoded["value"] = code, numbers[rows]
+            texts = encoded.view(f"V{encoded.itemsize}").tolist()
+            values[rows] = np.fromiter(map(msgspec.Raw, texts), object, len(rows))
+        low = high
+    cells: list[Any] = values.tolist()
+    return cells
 
 
 def _map_header(size: int) -> bytes:

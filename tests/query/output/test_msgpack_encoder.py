@@ -116,3 +116,15 @@ def test_oversized_response_is_rejected() -> None:
     list(document.part(part))
     with pytest.raises(RequestError, match="chunked=true"):
         list(document.part(part))
+
+
+@pytest.mark.parametrize(
+    ("value", "encoded"),
+    [
+        *((127, "7f"), (128, "d10080"), (2**15 - 1, "d17fff"), (2**15, "d200008000"), (2**31 - 1, "d27fffffff")),
+        *((2**31, "d30000000080000000"), (2**63 - 1, "d37fffffffffffffff"), (-1, "ff"), (-200, "d1ff38")),
+    ],
+)
+def test_integers_and_timestamps_are_signed_as_in_influxdb(value: int, encoded: str) -> None:
+    result = StatementResult(0, [series([(value, None, value, None, None)])])
+    assert b"".join(encode_results_msgpack([result], epoch="ns")).hex().endswith(f"95{encoded}c0{encoded}c0c0")
