@@ -16,6 +16,7 @@ from dsdbd.model.summaries import MAX_EXACT_SUM
 from dsdbd.model.summary_details import SWING_POINTS, decode_runs, decode_swing, sign_edges
 from dsdbd.query.logical_plan import Shape
 from dsdbd.query.summaries.field import NOISE_STEP, FieldSummaries
+from dsdbd.query.summaries.integer_variance import restore_variance
 from dsdbd.query.summaries.switches import restore_switches
 
 _MAX_INTEGER = 2.0**63 - 1024
@@ -86,7 +87,7 @@ class _Estimate:
             varied = self._with_variation(values, time_ns, is_divided, shape)
             values = np.where(self._each(is_steady), values, varied)
         if not self._is_float:
-            values = self._rounded(values)
+            values = self._rounded(values, is_flat)
         for name, at in self._at.items():
             values[self._starts + at] = summaries[name]
         self._sort(values, is_steady & (summaries["fall"] == 0))
@@ -180,12 +181,17 @@ class _Estimate:
     def _sides(self) -> list[Any]:
         return [True] if self._is_negative is None else [self._is_negative, ~self._is_negative]
 
-    def _rounded(self, values: Any) -> Any:
-        """Round to integers without changing the sums."""
+    def _rounded(self, values: Any, keeps_variance: Any) -> Any:
+        """Round to integers without changing the sums, and in some summaries the variance."""
         whole = np.floor(values)
         fractions = values - whole
         for mask in self._sides():
             whole += _carries(fractions * mask, self._starts)
+        if keeps_variance.any():
+            is_exact = keeps_variance & (np.maximum(-self._known["min"], self._known["max"]) < MAX_EXACT_SUM)
+            sides = np.zeros(len(whole), np.bool_) if self._is_negative is None else self._is_negative
+            m2 = np.where(is_exact, self._summaries["m2"], np.nan)
+            restore_variance(whole, self._low, self._high, sides, self._counts, m2)
         return np.clip(whole, -_MAX_INTEGER, _MAX_INTEGER).astype(np.int64) + self._each(self._origin)
 
     def _sort(self, values: Any, never_falls: Any) -> None:

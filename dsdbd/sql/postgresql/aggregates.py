@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 import msgspec
@@ -35,6 +36,8 @@ _REGRESSIONS = frozenset(
         *("regr_slope", "regr_sxx", "regr_sxy", "regr_syy"),
     )
 )
+_COMMENT = re.compile(rb"/\*(\w+)\*/\Z")
+_MAX_COMMENT_BYTES = 32
 _BY_TIME = {"first": "arg_min", "last": "arg_max", "arg_min": "arg_min", "arg_max": "arg_max"}
 _RANKS = {"row_number": INT8, "rank": INT8, "dense_rank": INT8, "percent_rank": FLOAT8, "cume_dist": FLOAT8}
 WINDOW_FUNCTIONS = frozenset((*_RANKS, "ntile", "lag", "lead", "first_value", "last_value", "nth_value", "fill"))
@@ -64,6 +67,16 @@ class Call(msgspec.Struct, frozen=True):
         listed = ", ".join(map(format, arguments))
         return f"{function}({'DISTINCT ' * self.is_distinct}{listed}{self.order}){self.suffix}"
 
+    def values(self, name: str, value: object) -> str:
+        """Return the SQL that collects the values for the aggregate ``name``, which ``collected_for`` can recover."""
+        return f"/*{name}*/{self.of('list', value)}"
+
+
+def collected_for(text: bytes, start: int) -> str:
+    """Return the aggregate for which the call of ``list`` at an offset of a translation collects values, or ""."""
+    found = _COMMENT.search(text, max(start - _MAX_COMMENT_BYTES, 0), start)
+    return found[1].decode() if found else ""
+
 
 def _no_overload(name: str, arguments: Sequence[Expr]) -> Exception:
     return unsupported(f"the function {name}({', '.join(argument.type.name for argument in arguments)})")
@@ -90,7 +103,7 @@ def aggregate(name: str, arguments: Sequence[Expr], call: Call) -> Expr:
         case _, [value] if name in _STATISTICS and value.type.name in FLOATS:
             return Expr(call.of(_STATISTICS[name], casts.cast(value, FLOAT8)), FLOAT8)
         case _, [value] if name in _STATISTICS and value.type.name in NUMBERS:
-            return _of_numerics(_STATISTICS[name], casts.cast(value, NUMERIC), call)
+            return _of_numerics(name, casts.cast(value, NUMERIC), call)
         case (("bool_and" | "bool_or" | "every"), [value]) if value.type == BOOL:
             return Expr(call.of("bool_or" if name == "bool_or" else "bool_and", value), BOOL)
         case (("bit_and" | "bit_or" | "bit_xor"), [value]) if value.type.name in INTEGERS:
@@ -109,7 +122,8 @@ def aggregate(name: str, arguments: Sequence[Expr], call: Call) -> Expr:
 
 
 def _of_numerics(name: str, value: Expr, call: Call) -> Expr:
-    return Expr(f"postgres_numeric_aggregate('{name}', {call.of('list', casts.digits(value))})", NUMERIC)
+    values = call.values(name, casts.digits(value))
+    return Expr(f"postgres_numeric_aggregate('{_STATISTICS.get(name, name)}', {values})", NUMERIC)
 
 
 def _sum(value: Expr, call: Call) -> Expr:
@@ -161,10 +175,10 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
     if casts.needs_key(value) and name != "percentile_disc":
         raise unsupported(f"{name}() of numeric values that differ in scale", "Cast them to float8.")
     direction = "DESC" if is_descending else "ASC"
-    ordered = Expr(f"list_sort({call.of('list', value)}, '{direction}', 'NULLS LAST')", value.type.array)
+    ordered = Expr(f"list_sort({call.values(name, value)}, '{direction}', 'NULLS LAST')", value.type.array)
     if casts.needs_key(value):
         by_key = Call(call.is_distinct, f" ORDER BY {casts.sort_key(value)} {direction} NULLS LAST", call.suffix)
-        ordered = Expr(by_key.of("list", value), value.type.array)
+        ordered = Expr(by_key.values(name, value), value.type.array)
     if name == "mode" and not arguments:
         # If several values are equally frequent, DuckDB returns the first that it sees.
         return Expr(f"list_mode({ordered})", value.type)

@@ -124,6 +124,9 @@ class ReadingFilter:
 
     def _trace_query(self, query: Node, scope: Mapping[str, Any], aliases: list[str], name: str) -> _Marks:
         parts = list(_selects(query, scope))
+        if aliases and _only_numbers_rows(query):
+            query["from_table"] |= {"alias": "#rows", "column_name_alias": aliases}
+            aliases = []
         if query.get("setop_type") == "UNION_BY_NAME" or _stars(parts[0][0]):
             positions = [_position(select, name, aliases) for select, _ in parts]
         else:
@@ -167,6 +170,13 @@ def _selects(query: Node, scope: Mapping[str, Any]) -> Iterator[tuple[Node, Inpu
         yield from (found for child in query["children"] for found in _selects(child, scope))
     else:
         raise Untraceable
+
+
+def _only_numbers_rows(query: Node) -> bool:
+    """Return True for the query that ``keep_row_order`` puts around a subquery, unless it uses the column names."""
+    items = query.get("select_list", [])
+    is_wrapper = [one["class"] for one in items] == ["STAR", "WINDOW"] and items[1]["alias"] == "#"
+    return is_wrapper and not any(node.get("class") == "COLUMN_REF" for node in nodes(items))
 
 
 def _stars(select: Node) -> list[Node]:

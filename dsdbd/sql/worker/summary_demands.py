@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from dsdbd.query.logical_plan import Demands, Lit, predicate_to_wire
 from dsdbd.query.summaries.demands import NEAR_POINT, DemandBuilder, Value
 from dsdbd.query.time_zones import SECOND_NS
+from dsdbd.sql.postgresql.aggregates import collected_for
 from dsdbd.sql.pushdown.table_select import Node, literal
 from dsdbd.sql.pushdown.tag_patterns import tag_patterns
 from dsdbd.sql.pushdown.time_steps import time_step
@@ -42,7 +43,9 @@ _AGGREGATES = {
 }
 """The InfluxQL function with the same demands. Any other aggregate needs the individual values."""
 _OTHER_ROW = frozenset({"lag", "lead", "first_value", "last_value", "nth_value"})
-_KEEP_BOUNDS = frozenset({"round", "postgres_numeric", "postgres_numeric_key", "fill"})
+_KEEP_BOUNDS = frozenset({"round", "trim_scale", "postgres_numeric_key", "postgres_float8_text", "fill"})
+_BINARY_NUMERIC = frozenset({"+", "-", "*", "/", "%", "^", "div", "log"})
+"""The operations of ``postgres_numeric`` that use both operands."""
 _OPERATORS = {
     "COMPARE_LESSTHAN": "<",
     "COMPARE_LESSTHANOREQUALTO": "<=",
@@ -51,7 +54,7 @@ _OPERATORS = {
 }
 _CHOICES = {"greatest": "<", "least": ">", "nullif": "="}
 _TIME = Value(bucket_ns=1)
-_ONE = Value(expr=Lit(1.0))
+_ZERO, _ONE = Value(expr=Lit(0.0)), Value(expr=Lit(1.0))
 _RANKS = frozenset({"row_number", "rank", "dense_rank"})
 
 
@@ -118,6 +121,7 @@ class _Analysis:
         }
         for columns in self.tables.values():
             columns[:] = [(name, _TIME if name in ("time", "time_ns") else one) for name, one in columns]
+        self.text = bound.written.encode() if bound.is_translated else b""
         self._named: dict[str, _Columns] = {}
         self.ends: set[str] = set()
         """``min`` and ``max`` if these aggregate the time, and ``any`` for other aggregates of times and tags."""
@@ -317,6 +321,8 @@ class _Select:
 
     def _call(self, node: Node) -> Value:
         name, builder = folded(node["function_name"]), self._builder
+        if name == "list":
+            name = collected_for(self._analysis.text, node["query_location"]) or name
         values = [self.value(one["expression"]) for one in node["arguments"]] or [Value()]
         orders = [
             self.value(one) for one in _expressions([node.get(key) for key in ("order_bys", "orders", "partitions")])
@@ -330,6 +336,12 @@ class _Select:
             builder.derive(values[0] if values[0].origin == "last" else Value())
             builder.use("shown", values[0])
             return values[0]._replace(origin=NEAR_POINT) if values[0].fields else Value()
+        if name == "postgres_numeric_aggregate":
+            return values[-1]
+        if name == "postgres_numeric" and len(values) == 3:
+            name = node["arguments"][0]["expression"].get("literal", {}).get("text", "")
+            is_conversion = name == "+" and values[2] == _ZERO
+            name, values = "round" if is_conversion else name, values[1:] if name in _BINARY_NUMERIC else values[1:2]
         if name in _KEEP_BOUNDS:
             return values[0]
         if self._is_aggregate(node):

@@ -1,5 +1,6 @@
 """The values that are estimated for a summary."""
 
+import random
 from itertools import pairwise, product
 
 import numpy as np
@@ -55,3 +56,19 @@ def test_integers_whose_sum_overflows_keep_their_mean_and_their_extremes():
         (found,) = (one.tolist() for one in estimated([values], Shape()))
         assert (found[0], found[-1], min(found), max(found)) == (values[0], values[-1], min(values), max(values))
         assert sum(found) == pytest.approx(sum(values), rel=1e-9)
+
+
+@pytest.mark.parametrize(
+    ("low", "high"), [(0, 1), (0, 2), (20, 24), (-3, 5), (0, 100), (-900, 900), (10**6, 2 * 10**6)]
+)
+def test_integers_keep_their_variance_exactly(low, high):
+    choose = random.Random(high)
+    counts = [choose.choice((60, 360)) for _ in range(40)]
+    lists = [[round(choose.triangular(low, high)) for _ in range(count)] for count in counts]
+
+    def moments(values):
+        negative = sum(one for one in values if one < 0)
+        return values[0], values[-1], min(values), max(values), negative, sum(values), sum(one**2 for one in values)
+
+    found = [moments(one.tolist()) for one in estimated(lists, Shape(peaks=True, variance=True))]
+    assert found == [pytest.approx(moments(one), rel=1e-13) for one in lists]

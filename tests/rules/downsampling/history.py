@@ -1,10 +1,13 @@
 """Old points for the downsampling tests, random queries on them, and helpers to downsample and compare."""
 
+import json
 import math
 import random
+import re
 import time
 
-from tests.live.daemons import request, wait_until
+from tests.live.daemons import free_port, request, wait_until
+from tests.live.pgsql import wire
 
 HOUR, DAY = 3600, 86400
 START = 1_711_670_400
@@ -19,6 +22,14 @@ FUNCTIONS = {
     "s": ("count", "first", "last"),
     "b": ("count", "first", "last", "min", "max"),
 }
+
+
+def grow(cluster, count):
+    """Start nodes, the first of which accepts PostgreSQL clients."""
+    first = cluster.add(settings=SETTINGS, pgsql_port=free_port()).start()
+    others = [cluster.add(settings=SETTINGS, join=[first.meta_address]).start() for _ in range(count - 1)]
+    cluster.wait_servers(count)
+    return [first, *others]
 
 
 def create(node, replication=1, database="d"):
@@ -129,8 +140,33 @@ def warning(found):
 
 
 def sql(node, text, database="d", dialect="duckdb"):
-    response = request("POST", node.url("/sql", db=database, dialect=dialect), text.encode())
+    """Return the document of ``/sql``, and the warnings. Only PostgreSQL clients can choose another dialect."""
+    if dialect == "postgresql":
+        return _postgresql(node, text, database)
+    response = request("POST", node.url("/sql", db=database), text.encode())
     return response.json, " ".join(value for name, value in response.headers.items() if "warning" in name.lower())
+
+
+def _postgresql(node, text, database):
+    with wire.Wire(node) as link:
+        link.begin(database=database, options="-c dsdb.dialect=postgresql")
+        received = link.ask(text)
+    notices = " ".join(wire.fields(content)["M"] for letter, content in received if letter == b"N")
+    document = {"rows": [list(_cells(content)) for letter, content in received if letter == b"D"]}
+    for letter, content in received:
+        if letter == b"E":
+            return {"error": wire.fields(content)["M"]}, notices
+        if letter == b"T":
+            document["columns"] = content
+    return document, notices
+
+
+def _cells(row):
+    at = 2
+    while at < len(row):
+        size = int.from_bytes(row[at : at + 4], signed=True)
+        text, at = row[at + 4 : at + 4 + size].decode(), at + 4 + max(size, 0)
+        yield None if size < 0 else json.loads(text) if re.fullmatch(r"-?[\d.]+(e[+-]\d+)?", text) else text
 
 
 def promql(node, text, database="d", step=HOUR, seconds=(START + HOUR, END)):

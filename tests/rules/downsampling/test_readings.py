@@ -75,7 +75,7 @@ def old_summary(points):
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with InProcessCluster(tmp_path_factory.mktemp("readings")) as cluster:
-        (node,) = cluster.grow(1, settings=history.SETTINGS)
+        (node,) = history.grow(cluster, 1)
         for database in ("d", "raw", "old"):
             history.create(node, database=database)
         for host, points in POINTS.items():
@@ -188,7 +188,8 @@ def test_first_and_last_in_sql_equal_those_in_influxql(node, database, dialect, 
         text = f"SELECT first(a), last(a), last(total) FROM m WHERE {where} GROUP BY time({minutes}m) fill(none)"
         expected = [row[1:] for row in rows(node, database, text)]
         bucket = f"date_bin(INTERVAL '{minutes} minutes', time, TIMESTAMPTZ '1970-01-01 00:00:00Z')"
-        calls = "first(a, time), last(a ORDER BY time), last(total, time) FILTER (WHERE host <> 'x')"
+        last = "last(a ORDER BY time)" if dialect == "duckdb" else "last(a, time)"
+        calls = f"first(a, time), {last}, last(total, time) FILTER (WHERE host <> 'x')"
         text = f"SELECT {calls}, {others} FROM {source} WHERE {in_sql} GROUP BY {bucket} ORDER BY {bucket}"
         found = sql(node, "WITH named AS (SELECT * FROM m) " * (source == "named") + text, database, dialect)[0]
         assert [row[:3] for row in found["rows"] if row[:3] != [None] * 3] == expected
@@ -295,7 +296,7 @@ def test_difference_of_last_and_first_is_the_increase_of_a_counter(node, databas
 def test_first_and_last_are_real_in_other_dialects(node, database):
     for points, _, in_sql in ranges():
         real = {one["a"] for one in points.values()}
-        text = f"SELECT first(a, time), last(a ORDER BY time) FROM m WHERE {in_sql}"
+        text = f"SELECT first(a, time), last(a) FROM m WHERE {in_sql}"
         assert real >= set(sql(node, text, database, "postgresql")[0]["rows"][0])
         for rest in (f"FROM m WHERE {in_sql}", f", avg(a) FROM m WHERE {in_sql} GROUP BY date_bin('7 minutes', time)"):
             text = f"SELECT selector_last(a, time)['value'] AS x {rest}"

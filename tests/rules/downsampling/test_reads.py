@@ -17,7 +17,7 @@ DAILY = f"SELECT count(*), mean(*), stddev(v), min(v), first(*) FROM m WHERE {AL
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with InProcessCluster(tmp_path_factory.mktemp("downsampled")) as cluster:
-        nodes = cluster.grow(2, settings=history.SETTINGS)
+        nodes = history.grow(cluster, 2)
         for database in ("d", "raw"):
             history.create(nodes[0], database=database)
             history.write_regular(nodes[0], database)
@@ -108,6 +108,38 @@ def test_sql_aggregates_are_unchanged(node, text, dialect):
     assert "error" not in found
     assert is_close(found, raw)
     assert not warned
+
+
+@pytest.mark.parametrize(
+    ("call", "name"),
+    [
+        ("percentile_cont(0.9) WITHIN GROUP (ORDER BY v)", "percentile_cont"),
+        ("percentile_disc(0.9) WITHIN GROUP (ORDER BY v::numeric)", "percentile_disc"),
+        ("mode() WITHIN GROUP (ORDER BY total)", "mode"),
+        ("stddev(DISTINCT total)", "stddev"),
+        ("array_agg(v ORDER BY time)", "array_agg"),
+        ("max(v::numeric + total)", "max"),
+    ],
+)
+def test_error_of_the_postgresql_dialect_names_the_written_function(node, call, name):
+    error = sql(node, f"SELECT 'é', {call} FROM m", dialect="postgresql")[0]["error"]
+    assert error.startswith(f"{name}() ") and "needs raw points" in error
+
+
+@pytest.mark.parametrize(
+    ("dialect", "calls"),
+    [
+        ("duckdb", "stddev(total), variance(total)"),
+        ("postgresql", "stddev(total), variance(total), var_pop(total), avg(total)"),
+        ("postgresql", "stddev_pop(total * 1.5), max(total / 2.5)"),
+        ("postgresql", "avg(v::numeric), stddev(v::numeric), min(v::numeric)"),
+    ],
+)
+def test_statistics_of_whole_intervals_are_unchanged(node, dialect, calls):
+    rest = f"FROM m WHERE time < to_timestamp({START + 9 * HOUR}) GROUP BY 1, 2 ORDER BY 1, 2"
+    text = f"SELECT floor(extract(epoch FROM time) / 3600) * 3600, host, {calls} {rest}"
+    found, raw = (sql(node, text, database, dialect)[0] for database in ("d", "raw"))
+    assert len(raw["rows"]) == 18 and is_close(found, raw), found
 
 
 @pytest.mark.parametrize("name", ["first", "last", "min", "max"])
