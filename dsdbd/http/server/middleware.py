@@ -10,6 +10,7 @@ import structlog
 from aiohttp import web
 
 from dsdbd.errors import TOO_LARGE, DSDBError, MaxBodySizeExceeded, RequestError
+from dsdbd.http.server.base_url import unknown_route
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.request_stats import PROMQL_PREFIX, QUERY_PATHS, WRITE_PATHS
 from dsdbd.http.server.responses import FROM_NODE, USER_NAME, error_response, request_id
@@ -49,6 +50,8 @@ async def handle_errors(request: web.Request, handler: Handler) -> web.StreamRes
     except web.HTTPException as error:
         if error.status not in (404, 405):
             raise
+        if error.status == 404 and (message := unknown_route(request.path)):
+            return web.json_response({"status": "error", "errorType": "not_found", "error": message}, status=404)
         allow = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else {}
         text = "404 page not found\n" if error.status == 404 else "Method Not Allowed\n"
         return web.Response(status=error.status, text=text, headers={**allow, "X-Content-Type-Options": "nosniff"})

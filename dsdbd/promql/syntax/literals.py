@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 import re
 
-_UNITS_MS = {"y": 31_536_000_000, "w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
-_DURATION = re.compile("".join(rf"(?:([0-9]{{1,20}}){unit})?" for unit in _UNITS_MS))
+UNITS_MS = {"y": 31_536_000_000, "w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+_DURATION = re.compile("".join(rf"(?:([0-9]{{1,20}}){unit})?" for unit in UNITS_MS))
 MAX_DURATION_MS = (2**63 - 1) // 1_000_000
 """The longest duration that Prometheus accepts, about 292 years."""
 _MAX_TIMESTAMP_S = 2**62 // 1000
@@ -37,7 +37,7 @@ def duration_ms(text: str) -> int:
     if found is None:
         length = number(text) * 1000
     else:
-        length = sum(int(count) * unit for count, unit in zip(found.groups(), _UNITS_MS.values(), strict=True) if count)
+        length = sum(int(count) * unit for count, unit in zip(found.groups(), UNITS_MS.values(), strict=True) if count)
     if not abs(length) <= MAX_DURATION_MS:
         raise ValueError(f'the duration "{text[:40]}" is out of range')
     return round(length)

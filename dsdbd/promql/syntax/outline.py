@@ -36,6 +36,7 @@ class Outline:
         operators: The binary operators in order. In ``parts``, the ``TRIMS`` are replaced with comparisons.
         groups: For each call and parenthesized expression, innermost first, its position in the query and its slice of
             ``parts``.
+        spans: The part of the query that has each selector, literal and duration, by its index in ``values``.
     """
 
     def __init__(self, query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes) -> None:
@@ -44,6 +45,8 @@ class Outline:
         self.parts: list[str] = []
         self.values: list[Any] = [None]  # The parser rejects a duration of 0.
         self.groups: list[tuple[int, slice]] = []
+        self.spans: dict[int, slice] = {}
+        self._start = 0
         self._tokens = Tokens(query)
         self._aggregations, self._functions = aggregations, functions
         self._label_indexes: dict[str, int] = {}
@@ -55,6 +58,7 @@ class Outline:
 
     def _add(self, value: object, template: str = "{}") -> None:
         self.parts.append(template.format(len(self.values)))
+        self.spans[len(self.values)] = slice(self._start, self._tokens.position)
         self.values.append(value)
 
     def _copy(self, *texts: str) -> str:
@@ -113,6 +117,7 @@ class Outline:
         """Read an operand, and return an upper bound on the height of its tree."""
         tokens = self._tokens
         position, start = tokens.position, len(self.parts)
+        self._start = position
         if tokens.kind == NUMBER or tokens.text.lower() in ("inf", "nan"):
             self._add(tokens.value(tokens.kind, literals.number, "a number"))
             return 0
@@ -162,6 +167,7 @@ class Outline:
         return bool(kind)
 
     def _duration(self, level: int) -> Duration:
+        self._start = self._tokens.position
         return Duration(self._tokens, self._times, lambda depth: self._count_nested(level + depth))
 
     def _count_nested(self, depth: int) -> None:

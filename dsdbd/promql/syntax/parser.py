@@ -20,16 +20,26 @@ def parse(
     query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes = INSTANT
 ) -> tree.Node:
     """Parse a query that may use the given aggregation operators and functions. Raises QueryParseError."""
+    outline = outline_of(query, aggregations, functions, times)
+    if outline.parts == ["s1"]:  # A single selector has no grammar or types left to check.
+        return tree.Selector(outline.values[1], tree.Shift())
+    return _Converter(outline.values, outline.operators).node(parse_outline(query, outline))
+
+
+def outline_of(query: str, aggregations: Container[str], functions: Container[str], times: QueryTimes) -> Outline:
+    """Check the length of a query, and return its outline. Raises QueryParseError."""
     _check_length(query, MAX_LITERAL_LIST_CHARS, "MAX_LITERAL_LIST_CHARS")
     outline = Outline(query, aggregations, functions, times)
     _check_length(query, MAX_PROMQL_CHARS + outline.pattern_chars, "MAX_PROMQL_CHARS")
-    if outline.parts == ["s1"]:  # A single selector has no grammar or types left to check.
-        return tree.Selector(outline.values[1], tree.Shift())
+    return outline
+
+
+def parse_outline(query: str, outline: Outline) -> Any:
+    """Return the library's syntax tree of an outline. Raises QueryParseError."""
     try:
-        parsed = library.parse(" ".join(outline.parts))
+        return library.parse(" ".join(outline.parts))
     except ValueError as error:
         raise parse_error(query, *_locate(outline, error)) from None
-    return _Converter(outline.values, outline.operators).node(parsed)
 
 
 def _check_length(query: str, limit: int, name: str) -> None:

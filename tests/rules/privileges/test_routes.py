@@ -31,6 +31,7 @@ SAMPLE = pa.compress(request_1(series({"__name__": "up"}, (1, 1.0))), "snappy", 
 PROMQL = {
     "query": "query=up",
     "query_range": "query=up&start=0&end=1&step=1",
+    "format_query": "query=up",
     "series": "match[]=up",
     "status/tsdb": "",
     **dict.fromkeys(("labels", "label/{name}/values", "status/buildinfo", "metadata", "rules", "query_exemplars"), ""),

@@ -153,3 +153,21 @@ def test_durations_use_the_step_and_range_of_the_request(api):
     api.write([(labels_of({"__name__": "m"}), [(second * 1000, 1) for second in range(100)])])
     found = api.range("count_over_time(m[step() + range() * 2])", 80_000, 90_000, 7000)
     assert found.series == [((), [(80_000, 27), (87_000, 27)])]
+
+
+@pytest.mark.parametrize("path", ["/api/v1/query", "/prometheus/api/v1/labels", "/d/api/v1/write", "/federate"])
+def test_url_without_a_database_is_explained(node, path):
+    response = request("POST", node.url(path), b"")
+    assert response.status == 404 and "set the Prometheus URL to /prometheus/DATABASE" in response.json["error"]
+
+
+def test_unknown_route_below_the_base_url_is_not_blamed_on_the_url(node, api):
+    response = api.get("parse_query")
+    assert (response.status, response.json["error"]) == (404, "DSDB does not implement this route of Prometheus' API")
+    assert node.get("/elsewhere").body == b"404 page not found\n"
+
+
+def test_format_query(api):
+    assert api.get("format_query", query="a/b").json == {"status": "success", "data": "a / b"}
+    response = api.post("format_query", query="a/")
+    assert (response.status, response.json["errorType"]) == (400, "bad_data")

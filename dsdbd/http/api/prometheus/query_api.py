@@ -112,6 +112,7 @@ class QueryApi:
             **dict.fromkeys(("query", "query_range"), self._query),
             **dict.fromkeys(_LISTS, self._list),
             **dict.fromkeys(_FIXED_DATA, self._fixed),
+            "format_query": self._format,
             "metadata": self._metadata,
             "status/tsdb": self._status,
             "federate": self._federate,
@@ -228,6 +229,10 @@ class QueryApi:
     async def _fixed(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
         del cancelled
         return _Data(iter([msgspec.json.encode(_FIXED_DATA[request.endpoint])]), 1, set())
+
+    async def _format(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
+        text = await cancelled.guard(self._reader.work(query_parameters.formatted_query, request.params))
+        return _Data(iter([msgspec.json.encode(text)]), 1, set())
 
     async def _metadata(self, request: ApiRequest, cancelled: Cancellation) -> _Data:
         await self._descriptions.settle()

@@ -17,6 +17,7 @@ from dsdbd.promql.reading.listing import ListRequest
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 from dsdbd.promql.syntax import literals, tree
 from dsdbd.promql.syntax.durations import INSTANT, QueryTimes
+from dsdbd.promql.syntax.formatting import format_query
 from dsdbd.promql.syntax.parser import parse
 
 _Value = TypeVar("_Value")
@@ -38,6 +39,14 @@ def instant_query(params: Mapping[str, str], now_ms: int) -> Query:
         if isinstance(state, tree.RangeSelector):
             return Query(tree.Selector(state.matchers, state.shift), time_ms, time_ms, 0, state.range_ms)
     return Query(_expression(text, "query"), time_ms, time_ms, 0, _lookback_ms(params))
+
+
+def formatted_query(params: Mapping[str, str]) -> str:
+    """Return the query of a ``format_query`` request in its standard layout."""
+    try:
+        return format_query(params.get("query", ""), AGGREGATIONS, FUNCTIONS)
+    except QueryParseError as error:
+        raise QueryParseError(f'invalid parameter "query": {error.message}') from None
 
 
 def federation_queries(params: Mapping[str, str], selectors: Sequence[str], now_ms: int) -> list[Query]:
