@@ -16,6 +16,7 @@ from dsdbd.influxql import ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.show.field_conditions import ignoring_fields
 from dsdbd.query.tables.series_rows import iterate_series
 
 if TYPE_CHECKING:
@@ -51,6 +52,8 @@ class ShowExecutor:
     ) -> list[SeriesRows | SeriesBlock]:
         """Return the result of a statement. Raises RequestError, NotFound, ShardUnavailable, QueryCancelled."""
         scopes = list(scopes)
+        statement = self._ignoring_fields(statement, scopes)
+        scopes = [one._replace(statement=self._ignoring_fields(one.statement, [one])) for one in scopes]
         rows = await self._run(statement, scopes, now_ns, cancelled)
         if rows and isinstance(statement, ast_show.ShowFieldKeyCardinality) and statement.condition is not None:
             # The condition selects measurements, which may have more fields in the shards without a matching series.
@@ -59,6 +62,13 @@ class ShowExecutor:
             rows = await self._run(replace(statement, condition=None), whole, now_ns, cancelled)
             return [one for one in iterate_series(rows) if one.name in names]
         return rows
+
+    def _ignoring_fields(
+        self, statement: ast_show.SchemaStatement, scopes: Sequence[ShowScope]
+    ) -> ast_show.SchemaStatement:
+        state = self._node.metadata.state
+        policies = (one for scope in scopes for one in lookups.database(state, scope.database).policies.values())
+        return ignoring_fields(statement, (one.schema for one in policies))
 
     async def _run(
         self, statement: ast_show.SchemaStatement, scopes: Sequence[ShowScope], now_ns: int, cancelled: Cancellation
