@@ -39,7 +39,16 @@ if TYPE_CHECKING:
     from dsdbd.sql.engine import SqlEngine
 
 log = structlog.get_logger("pgsql")
-_COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
+_COUNTERS = (
+    "authFail",
+    "bytesTx",
+    "connsActive",
+    "connsHandled",
+    "errors",
+    "rowsTx",
+    "statementDurationNs",
+    "statements",
+)
 _FILE_LIMIT_DIVISOR = 4
 """The process's open file limit is divided by this value to get the maximum number of PostgreSQL sessions.
 

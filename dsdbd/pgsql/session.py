@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -144,8 +145,7 @@ class Session:
     @contextlib.asynccontextmanager
     async def _limited(self) -> Any:
         """Run the block as a statement that a cancel request or ``statement_timeout`` can interrupt."""
-        self._counters["statements"] += 1
-        self._is_cancelled = False
+        self._is_cancelled, start_ns = False, time.monotonic_ns()
         try:
             async with asyncio.timeout(self._runner.settings.statement_timeout_s) as self._limit:
                 yield
@@ -154,6 +154,7 @@ class Session:
             raise PgsqlError(SqlState.CANCELLED, f"canceling statement due to {reason}") from None
         finally:
             self._limit = None
+            self._counters["statementDurationNs"] += time.monotonic_ns() - start_ns
 
     # --- simple query protocol
 
@@ -171,6 +172,7 @@ class Session:
     async def _run_whole(self, command: Command) -> None:
         """Run a statement and send its complete result."""
         portal = await self._portal_of(command)
+        self._counters["statements"] += 1
         async with self._limited():
             outcome = await self._runner.start(portal)
             rows = outcome.rows
@@ -323,6 +325,8 @@ class Session:
         if portal.command is None:
             self._link.send(server.EMPTY_QUERY)
             return
+        self._counters["statements"] += not portal.is_counted
+        portal.is_counted = True
         async with self._limited():
             await self._runner.start(portal)
             await self._send(portal, max_rows)

@@ -104,6 +104,8 @@ class Portal(msgspec.Struct):
     """
     declared: tuple[str, ...] = ()
     """The type that the client declared for each parameter, or an empty string."""
+    is_counted: bool = False
+    """Whether the statistics include the statement, whose rows a client may fetch with several messages."""
     depth: int = 0
     """The transaction nesting depth at which the portal was created, or 0 outside a transaction.
 

@@ -12,6 +12,7 @@ import pytest
 from dsdbd.config import load_config
 from tests.docs.readme import REPOSITORY
 from tests.live.daemons import Cluster, free_port, wait_until
+from tests.live.pgsql.wire import Wire
 from tests.packaging import grafana
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ DASHBOARDS = sorted((REPOSITORY / "packaging" / "grafana").glob("*.json"))
 NOW_S = int(time.time())
 DAYS = 3
 DATABASES = {"home-assistant": "home_assistant", "openhab": "openhab"}
+COUNTERS = {"writeReq": "httpd", "queryReq": "httpd", "pointsTx": "udp", "statements": "pgsql"}
 ZERO = {
     "Clock skew",
     "Event loop lag",
@@ -40,7 +42,6 @@ ZERO = {
     "Error responses: 4xx",
     "Error responses: 5xx",
     "Inconsistent shards",
-    "Database size",  # nothing has been flushed yet
 }
 """Panels that may show only zeros on two new, healthy nodes. In any other panel, that indicates a faulty query."""
 
@@ -80,7 +81,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """One of two nodes that hold Home Assistant and openHAB data, and a few seconds of their statistics."""
     cluster = Cluster(tmp_path_factory.mktemp("dashboards"))
     ports = [free_port(), free_port()]
-    first, second = [cluster.add(monitored=True, settings=settings(port)) for port in ports]
+    first, second = [cluster.add(monitored=True, settings=settings(port), pgsql_port=free_port()) for port in ports]
     second.join = [first.start().meta_address]
     second.start()
     cluster.wait_servers(2)
@@ -95,12 +96,15 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
         for daemon in (first, second):  # generate traffic for the counters
             daemon.write("m v=1", db="traffic")
             daemon.query("SELECT v FROM m", db="traffic")
+            with Wire(daemon) as wire:
+                wire.begin(database="traffic")
+                wire.ask("SHOW TIME ZONE")
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
             for port in ports:
                 sender.sendto(b"m v=1", ("127.0.0.1", port))
         growth = [
             grown
-            for counter, service in (("writeReq", "httpd"), ("queryReq", "httpd"), ("pointsTx", "udp"))
+            for counter, service in COUNTERS.items()
             for _, grown in first.rows(f'SELECT spread({counter}) FROM "_internal"..{service} GROUP BY nodeID')
         ]
         rates = [
@@ -108,7 +112,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
             for ranking in ("topWriters", "topMeasurements")
             for _, rate in first.rows(f'SELECT max(pointsPerSecond) FROM "_internal"..{ranking} GROUP BY nodeID')
         ]
-        return len(growth) == 6 and len(rates) == 4 and min(growth + rates) > 0
+        return len(growth) == 2 * len(COUNTERS) and len(rates) == 4 and min(growth + rates) > 0
 
     wait_until(lambda: ["_internal"] in first.rows("SHOW DATABASES"), "a node has stored its statistics", 60, 0.3)
     wait_until(has_statistics, "the stored statistics of both nodes show the traffic", 60, 0.3)
@@ -170,6 +174,19 @@ def test_panels_show_no_value_for_period_without_metrics(node: Daemon, name: str
                 assert "lastNotNull" not in panel["options"]["legend"]["calcs"]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["cluster", "node"])
+def test_idle_intervals_have_no_latency(node: Daemon, name: str) -> None:
+    idle = 'SELECT spread("writeReq"), count("writeReq") FROM "_internal".."httpd" WHERE time > now() - 4s GROUP BY *'
+    wait_until(lambda: all(row[1] == 0 and row[2] > 2 for row in node.rows(idle)), "writes have paused", 60, 0.3)
+    dashboard = load_recent(REPOSITORY / "packaging" / "grafana" / f"{name}.json")
+    dashboard["panels"] = [one for one in dashboard["panels"] if one["fieldConfig"]["defaults"]["unit"] == "ns"]
+    values = grafana.variables(dashboard, lambda query: series_of(node, query, ""))
+    for title, query, _ in grafana.queries(dashboard, values, int(time.time() * 1000), "1s"):
+        shown = {row[1] for series in series_of(node, query, "") for row in series["values"]} - {None}
+        assert shown and 0 not in shown, title
+
+
 @pytest.mark.parametrize("name", ["cluster", "node"])
 def test_current_values_cover_three_store_intervals(name: str) -> None:
     """A rate needs two samples, and the newest sample may not be stored yet."""
@@ -195,5 +212,7 @@ def test_panels_are_complete_and_do_not_overlap(path: Any) -> None:
         taken |= cells
         assert panel["description"], panel["title"]
         assert panel["fieldConfig"]["defaults"]["unit"], panel["title"]
+        if panel["fieldConfig"]["defaults"].get("custom", {}).get("drawStyle") == "bars":
+            assert panel["fieldConfig"]["defaults"]["min"] == 0, "the heights of bars must be proportional"
         for part in (panel, *panel["targets"]):
             assert part["datasource"] == {"type": "influxdb", "uid": "${datasource}"}

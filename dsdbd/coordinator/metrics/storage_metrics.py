@@ -90,7 +90,8 @@ class _Policy:
         """Yield the rows that InfluxDB has for a shard."""
         tags = self.tags | {"id": shard_id, "path": path}
         counters = {"writePointsOk": values.points, "writeReqOk": values.writes}
-        yield StatisticsRow("shard", tags, {"diskBytes": values.file_bytes, "seriesCreate": values.series, **counters})
+        disk_bytes = values.file_bytes + values.head_bytes  # The WAL is shared, so its part is estimated by the rows.
+        yield StatisticsRow("shard", tags, {"diskBytes": disk_bytes, "seriesCreate": values.series, **counters})
         yield StatisticsRow("tsm1_cache", tags, {"memBytes": values.head_bytes})
         yield StatisticsRow("tsm1_filestore", tags, {"diskBytes": values.file_bytes, "numFiles": values.files})
 

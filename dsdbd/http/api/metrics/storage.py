@@ -101,7 +101,7 @@ def database_families(statistics: Sequence[StatisticsRow]) -> Iterator[Metric]:
     databases = {one.tags["database"]: one.values for one in statistics if one.name == "database"}
     sizes = dict.fromkeys(databases, 0.0)
     for one in statistics:
-        if one.name == "shard":
+        if one.name == "tsm1_filestore":
             sizes[one.tags["database"]] += one.values["diskBytes"]
     yield gauges("dsdb_database_bytes", "Size of a database's Parquet files on this node.", "database", sizes)
     yield gauges(
