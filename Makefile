@@ -6,7 +6,7 @@ STAMP := $(VENV)/.stamp
 RUN_STAMP := $(VENV)/.run-stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test test-system check lint types layers compatibility reference mutation soak fault containers bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers compatibility reference clients mutation soak fault containers bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -85,6 +85,10 @@ compatibility: setup ## check that programs for the releases keep working: make 
 # SEED and N select the random statements.
 reference: setup ## compare InfluxQL results with a real InfluxDB: make reference SEED=7 N=5000
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
+
+# RECORD=1 replaces the recordings that the fast tests replay. Screenshots are saved in build/clients.
+clients: setup   ## test the manual's snippets with the real agents, libraries and dashboards that are on PATH
+	RECORD=$(RECORD) $(PYTEST) -n 4 $(PYTEST_FLAGS) tests/clients/manual/check_*.py
 
 mutation: setup  ## measure how many small bugs the fast tests catch: make mutation SEED=7 N=100
 	$(BIN)/python -m tests.mutation --count $(or $(N),100) $(if $(SEED),--seed $(SEED))

@@ -46,6 +46,7 @@ class _DecodedRecord(msgspec.Struct, frozen=True):
     position: Position
     key: ShardKey
     content: Batch | tuple[Tombstone, ...] | CorruptData
+    size_bytes: int
 
 
 class Replayed(NamedTuple):
@@ -156,7 +157,7 @@ def _decoded_records(
 ) -> Iterator[_DecodedRecord]:
     for position, record in replay(wal_dir, report, lambda: renew_log_id(wal_dir)):
         if starts.needs_replay(position, record):
-            yield _DecodedRecord(position, record.key, _decode(record, known_keys))
+            yield _DecodedRecord(position, record.key, _decode(record, known_keys), len(record.payload))
 
 
 def _decode(record: Record, known_keys: KnownKeys) -> Batch | tuple[Tombstone, ...] | CorruptData:
@@ -200,7 +201,7 @@ def _apply(
         shard.open_for_writes(content)
         shard.check_types(content)
         sequence, at = record.position
-        shard.insert(content, sequence, time.monotonic(), at + 1)
+        shard.insert(content, sequence, time.monotonic(), at + 1, wal_bytes=record.size_bytes)
     except DSDBError as error:
         report(f"skipped a record of shard {record.key.shard_id} in WAL file {record.position[0]}: {error.message}")
         return 0

@@ -461,7 +461,9 @@ class Store:
         key = pending.record.key
         if pending.batch is not None:
             shard = self._shard_for(key)
-            shard.insert(pending.batch, wal_sequence, time.monotonic(), wal_end, pending.fields)
+            shard.insert(
+                pending.batch, wal_sequence, time.monotonic(), wal_end, pending.fields, len(pending.record.payload)
+            )
             self.index.limit.note_write(key.shard_id, pending.batch.points)
             self._on_stored(key, pending.batch.points)
             shard.writes += 1

@@ -85,6 +85,7 @@ class _ByModule(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         folder = next((folder for folder in _TOGETHER if nodeid.startswith(folder)), "")
+        folder = "" if nodeid.startswith("tests/clients/manual/") else folder
         return folder or nodeid.partition("::")[0]
 
 

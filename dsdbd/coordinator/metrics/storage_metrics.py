@@ -36,6 +36,7 @@ class _Values(NamedTuple):
     files: int = 0
     head_bytes: int = 0
     series: int = 0
+    wal_bytes: int = 0
 
 
 @dataclass(slots=True)
@@ -90,7 +91,7 @@ class _Policy:
         """Yield the rows that InfluxDB has for a shard."""
         tags = self.tags | {"id": shard_id, "path": path}
         counters = {"writePointsOk": values.points, "writeReqOk": values.writes}
-        disk_bytes = values.file_bytes + values.head_bytes  # The WAL is shared, so its part is estimated by the rows.
+        disk_bytes = values.file_bytes + values.wal_bytes
         yield StatisticsRow("shard", tags, {"diskBytes": disk_bytes, "seriesCreate": values.series, **counters})
         yield StatisticsRow("tsm1_cache", tags, {"memBytes": values.head_bytes})
         yield StatisticsRow("tsm1_filestore", tags, {"diskBytes": values.file_bytes, "numFiles": values.files})
@@ -203,7 +204,9 @@ class StorageMetrics:
         database, policy, one = self._shards[shard.shard_id]
         is_due, was_settled = one.pacing.is_due, series_counts.is_settled(shard)
         one.sizes = sizes = one.pacing.run(shard.sizes) if is_due else shard.sizes(count_series=False)
-        values = _Values(shard.points, shard.writes, sizes.file_bytes, sizes.files, shard.head_bytes, sizes.series)
+        values = _Values(
+            shard.points, shard.writes, sizes.file_bytes, sizes.files, shard.head_bytes, sizes.series, shard.wal_bytes
+        )
         if values != one.values and policy.older and all(one is not other for other in policy.shards[-policy.newest :]):
             policy.older = None
         if (unindexed := unindexed_measurements(shard)) != one.unindexed:

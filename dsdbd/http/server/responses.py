@@ -56,13 +56,17 @@ def error_response(error: DSDBError, request: web.Request | None = None) -> web.
     if request is None:
         return formatted_error(error)
     is_formatted = request.path in _FORMATTED_PATHS
-    return formatted_error(
+    response = formatted_error(
         error,
         accepted(request) if is_formatted else JSON,
         is_query=request.path == "/query",
         is_pretty=is_formatted and normalize_params(request.query).get("pretty") == "true",
         name_realm=request.app.get(REALM),
     )
+    if request.path.startswith("/api/v2/"):  # The clients of InfluxDB 2.x show only this key.
+        document = msgspec.json.decode(error_body(error))
+        response.body = msgspec.json.encode(document | {"message": document["error"]}) + b"\n"
+    return response
 
 
 def formatted_error(

@@ -40,6 +40,7 @@ class Head:
             kept until the head is flushed.
         logged: The WAL position after the head's last record. Earlier records of the shard are in this head or have
             been flushed.
+        wal_bytes: The size of the head's batches in the WAL.
         since_s: The monotonic time of the first write.
         written_s: The monotonic time of the last write.
     """
@@ -50,6 +51,7 @@ class Head:
         """Create an empty head. ``add_bytes`` receives changes in memory usage; ``numbers`` resolves field IDs."""
         self.oldest_wal = oldest_wal
         self.logged = (oldest_wal, 0)
+        self.wal_bytes = 0
         self.since_s = self.written_s = since_s
         self.dense: dict[str, HeadTable] = {}
         self.values = HeadValues(numbers)

@@ -229,12 +229,19 @@ class Shard:
             return None
 
     def insert(
-        self, batch: Batch, wal_sequence: int, now_s: float, wal_end: int = 0, fields: Int64s | None = None
+        self,
+        batch: Batch,
+        wal_sequence: int,
+        now_s: float,
+        wal_end: int = 0,
+        fields: Int64s | None = None,
+        wal_bytes: int = 0,
     ) -> None:
         """Insert a batch that has been written to the WAL, making its rows visible to queries.
 
         ``wal_sequence`` is the number of the WAL file that holds the batch, and ``wal_end`` is a lower bound on the
-        offsets of all later records in that file. ``fields`` is the result of ``check_types``.
+        offsets of all later records in that file. ``fields`` is the result of ``check_types``, and ``wal_bytes`` is the
+        size of the encoded batch.
         """
         state = self.state
         with state.lock:
@@ -242,6 +249,7 @@ class Shard:
                 self._unflushed[self] = None
                 state.head = Head(wal_sequence, now_s, state.add_head_bytes, state.catalog.fields)
             state.head.logged = wal_sequence, wal_end
+            state.head.wal_bytes += wal_bytes
             state.head.written_s = self.written_s = now_s
             state.announce()
             before = state.changes
@@ -494,6 +502,12 @@ class Shard:
     def head_bytes(self) -> int:
         """The memory used by unflushed rows, in bytes."""
         return self.state.head_bytes
+
+    @property
+    def wal_bytes(self) -> int:
+        """The size of the unflushed rows in the WAL."""
+        with self.state.lock:
+            return sum(head.wal_bytes for head in self.state.heads())
 
     @property
     def changes(self) -> int:

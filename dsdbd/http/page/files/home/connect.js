@@ -61,7 +61,7 @@ function influxWays(database) {
   const telegraf = ["[[outputs.influxdb]]", `  urls = ["${address}"]`, `  database = ${JSON.stringify(database)}`,
     ...(user ? [`  username = ${JSON.stringify(user)}`, '  password = "…"'] : [])];
   return [
-    way("Telegraf", "Add this to telegraf.conf. Telegraf creates the database automatically.", telegraf.join("\n")),
+    way("Telegraf", "Add this to telegraf.conf. Telegraf creates the database if its user may do so.", telegraf.join("\n")),
     way("Grafana", ["Add an ", h("b", {}, "InfluxDB"), " data source with the query language ", h("b", {}, "InfluxQL"),
       `, a database${user ? ", user and password" : ""}, and this URL:`], address),
     way("CLI", "Run queries, and check the cluster's status and activity.", `dsdb${host}${login}`),
@@ -81,7 +81,7 @@ function prometheus(database) {
 
 function openTelemetry(database) {
   const variables = {
-    PROTOCOL: "http/protobuf", ENDPOINT: `${apiAddress()}/v1/metrics?${new URLSearchParams({db: database})}`,
+    PROTOCOL: "http/protobuf", ENDPOINT: `${apiAddress()}/otlp/${encodeURIComponent(database)}/v1/metrics`,
     ...(userName() && {HEADERS: `Authorization=Token%20${encodeURIComponent(userName())}:…`}),
   };
   return way("OpenTelemetry", ["Set these variables for an SDK. In a Collector, use the URL as the metrics_endpoint of an ",
