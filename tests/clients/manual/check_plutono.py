@@ -5,6 +5,7 @@ import json
 import os
 import time
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -72,6 +73,11 @@ def test_data_sources(site, plutono, browser, save_recording):
         result = "document.querySelector('[aria-label=\"Data source settings page Alert\"]').innerText"
         return tab.until(f"!{result}.startsWith('Testing') && {result}")
 
+    def explore(source, error):
+        """For Prometheus, only a query shows the error. The connection test shows the name of the status."""
+        tab.open(f"{plutono.url}/explore?left={quote(json.dumps(['now-1h', 'now', source, {'expr': 'up'}]))}")
+        tab.wait_text(error)
+
     basic = {"basicAuth": True, "basicAuthUser": "ann", "secureJsonData": {"basicAuthPassword": "secret"}}
     login = {"user": "ann", "database": "telegraf", "secureJsonData": {"password": "secret"}}
     ((host, _, mode, _),) = row("sql", "PostgreSQL clients", "Grafana")
@@ -81,12 +87,13 @@ def test_data_sources(site, plutono, browser, save_recording):
         "promql": plutono.add_source("promql", "prometheus", site.proxy.url("/prometheus/telegraf"), **basic),
         "sql": plutono.add_source("sql", "postgres", host, jsonData={"sslmode": mode}, **login),
     }
-    bare = plutono.add_source("bare", "prometheus", site.proxy.url(""), **basic)
-    assert "set the Prometheus URL to /prometheus/DATABASE" in save_and_test(bare)
+    plutono.add_source("bare", "prometheus", site.proxy.url(""), **basic)
+    explore("bare", "set the Prometheus URL to /prometheus/DATABASE")
     assert 'database "telegraf" does not exist' in save_and_test(sources["sql"])
     site.create("telegraf")
-    for name, source in sources.items():
-        assert "READ" in save_and_test(source), name
+    for name in ("influxql", "sql"):
+        assert "READ" in save_and_test(sources[name]), name
+    explore("promql", "ann does not have the READ privilege")
     site.rows("GRANT READ ON telegraf TO ann")
     for name, source in sources.items():
         assert save_and_test(source).strip() in ("Data source is working", "Database Connection OK"), name

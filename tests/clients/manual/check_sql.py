@@ -63,7 +63,7 @@ def test_foreign_data_wrapper(site):
     script = f"""BEGIN; CREATE EXTENSION postgres_fdw;
         CREATE SERVER dsdb FOREIGN DATA WRAPPER postgres_fdw {settings(site, "postgres_fdw")[0]};
         CREATE USER MAPPING FOR CURRENT_USER SERVER dsdb OPTIONS (user 'ann', password 'secret');
-        IMPORT FOREIGN SCHEMA autogen FROM SERVER dsdb INTO public; {STATEMENT}; ROLLBACK"""
+        IMPORT FOREIGN SCHEMA public FROM SERVER dsdb INTO public; {STATEMENT}; ROLLBACK"""
     with record.empty_server() as directory:
         command = [program("psql"), "-XAt", "-h", str(directory), "-U", record.USER, record.DATABASE]
         follow_rejections(site, command, script)

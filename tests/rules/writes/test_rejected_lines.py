@@ -188,3 +188,9 @@ def test_large_unsigned_value_costs_only_that_value(cluster):
     error = responses[1].json["error"]
     assert error.startswith('partial write: unsigned value of field "hard"') and error.endswith("dropped=0")
     assert node.rows("SELECT * FROM other", db="d", epoch="ns") == [[1, 1], [2, 2], [3, 3]]
+
+
+def test_clients_of_influxdb_2_find_the_cause_in_the_key_message(cluster):
+    node = cluster.add().start()
+    document = request("POST", node.url("/api/v2/write", bucket="d"), b"m v=1").json
+    assert document == {"error": 'database not found: "d"', "code": "not_found", "message": 'database not found: "d"'}
