@@ -26,8 +26,8 @@ from dsdbd.meta.raft.prevote import PreVote, Step
 from dsdbd.meta.raft.transport.messages import Message, drop_known_entries
 
 _INITIAL_INDEX: Final = 1
-_MAX_VOTERS_THAT_NEED_ALL: Final = 2
 """The index of the no-op entry that pysyncobj writes into every new Raft log."""
+_MAX_VOTERS_THAT_NEED_ALL: Final = 2
 log = structlog.get_logger("raft")
 
 COMPACT_ENTRIES: Final = 5000
