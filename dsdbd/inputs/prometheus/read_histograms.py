@@ -29,9 +29,13 @@ if TYPE_CHECKING:
     from dsdbd.query import SeriesRows
 
     Native = list[tuple[Runs, Packed]]
-    """The runs of native histograms, each of which has one series and refers to the histograms beside it."""
+    """The runs of native histograms, each of which has one series and refers to the histograms beside it.
 
-FIELDS = (NATIVE, STALE)
+    An ordinary number stands for a scrape that has only the classic form.
+    """
+
+FIELDS = (NATIVE, STALE, VALUE)
+_STALE_NAN = np.int64(STALE_NAN_BITS).view(np.float64)
 
 
 def measurements(query: Selection, schema: Iterable[tuple[str, Container[str]]]) -> list[str]:
@@ -56,7 +60,8 @@ def add_rows(native: Native, query: Selection, rows: SeriesRows) -> int:
     if not all(one.matches(label_value(labels, one.name)) for one in inexact(query.matchers)):
         return 0
     time_ns, columns = rows.data[0].values, dict(zip(FIELDS, rows.data[1:], strict=True))
-    packed, values, _ = with_histograms(columns[NATIVE], *sample_values(columns, NATIVE, len(time_ns)))
+    packed, values, valid = with_histograms(columns[NATIVE], *sample_values(columns, NATIVE, len(time_ns)))
+    values = values if valid is None else np.where(valid, values, 0.0)
     native += [(runs, packed) for runs in runs_of(labels, time_ns, values, None)]
     return len(packed.data) + int(time_ns.nbytes)
 
@@ -73,28 +78,47 @@ def combined(found: FoundSamples, native: Native, query: Selection) -> FoundSamp
     A pattern that matches a histogram and its buckets gets the forms that were sent. A classic series that only stores
     a native histogram is returned to the queries that select it but not the histogram, or that list its name.
     """
-    sent = _times((_histogram_of(runs.labels[0], is_stored=False), runs) for runs in found.runs) if native else {}
+    native = _without_classic(native)
+    finite = [(_histogram_of(runs.labels[0], is_stored=False), runs) for runs in found.runs] if native else []
+    sent = _times((labels, runs.time_ns) for labels, runs in finite)
+    live = _times((labels, runs.time_ns[~is_stale(runs.values)]) for labels, runs in finite)
     # The stale marker of a classic histogram is in the same place as the marker of a native histogram.
     classic = sent.keys() - {runs.labels[0] for runs, packed in native if packed.histograms}
     native = [(runs, packed) for runs, packed in native if runs.labels[0] not in classic]
     derived = {
-        labels: np.setdiff1d(time_ns, sent.get(labels, time_ns[:0]))
-        for labels, time_ns in _times((runs.labels[0], runs) for runs, _ in native).items()
+        labels: np.setdiff1d(time_ns, live.get(labels, time_ns[:0]))
+        for labels, time_ns in _times((runs.labels[0], runs.time_ns) for runs, _ in native).items()
         if not returns_native(query, label_value(labels, NAME_LABEL))
     }
 
-    def remaining(runs: Runs) -> list[Runs]:
-        time_ns = derived.get(_histogram_of(runs.labels[0], is_stored=True)) if derived else None
-        if time_ns is None:
+    def remaining(runs: Runs, *, keeps_ends: bool = True) -> list[Runs]:
+        """Drop the derived samples. In the scrape that ends the classic form, they hide its stale markers."""
+        labels = _histogram_of(runs.labels[0], is_stored=True) if derived else ()
+        if labels not in derived:
             return [runs]
-        return runs_of(runs.labels[0], runs.time_ns, runs.values, ~np.isin(runs.time_ns, time_ns))
+        is_derived = np.isin(runs.time_ns, derived[labels])
+        is_end = is_derived & np.isin(runs.time_ns, sent.get(labels, runs.time_ns[:0])) & keeps_ends
+        return runs_of(runs.labels[0], runs.time_ns, np.where(is_end, _STALE_NAN, runs.values), ~is_derived | is_end)
 
     return FoundSamples(
         [one for runs in found.runs for one in remaining(runs)] + [runs for runs, own in native if not own.histograms],
-        [one for runs in found.histograms for one in remaining(runs)],
+        [one for runs in found.histograms for one in remaining(runs, keeps_ends=False)],
         packed=[(one, packed) for runs, packed in found.packed for one in remaining(runs)]
         + [(runs, packed) for runs, packed in native if packed.histograms],
     )
+
+
+def _without_classic(native: Native) -> Native:
+    """Drop the scrapes that have only the classic form, and the stale markers that end them."""
+    classic = _times((runs.labels[0], runs.time_ns[np.isfinite(runs.values)]) for runs, _ in native)
+    times = {labels: np.unique(one) for labels, one in _times((r.labels[0], r.time_ns) for r, _ in native).items()}
+    kept: Native = []
+    for runs, packed in native:
+        labels = runs.labels[0]
+        previous_ns = times[labels][(times[labels].searchsorted(runs.time_ns) - 1).clip(0)]
+        is_classic = np.isfinite(runs.values) | is_stale(runs.values) & np.isin(previous_ns, classic[labels])
+        kept += [(one, packed) for one in runs_of(labels, runs.time_ns, runs.values, ~is_classic)]
+    return kept
 
 
 def _histogram_of(labels: Labels, *, is_stored: bool) -> Labels:
@@ -111,11 +135,11 @@ def _histogram_of(labels: Labels, *, is_stored: bool) -> Labels:
     return with_labels(without_label(labels, BOUND_LABEL), [(NAME_LABEL, name)]) if belongs else ()
 
 
-def _times(pairs: Iterable[tuple[Labels, Runs]]) -> dict[Labels, Int64s]:
+def _times(pairs: Iterable[tuple[Labels, Int64s]]) -> dict[Labels, Int64s]:
     times: dict[Labels, list[Int64s]] = {}
-    for labels, runs in pairs:
+    for labels, time_ns in pairs:
         if labels:
-            times.setdefault(labels, []).append(runs.time_ns)
+            times.setdefault(labels, []).append(time_ns)
     return {labels: np.concatenate(parts) for labels, parts in times.items()}
 
 
@@ -135,12 +159,11 @@ def are_histograms(values: Floats) -> Bools:
 def encode(texts: Sequence[str], time_ms: Int64s, references: Floats) -> bytes:
     """Encode references to stored strings, and stale markers, as the ``histograms`` of a ``TimeSeries`` message."""
     histograms: list[Any] = []
-    stale_nan = float(np.int64(STALE_NAN_BITS).view(np.float64))
     for time, row, ends in zip(time_ms.tolist(), rows_of(references).tolist(), is_stale(references), strict=True):
         if ends:
             is_float = bool(histograms) and histograms[-1].HasField("count_float")
             counts = ("count_float", "zero_count_float") if is_float else ("count_int", "zero_count_int")
-            histogram = messages.Histogram(sum=stale_nan, **dict.fromkeys(counts, 0))
+            histogram = messages.Histogram(sum=float(_STALE_NAN), **dict.fromkeys(counts, 0))
         else:
             histogram = messages.Histogram.FromString(binascii.a2b_base64(texts[row]))
         # A hint about a reset refers to the sender's previous sample, which need not be the previous one here.

@@ -11,7 +11,7 @@ from dsdbd.inputs.prometheus.read_request import BUCKET_FIELDS
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import HISTOGRAM, INFINITE_BOUND, NAME_LABEL, NATIVE, VALUE, original_label
 from dsdbd.promql.labels import BOUND_LABEL, label_value
-from dsdbd.promql.reading.runs import sample_values, with_histograms
+from dsdbd.promql.reading.runs import sample_values, separate_markers, with_histograms
 from dsdbd.promql.reading.selection import inexact
 from dsdbd.promql.reading.series_labels import labels_of
 
@@ -53,7 +53,8 @@ def add_rows(found: FoundSamples, query: Selection, rows: SeriesRows) -> int:
         found.packed += [(one, packed) for one in runs]
     else:
         found.runs += runs
-    found.histograms += read_histograms.runs_of(labels, time_ns, columns[HISTOGRAM].values, columns[HISTOGRAM].valid)
+    markers = columns[HISTOGRAM]
+    found.histograms += read_histograms.runs_of(labels, time_ns, separate_markers(markers.values), markers.valid)
     return len(time_ns) * SAMPLE_BYTES + (0 if packed is None else len(packed.data))
 
 

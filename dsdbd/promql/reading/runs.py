@@ -16,6 +16,7 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
     FIXED_BOUNDS,
+    SPARSE_BOUNDS,
     STALE,
     STALE_NAN_BITS,
     nonfinite_field,
@@ -31,6 +32,11 @@ Floats = npt.NDArray[np.float64]
 SAMPLE_BYTES = 16
 SERIES_COST = 32
 """The number of samples that take as much memory and time as the labels of a series."""
+SEPARATE_BOUNDS = 0.5
+"""What an owner returns for ``SPARSE_BOUNDS`` if the finite buckets are not fields of the point, and so may be classic.
+
+Version 0.4.0 treats it like ``SPARSE_BOUNDS``, and never returns it.
+"""
 
 
 class Runs(NamedTuple):
@@ -199,3 +205,8 @@ def with_histograms(column: Column | None, values: Floats, valid: Bools | None) 
     at, values = np.flatnonzero(column.valid), values.copy()
     values[at] = references(np.arange(len(at)))
     return Packed.of(column.take(at).values), values, None if valid is None else valid | column.valid
+
+
+def separate_markers(markers: Floats) -> Floats:
+    """Return the markers for the values of ``HISTOGRAM`` in a series that has only the bucket ``+Inf``."""
+    return np.where(markers == SPARSE_BOUNDS, SEPARATE_BOUNDS, markers)

@@ -33,6 +33,7 @@ from dsdbd.promql.reading.runs import (
     FoundSamples,
     Runs,
     sample_values,
+    separate_markers,
     with_histograms,
 )
 from dsdbd.promql.reading.selection import Selection, tag_predicate
@@ -167,7 +168,8 @@ class SampleScan:
             if marker is None or marker.type is not FieldType.FLOAT:
                 continue
             if has_totals:
-                self.found.histograms += _runs(chunk, labels, marker.values, marker.valid)
+                markers = marker.values if metric.label else separate_markers(marker.values)
+                self.found.histograms += _runs(chunk, labels, markers, marker.valid)
             elif metric.field == NATIVE and valid is not None and (marker.valid is None or marker.valid[~valid].any()):
                 self.found.native_histograms.append(metric.name)
 

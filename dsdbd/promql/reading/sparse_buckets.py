@@ -19,13 +19,13 @@ import numpy as np
 from dsdbd.errors import Unavailable
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.histograms.classic import bound_text
-from dsdbd.model.metric_storage import FIXED_BOUNDS, INFINITE_BOUND, NAME_LABEL, STALE_NAN_BITS
+from dsdbd.model.metric_storage import FIXED_BOUNDS, INFINITE_BOUND, NAME_LABEL, SPARSE_BOUNDS, STALE_NAN_BITS
 from dsdbd.promql.errors import Info
 from dsdbd.promql.histograms.cumulative import cumulative
 from dsdbd.promql.histograms.references import is_histogram, rows_of
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, Labels, label_value, with_labels, without_label, without_name
-from dsdbd.promql.reading.runs import Floats, FoundSamples, Runs
+from dsdbd.promql.reading.runs import SEPARATE_BOUNDS, Floats, FoundSamples, Runs
 from dsdbd.promql.reading.samples import Samples, SeriesRuns, is_stale
 from dsdbd.promql.reading.selection import NS_PER_MS, Selection
 
@@ -74,6 +74,9 @@ class _Expansion:
             # OTLP, subscriptions and imports over older data also store native bounds.
             layouts = [table.layouts[at] for at in np.unique(table.heads["layout"][rows_of(top.counts[mask])])]
             foreign = [bucket for bucket in finite if not any(one.has_exponential(bucket.bound) for one in layouts)]
+            if not foreign:
+                at = mask & np.isin(top.time_ms, marked_ms[markers == SEPARATE_BOUNDS])
+                foreign = self._without_copies(table, finite, top.time_ms[at], rows_of(top.counts[at]))
             is_classic = mask & _has_classic_buckets(foreign, top.time_ms[mask], top.time_ms)
             markers = np.where(np.isin(marked_ms, top.time_ms[is_classic]), FIXED_BOUNDS, markers)
             mask &= ~is_classic
@@ -83,6 +86,22 @@ class _Expansion:
             for bound, at, counts in cumulative(table, rows_of(top.counts[mask]), self._add)
         ]
         return [*derived, *finite, top._replace(counts=table.magnitudes(top.counts))], marked_ms, markers
+
+    def _without_copies(self, table: Table, finite: list[_Bucket], time_ms: Int64s, rows: Int64s) -> list[_Bucket]:
+        """Drop the samples of the scrapes whose stored bounds are those of their native histograms, the ``rows``.
+
+        Classic bounds are often powers of two as well, but they do not follow the observations.
+        """
+        is_twin = np.isin(time_ms, np.concatenate([bucket.time_ms for bucket in finite]))
+        if not is_twin.any():
+            return []
+        time_ms, stored = time_ms[is_twin], {bucket.bound for bucket in finite}
+        derived = {bound: time_ms[at] for bound, at, _ in cumulative(table, rows[is_twin], self._add)}
+        missing = [times for bound, times in derived.items() if bound not in stored]
+        extra = [np.setdiff1d(np.intersect1d(one.time_ms, time_ms), derived.get(one.bound, [])) for one in finite]
+        classic_ms = np.concatenate(missing + extra)
+        kept = [(one, np.isin(one.time_ms, classic_ms) | is_stale(one.counts)) for one in finite]
+        return [one._replace(time_ms=one.time_ms[at], counts=one.counts[at]) for one, at in kept if at.any()]
 
     def _add(self, samples: int) -> None:
         self._samples += samples
@@ -289,7 +308,9 @@ def _replica_buckets(
     """Give the native histograms of one replica the ``bounds`` of the merged histograms. Omit those that lack one."""
     stored = SeriesRuns([runs]).joined()
     native = stored.where(is_histogram(stored.values)).pruned()
-    plain, histograms = _separated(selection, stored, native._replace(values=np.ones(len(native.values))), expansion)
+    kinds = [SPARSE_BOUNDS if bounds.get(without_label(one, BOUND_LABEL)) else SEPARATE_BOUNDS for one in native.labels]
+    markers = native._replace(values=np.repeat(kinds, np.diff(native.offsets)))
+    plain, histograms = _separated(selection, stored, markers, expansion)
     series = [one for one in plain if not bounds.get(without_label(one[0], BOUND_LABEL))]
     for one in histograms:
         (counts,) = _common_counts([one], texts := bounds.get(one.labels, []), set())

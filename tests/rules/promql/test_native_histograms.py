@@ -8,6 +8,7 @@ import pytest
 from dsdb_cli.output.promql_results import response_of
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
+from dsdbd.model.histograms.classic import classic_samples
 from dsdbd.model.metric_storage import is_stale
 from tests.live.daemons import request, wait_until
 from tests.reference.promql.api import STALE, labels_of
@@ -75,6 +76,36 @@ def test_classic_buckets_take_precedence_while_they_are_sent(api):
         {"1.5": 3, "+Inf": 4},
         {"1": 0, "2": 4, "+Inf": 4},
     ]
+
+
+@pytest.mark.parametrize(("schema", "classic"), [(0, {"2": 4, "4": 4}), (0, {"1": 0, "2": 4, "4": 4}), (3, {"1": 0})])
+def test_classic_bounds_can_be_powers_of_two(api, schema, classic):
+    api.write([(RPC, [(time, Histogram(4, 4.2, schema, positive={1: 4})) for time in (1, 2)])])
+    api.write((labels_of({"__name__": "rpc_bucket", "pod": "a", "le": le}), [(1, classic[le])]) for le in classic)
+    api.write([(labels_of({"__name__": "rpc", "pod": "b"}), [(1, Histogram(1, 9, schema, positive={25: 1}))])])
+    for time in (1, 2):
+        found = api.instant("rpc_bucket unless on (pod) rpc_count == 1", time)
+        assert values_by("le", found) == classic | {"+Inf": 4}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_stored_copies_of_native_buckets_are_not_classic(node, api, seed):
+    """A subscription, or an import over data of version 0.3.0, stores both the histogram and its buckets."""
+    choose, sent = random.Random(seed), []
+    for pod in "abc":
+        for time in (1, 2, 3):
+            sides = [{at: choose.randrange(3) for at in choose.sample(range(-4, 5), 3)} for _ in range(2)]
+            zeros = choose.randrange(2)
+            count = zeros + sum(sum(side.values()) for side in sides)
+            sent.append((pod, time, Histogram(count, 1, seed, *sides, zeros, 2.0**-128)))
+    api.write((labels_of({"__name__": "rpc", "pod": pod}), [(time, one)]) for pod, time, one in sent)
+    expected = api.range("sum by (le) (rpc_bucket)", 1, 3, 1)
+    api.write(
+        (labels_of({"__name__": "rpc_bucket", "pod": pod, "le": bound}), [(time, value)])
+        for pod, time, one in sent
+        for _, bound, value in classic_samples(one.message())[2:-1]
+    )
+    assert api.range("sum by (le) (rpc_bucket)", 1, 3, 1) == expected and len(expected.series) > 9
 
 
 def test_classic_buckets_replace_a_native_histogram(api):

@@ -16,7 +16,8 @@ from tests.reference.promql.api import labels_of
 from tests.reference.promql.histograms import Histogram
 
 DAY_MS = 86_400_000
-BOUNDS = ("1.0", "5.0", "+Inf")
+BOUNDS = (("1.0", "5.0", "+Inf"), ("1.0", "8.0", "+Inf"), ("2", "4", "+Inf"))
+"""The native histograms can have the finite bounds of the last two layouts too."""
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +45,7 @@ def encoded(time_ms, value):
     return one.SerializeToString()
 
 
-def scrapes(choose, pod, has_native, has_classic):
+def scrapes(choose, pod, has_native, has_classic, bounds):
     """Return a target's series. It has gaps, which Prometheus ends with stale markers."""
     found, is_up = defaultdict(list), False
     for step in range(1, 14):
@@ -58,18 +59,18 @@ def scrapes(choose, pod, has_native, has_classic):
             values["rpc", ""] = Histogram(count, 1.5 * count, positive=buckets) if is_up else Histogram(0, STALE_NAN)
         if has_classic:
             values |= {("rpc_count", ""): count, ("rpc_sum", ""): 1.5 * count}
-            values |= {("rpc_bucket", bound): count - 2 + at for at, bound in enumerate(BOUNDS)}
+            values |= {("rpc_bucket", bound): count - 2 + at for at, bound in enumerate(bounds)}
         for (name, bound), value in values.items():
             labels = labels_of({"__name__": name, "pod": pod} | ({"le": bound} if bound else {}))
             found[labels].append((step * DAY_MS, value if is_up or name == "rpc" else STALE_NAN))
     return found
 
 
-@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=50)))
+@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=50)))
 def test_result_equals_what_was_sent(api, seed):
     choose, sent = random.Random(seed), {}
     for pod, has_native, has_classic in (("native", True, False), ("both", True, True), ("classic", False, True)):
-        sent |= scrapes(choose, pod, has_native, has_classic)
+        sent |= scrapes(choose, pod, has_native, has_classic, BOUNDS[seed % len(BOUNDS)])
     api.write(sent.items())
     selectors = [
         {"__name__": "rpc", "pod": "native|both"},
@@ -113,3 +114,21 @@ def test_stale_marker_has_the_kind_of_the_sample_that_it_ends(api):
     samples = [(1, 7.0), (2, STALE_NAN), (3, one), (4, Histogram(0, STALE_NAN)), (5, 8.0)]
     api.write([(labels, samples)])
     assert read(api, {"__name__": "rpc"}) == {(labels, time_ms): encoded(time_ms, value) for time_ms, value in samples}
+
+
+@pytest.mark.parametrize("forms", ["c c n n", "c c - n", "n n c c", "n - c -", "b b n n", "b b c c", "c b b -"])
+def test_sender_changes_the_form(api, forms):
+    """A scrape has the classic form, the native form, both or neither, and it ends the forms that it lacks."""
+    sent, before, one = defaultdict(list), "", Histogram(3, 2, positive={1: 3})
+    classic = [{"__name__": "rpc_count"}, *({"__name__": "rpc_bucket", "le": bound} for bound in BOUNDS[0])]
+    for step, form in enumerate(forms.replace("b", "cn").split(), 1):
+        if "n" in form + before:
+            sent[labels_of({"__name__": "rpc"})].append((step, one if "n" in form else Histogram(0, STALE_NAN)))
+        for labels in [*classic, {"__name__": "rpc_sum"}] if "c" in form + before else ():
+            value = 2 if labels["__name__"] == "rpc_sum" else 3
+            sent[labels_of(labels)].append((step, value if "c" in form else STALE_NAN))
+        before = form
+    api.write(sent.items())
+    expected = {(labels, time_ms): encoded(time_ms, value) for labels in sent for time_ms, value in sent[labels]}
+    assert read(api, {"__name__": "rpc.*"}) == expected
+    assert read(api, {"__name__": "rpc"}) == {key: one for key, one in expected.items() if key[0][0][1] == "rpc"}
