@@ -23,13 +23,19 @@ VALUE = "value"
 """The field that holds the samples of a Prometheus metric."""
 STALE = "__stale__"
 """The marker field whose value 1 ends every metric of a series. An ordinary value with equal timestamp overrides it."""
+CLASSIC_END, CLASSIC_END_LEVEL = 2.0, 11
+"""The value of ``STALE`` that ends the bucket ``+Inf`` of a classic histogram, but not the native one in its series.
+
+Both markers can have the same timestamp and arrive in any order. The marker of the native histogram therefore also sets
+``HISTOGRAM``. Below the feature level, every marker is 1 and ends both forms.
+"""
 STALE_NAN_BITS = 0x7FF0000000000002
 """The bits of the NaN that Prometheus uses as a stale marker."""
 HISTOGRAM = "__histogram__"
 """The marker field of histograms. Its value is ``FIXED_BOUNDS``, or a positive number for sparse bounds.
 
-An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``,
-except in stale markers. A stale native histogram has no bounds, so all of its buckets end when that series ends.
+An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``.
+A stale marker has ``FIXED_BOUNDS`` or nothing. It has no bounds, so all of its buckets end when that series ends.
 """
 FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
 """With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds.

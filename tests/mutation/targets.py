@@ -154,6 +154,11 @@ TARGETS = {
         "query/summaries/stored_rows.py",
         "query/summaries/values.py",
     ),
+    "histogram-forms": (
+        "inputs/prometheus/read_histograms.py combined _without_classic",
+        "inputs/prometheus/stale_markers.py separate_forms",
+        "promql/reading/sparse_buckets.py _without_copies",
+    ),
     "system-tables": (
         "coordinator/usage/collection.py",
         "sql/system_tables/__init__.py table may_read",

@@ -15,7 +15,10 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
+    CLASSIC_END,
     FIXED_BOUNDS,
+    HISTOGRAM,
+    NATIVE,
     SPARSE_BOUNDS,
     STALE,
     STALE_NAN_BITS,
@@ -186,6 +189,9 @@ def sample_values(columns: Mapping[str, Column], field: str, rows: int) -> tuple
         if valid is None or column is None or column.type is not FieldType.FLOAT:
             continue
         at = np.flatnonzero(~valid if column.valid is None else column.valid & ~valid)
+        if field == NATIVE and marker == STALE:
+            flags = columns.get(HISTOGRAM, Column.missing(FieldType.FLOAT, rows)).valid
+            at = at if flags is None else at[flags[at] | (column.values[at] != CLASSIC_END)]
         if len(at):
             values, valid = values.copy(), valid.copy()
             valid[at] = True

@@ -76,7 +76,8 @@ class SampleScan:
             is_empty &= source.metrics[0].field == NATIVE and NATIVE not in source.summary.fields
             self._read_source(reader, source)
         for name in (self._selection.exact_names() or ())[:1] if is_empty else ():
-            if any(HISTOGRAM in reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")):
+            stored = [reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")]
+            if any(HISTOGRAM in fields and fields.keys() - {HISTOGRAM, STALE} for fields in stored):
                 self.found.native_histograms.append(name)
 
     def _draw(self, reader: ShardReader, among: Sequence[str] | None, examples: Examples) -> None:
@@ -170,7 +171,7 @@ class SampleScan:
             if has_totals:
                 markers = marker.values if metric.label else separate_markers(marker.values)
                 self.found.histograms += _runs(chunk, labels, markers, marker.valid)
-            elif metric.field == NATIVE and valid is not None and (marker.valid is None or marker.valid[~valid].any()):
+            elif metric.field == NATIVE and valid is not None and _has_any(marker.valid, ~valid):
                 self.found.native_histograms.append(metric.name)
 
     def _charge(self, cost: int) -> None:
@@ -181,6 +182,10 @@ class SampleScan:
             raise TooManySamples
         check_may_scan(cost // 2 + SERIES_COST)
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)
+
+
+def _has_any(valid: Bools | None, rows: Bools) -> bool:
+    return bool((rows if valid is None else valid & rows).any())
 
 
 def _has_totals(source: Source, metric: Metric) -> bool:

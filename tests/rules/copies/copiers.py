@@ -22,6 +22,7 @@ from pyarrow import csv, parquet
 from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.packing import pack, validated
+from dsdbd.model.metric_storage import is_stale
 from tests.helpers.spark import spark_module
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request
@@ -116,7 +117,7 @@ def exported_buckets(directory):
     tables = [*map(csv.read_csv, directory.rglob("delay_bucket.csv"))]
     tables += [parquet.ParquetFile(path).read() for path in directory.rglob("delay_bucket/*/*.parquet")]
     found = []
-    for row in (row for table in tables for row in table.to_pylist()):
+    for row in (row for table in tables for row in table.to_pylist() if row["value"] is not None):
         tags = {key: row[key] for key in ("__name__", "host")} | {"le": row["le"].removeprefix("'")}
         found += point("delay_bucket", tags, int(row["time"].timestamp()) * 10**9, value=float(row["value"])).items()
     assert len(dict(found)) == len(found), "a bucket was exported twice"
@@ -242,9 +243,9 @@ def remote_read(source, _):
     for series in (messages.TimeSeries.FromString(one) for result in results for one in result.timeseries):
         tags = {label.name.decode(): label.value.decode() for label in series.labels}
         name = tags.pop("__name__")
-        for sample in series.samples:
+        for sample in (one for one in series.samples if not is_stale(one.value)):
             found += point(name, tags, sample.timestamp * 10**6, value=sample.value).items()
-        for histogram in series.histograms:
+        for histogram in (one for one in series.histograms if not is_stale(one.sum)):
             time_ns, histogram.timestamp = histogram.timestamp * 10**6, 0
             histograms[tags["host"], time_ns] = pack(validated(histogram))
     sent = {key: value for key, value in source.written.items() if key.field == "__native__"}

@@ -12,6 +12,7 @@ import pyarrow as pa
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.classic import classic_samples
 from dsdbd.model.histograms.packing import pack, validated
+from tests.inputs.prometheus.requests import STALE_NAN
 from tests.live.daemons import request, wait_until
 from tests.rules.copies.source import DAY, HOSTS, HOUR, MINUTE, SECOND, TYPES, WEEK, line_protocol, point, stored_values
 from tests.rules.downsampling.history import wait_finished
@@ -53,14 +54,7 @@ def native_histograms(source):
                 "positive_spans": [{"offset": source.choose.randrange(3), "length": 3}],
                 "positive_deltas": [after - before for before, after in pairwise([0, *counts])],
             }
-            labels = [{"name": b"__name__", "value": b"delay"}, {"name": b"host", "value": host.encode()}]
-            series = messages.TimeSeries(labels=labels, histograms=[fields | {"timestamp": time_ns // 10**6}])
-            body = messages.WriteRequest(timeseries=[series.SerializeToString()]).SerializeToString()
-            url = source.first.url("/api/v1/prom/write", db="db")
-            response = request(
-                "POST", url, pa.compress(body, codec="snappy", asbytes=True), {"Content-Type": "application/x-protobuf"}
-            )
-            assert response.status == 204, response.body
+            _send(source, {"__name__": "delay", "host": host}, histograms=[fields | {"timestamp": time_ns // 10**6}])
             histogram = validated(messages.Histogram(**fields))
             for suffix, bound, value in classic_samples(histogram):
                 name = f"delay{suffix}"
@@ -68,6 +62,26 @@ def native_histograms(source):
                 markers = {"__histogram__": 1.0, "__native__": pack(histogram)} if bound == "+Inf" else {}
                 model = source.derived if bound and not markers else source.written
                 model |= point(name, tags, time_ns, value=value, **markers)
+    # Stale markers end the classic form on two hosts, and the native form on the second.
+    end_ns = source.now_ns - DAY + MINUTE
+    _send(
+        source, {"__name__": "delay", "host": HOSTS[1]}, histograms=[{"timestamp": end_ns // 10**6, "sum": STALE_NAN}]
+    )
+    for name in ("delay_count", "delay_sum"):
+        source.written |= point(name, {"__name__": name, "host": HOSTS[1]}, end_ns, __stale__=1.0)
+    for host, markers in ((HOSTS[0], {}), (HOSTS[1], {"__histogram__": 0.0})):
+        tags = {"__name__": "delay_bucket", "host": host, "le": "+Inf"}
+        _send(source, tags, samples=[{"timestamp": end_ns // 10**6, "value": STALE_NAN}])
+        source.written |= point("delay_bucket", tags, end_ns, __stale__=2.0, **markers)
+
+
+def _send(source, tags, **values):
+    labels = [{"name": name.encode(), "value": value.encode()} for name, value in tags.items()]
+    body = messages.WriteRequest(timeseries=[messages.TimeSeries(labels=labels, **values).SerializeToString()])
+    packed = pa.compress(body.SerializeToString(), codec="snappy", asbytes=True)
+    url = source.first.url("/api/v1/prom/write", db="db")
+    response = request("POST", url, packed, {"Content-Type": "application/x-protobuf"})
+    assert response.status == 204, response.body
 
 
 def database_options(source):

@@ -44,7 +44,7 @@ def test_stale_marker_in_the_next_shard_group(node, api, write):
     write(node, api, "a", MONDAY_MS + WEEK_MS - 1, [1.5], 0)
     write(node, api, "a", MONDAY_MS + WEEK_MS, [], 0)
     result = api.range("histogram_count(rpc)", MONDAY_MS + WEEK_MS - 1, MONDAY_MS + WEEK_MS + 1, 1)
-    assert result.series[0][1] == [(MONDAY_MS + WEEK_MS - 1, 1)]
+    assert result.series[0][1] == [(MONDAY_MS + WEEK_MS - 1, 1)] and not result.warnings
 
 
 @pytest.mark.parametrize("write", [write_native, write_exponential])

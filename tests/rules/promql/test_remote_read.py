@@ -132,3 +132,19 @@ def test_sender_changes_the_form(api, forms):
     expected = {(labels, time_ms): encoded(time_ms, value) for labels in sent for time_ms, value in sent[labels]}
     assert read(api, {"__name__": "rpc.*"}) == expected
     assert read(api, {"__name__": "rpc"}) == {key: one for key, one in expected.items() if key[0][0][1] == "rpc"}
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("native_marker", [Histogram(0, STALE_NAN), STALE_NAN], ids=["histogram", "float"])
+def test_classic_marker_ends_only_the_classic_form(api, order, native_marker):
+    """After a reload that turns the classic form off, Prometheus ends it a little later than the next scrape."""
+    one, rpc = Histogram(3, 2, positive={1: 3}), [labels_of({"__name__": "rpc", "pod": pod}) for pod in "ab"]
+    top = [labels_of({"__name__": "rpc_bucket", "le": "+Inf", "pod": pod}) for pod in "ab"]
+    api.write((labels, [(10, one), (20, one)]) for labels in rpc)
+    for marker in [(top[0], STALE_NAN), (top[1], STALE_NAN), (rpc[1], native_marker)][::order]:
+        api.write([(marker[0], [(21, marker[1])])])
+    found = api.instant("histogram_count(rpc)", 22)
+    assert (found.series, found.warnings) == ([((("pod", "a"),), [(22, 3)])], ())
+    assert api.instant('rpc_bucket{le="+Inf"}', 22).series == []
+    assert read(api, {"__name__": "rpc"}, 20).keys() == {(rpc[0], 20), (rpc[1], 20), (rpc[1], 21)}
+    assert read(api, {"__name__": "rpc.*", "pod": "a"}, 20).keys() == {(rpc[0], 20), (top[0], 21)}
