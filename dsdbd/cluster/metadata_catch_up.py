@@ -114,8 +114,8 @@ class MetadataCatchUp:
                     raise
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    async def newer(self) -> bool:
+    async def newer(self, timeout_s: float = _CONFIRM_TIMEOUT_S) -> bool:
         """Apply every metadata change committed so far; return True if any was new to this node. Raises NoLeader."""
         before = self._node.metadata.state.index
-        await self._node.metadata.barrier(_CONFIRM_TIMEOUT_S)
+        await self._node.metadata.barrier(timeout_s)
         return self._node.metadata.state.index > before

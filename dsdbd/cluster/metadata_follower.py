@@ -43,6 +43,8 @@ EXECUTE_TIMEOUT_S = 5.0
 """How long a meta node tries to commit a command before it responds."""
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
+_ASK_NEXT_S = 0.5
+"""How long a barrier waits for a meta node, which may hang, before it asks the next one as well."""
 _DOWN_TIMEOUT_S = 0.5
 """The timeout for polling a meta node that is down. A longer wait would delay discovering a newly elected leader."""
 
@@ -128,12 +130,27 @@ class MetadataFollower:
     async def barrier(self, timeout_s: float) -> int:
         """Return a Raft index that was committed after this call started. Raises ProposalFailed."""
         reasons: list[str] = []
-        for address in self._nodes():
+
+        async def ask(address: str) -> int | None:
             try:
                 return int(await self._peers.call(address, "POST", "/cluster/barrier", timeout_s=timeout_s + 1.0))
             except (DSDBError, ValueError) as error:
-                if not isinstance(error, NotAVoter):
+                if not isinstance(error, NotAVoter) and str(error) not in reasons:
                     reasons.append(str(error))
+                return None
+
+        left, waiting = self._nodes(), set[asyncio.Task[int | None]]()
+        try:
+            while left or waiting:
+                if left:
+                    waiting.add(asyncio.create_task(ask(left.pop(0)), name="barrier"))
+                wait_s = _ASK_NEXT_S if left else None
+                done, waiting = await asyncio.wait(waiting, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+                if indexes := [index for task in done if (index := task.result()) is not None]:
+                    return indexes[0]
+        finally:
+            for task in waiting:
+                task.cancel()
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=False)
 
     def _nodes(self) -> list[str]:

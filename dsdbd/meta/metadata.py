@@ -39,6 +39,8 @@ _CONFIRMED_S = 0.5
 
 It is shorter than the time for which a change waits for a lagging node (``propagate_metadata``).
 """
+_READ_ONLY, _NOT_LATEST = "the metadata is temporarily read-only: ", "cannot read the latest metadata: "
+"""The beginnings of errors. On a non-voter, the reasons that meta nodes have given start in the same way."""
 _Decision = TypeVar("_Decision")
 
 
@@ -215,7 +217,7 @@ class Metadata:
             pause_s = min(pause_s * 2, _MAX_PAUSE_S)
         if outcome_unknown:
             raise OutcomeUnknown(f"the metadata change was not confirmed within {timeout_s:g}s: {reason}")
-        raise NoLeader(f"the metadata is temporarily read-only: {reason}")
+        raise NoLeader(_READ_ONLY + reason.replace(_READ_ONLY, ""))
 
     async def barrier(self, timeout_s: float) -> None:
         """Wait until this node's state includes every change that was committed before the call. Raises NoLeader."""
@@ -224,7 +226,7 @@ class Metadata:
         try:
             index = await self.backend.barrier(timeout_s)
         except ProposalFailed as error:
-            raise NoLeader(f"cannot read the latest metadata: {error.reason}") from error
+            raise NoLeader(_NOT_LATEST + error.reason.replace(_NOT_LATEST, "")) from error
         if not await self.wait_index(index, timeout_s):
             raise NoLeader(f"this node did not catch up with the metadata within {timeout_s:g}s")
 
@@ -240,7 +242,7 @@ class Metadata:
             self._confirmation = self._loop.create_task(self._is_current(), name="confirm metadata")
         if not await asyncio.shield(self._confirmation):
             raise NoLeader(
-                "this node cannot reach a majority of the meta nodes, so its metadata may be outdated; retry, or use "
+                "this node cannot reach the leader of the meta nodes, so its metadata may be outdated; retry, or use "
                 f"another node. According to that metadata, the request would be rejected: {rejection}"
             )
 

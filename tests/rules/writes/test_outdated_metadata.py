@@ -142,6 +142,22 @@ def test_survivor_of_two_voters_knows_that_its_metadata_is_current(cluster, lead
     assert found == REJECTED | {"database": 503, "duration": 503}
 
 
+def test_data_node_does_not_wait_for_a_meta_node_that_hangs(cluster):
+    voters = start(cluster, 3)
+    node = cluster.add(join=[voters[0].meta_address], settings=SETTINGS | {"meta": ["enabled = false"]}).start()
+    cluster.advance(5)
+    assert send(node, "1", "d", **login("admin")) == 204
+    for hanging, statuses in ((filter(is_leader, voters), (403, 404)), (voters, (503, 503))):
+        for voter in hanging:
+            cluster.network.drop(node, voter, "/cluster/barrier")
+        for database, status in zip(("d", "missing"), statuses, strict=True):
+            cluster.advance(1)
+            start_s = cluster.now_s
+            assert send(node, "1", database, **login("ungranted")) == status
+            # The cluster's clock is simulated. Telegraf gives up after five seconds.
+            assert cluster.now_s - start_s < (5 if status == 503 else 1)
+
+
 def test_failed_logins_cause_few_raft_entries(cluster):
     first, *_ = start(cluster, 3)
 

@@ -53,6 +53,8 @@ log = structlog.get_logger("http")
 LINE_PROTOCOL = BodyFormat()
 NO_ADDRESS = "-"
 """The placeholder for a client whose connection has no remote address."""
+_NEWER_TIMEOUT_S = 2.5
+"""The wait for a database that this node does not know. Telegraf must get the cause before its timeout of 5 seconds."""
 
 
 class WriteHandler:
@@ -107,7 +109,7 @@ class WriteHandler:
             raise RequestError("database is required")
         databases = self._node.metadata.state.databases
         if database not in databases and not (
-            await self._catch_up.newer() and database in self._node.metadata.state.databases
+            await self._catch_up.newer(_NEWER_TIMEOUT_S) and database in self._node.metadata.state.databases
         ):
             raise NotFound(f'database not found: "{database}"')
         await self._auth.authorize_write(user, database)
