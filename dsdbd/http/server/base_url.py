@@ -12,7 +12,9 @@ if TYPE_CHECKING:
 
 BASE_URLS = ("/prometheus/{db}", "/prometheus/{db}/{rp}")
 UNTIDY_STARTS = (b"/prometheus/", b"//prometheus/")
+_BASE = re.compile(r"/prometheus(/[^/]+){1,2}")
 _BELOW_BASE = re.compile(r"/prometheus(/[^/]+){1,2}/api/v1/")
+_NOT_FOR_WRITES = "this is the base URL for queries. Remote write uses /prometheus/DATABASE/api/v1/write"
 
 
 def tidy_target(target: bytes) -> bytes:
@@ -21,8 +23,12 @@ def tidy_target(target: bytes) -> bytes:
     return b"/" + b"/".join(filter(None, path.split(b"/"))) + mark + query
 
 
-def unknown_route(path: str) -> str:
-    """Return the error for a path without a route if a Prometheus client seems to have requested it, or else ""."""
+def unknown_route(path: str, status: int) -> str:
+    """Return the error for the status 404 or 405 if a metrics client seems to have a wrong URL, or else ""."""
+    if status == 405:
+        return _NOT_FOR_WRITES if _BASE.fullmatch(path) else ""
+    if f"{path}/".startswith("/otlp/"):
+        return "send OTLP metrics with POST to /otlp/DATABASE/v1/metrics, or set the OTLP endpoint to /otlp/DATABASE"
     if _BELOW_BASE.match(path):
         return "DSDB does not implement this route of Prometheus' API"
     if "/api/v1/" not in path and path not in ("/prometheus", "/federate"):

@@ -50,9 +50,10 @@ async def handle_errors(request: web.Request, handler: Handler) -> web.StreamRes
     except web.HTTPException as error:
         if error.status not in (404, 405):
             raise
-        if error.status == 404 and (message := unknown_route(request.path)):
-            return web.json_response({"status": "error", "errorType": "not_found", "error": message}, status=404)
         allow = {"Allow": error.headers["Allow"]} if "Allow" in error.headers else {}
+        if message := unknown_route(request.path, error.status):
+            body = {"status": "error", "errorType": "not_found", "error": message}
+            return web.json_response(body, status=error.status, headers=allow)
         text = "404 page not found\n" if error.status == 404 else "Method Not Allowed\n"
         return web.Response(status=error.status, text=text, headers={**allow, "X-Content-Type-Options": "nosniff"})
     except ConnectionError:

@@ -161,6 +161,19 @@ def test_url_without_a_database_is_explained(node, path):
     assert response.status == 404 and "set the Prometheus URL to /prometheus/DATABASE" in response.json["error"]
 
 
+@pytest.mark.parametrize(
+    ("path", "status", "url"),
+    [
+        ("/otlp/v1/metrics", 404, "/otlp/DATABASE/v1/metrics"),
+        ("/otlp/d", 404, "/otlp/DATABASE/v1/metrics"),
+        ("/prometheus/d", 405, "/prometheus/DATABASE/api/v1/write"),
+    ],
+)
+def test_incomplete_write_url_is_explained(node, path, status, url):
+    response = request("POST", node.url(path), b"")
+    assert response.status == status and url in response.json["error"]
+
+
 def test_unknown_route_below_the_base_url_is_not_blamed_on_the_url(node, api):
     response = api.get("parse_query")
     assert (response.status, response.json["error"]) == (404, "DSDB does not implement this route of Prometheus' API")
