@@ -54,8 +54,10 @@ def _rewritten(expr: ast.Expr, measurements_with: Callable[[str], set[str]]) -> 
             return ast.ParenExpr(_rewritten(inner, measurements_with))
         case ast.BinaryExpr("AND" | "OR", lhs, rhs):
             return replace(expr, lhs=_rewritten(lhs, measurements_with), rhs=_rewritten(rhs, measurements_with))
-        case ast.BinaryExpr(_, ast.VarRef(key, kind), ast.StringLiteral() | ast.RegexLiteral()) if kind != "tag":
-            if names := measurements_with(key):
+        case ast.BinaryExpr(_, ast.VarRef(key, kind), ast.StringLiteral() | ast.RegexLiteral() | ast.VarRef()):
+            if kind in ("field", "string"):
+                return ast.BooleanLiteral(True)
+            if kind != "tag" and (names := measurements_with(key)):
                 pattern = "|".join(_SPECIAL.sub(r"\\\g<0>", name) for name in sorted(names))
                 has_field = ast.BinaryExpr("=~", ast.VarRef("_name"), ast.RegexLiteral(f"^({pattern})$"))
                 lacks_tag = ast.BinaryExpr("=", ast.VarRef(key), ast.StringLiteral(""))

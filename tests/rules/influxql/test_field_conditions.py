@@ -27,6 +27,8 @@ def node(shared_cluster):
         ("state =~ /^b/ AND host != 'a'", "bcde"),
         ("state != 'busy'", "abcdfg"),
         ("state::tag = 'busy'", "e"),
+        ("state::field = 'busy' AND host != 'a'", "bcdefg"),
+        ("load = state AND host =~ /[a-c]/", "abc"),
         ("load = 9 AND host = 'c'", "c"),
         ("unknown = 'busy'", ""),
     ],
