@@ -55,25 +55,23 @@ AGGREGATES = frozenset(
 class Call(msgspec.Struct, frozen=True):
     """The clauses of an aggregate call.
 
-    ``order`` is the ORDER BY clause, and ``suffix`` holds the FILTER and OVER clauses.
+    ``order`` is the ORDER BY clause, and ``suffix`` holds the FILTER and OVER clauses. ``name`` is the function that
+    the user has written, which ``written_name`` can recover from the translation.
     """
 
+    name: str
     is_distinct: bool
     order: str
     suffix: str
 
     def of(self, function: str, *arguments: object) -> str:
         """Return the SQL that calls a DuckDB aggregate with this call's DISTINCT, ORDER BY, FILTER and OVER."""
-        listed = ", ".join(map(format, arguments))
-        return f"{function}({'DISTINCT ' * self.is_distinct}{listed}{self.order}){self.suffix}"
-
-    def values(self, name: str, value: object) -> str:
-        """Return the SQL that collects the values for the aggregate ``name``, which ``collected_for`` can recover."""
-        return f"/*{name}*/{self.of('list', value)}"
+        listed, comment = ", ".join(map(format, arguments)), f"/*{self.name}*/" * (function != self.name)
+        return f"{comment}{function}({'DISTINCT ' * self.is_distinct}{listed}{self.order}){self.suffix}"
 
 
-def collected_for(text: bytes, start: int) -> str:
-    """Return the aggregate for which the call of ``list`` at an offset of a translation collects values, or ""."""
+def written_name(text: bytes, start: int) -> str:
+    """Return the user's name for the call at an offset of a translation, or "" if the translation has kept it."""
     found = _COMMENT.search(text, max(start - _MAX_COMMENT_BYTES, 0), start)
     return found[1].decode() if found else ""
 
@@ -122,7 +120,7 @@ def aggregate(name: str, arguments: Sequence[Expr], call: Call) -> Expr:
 
 
 def _of_numerics(name: str, value: Expr, call: Call) -> Expr:
-    values = call.values(name, casts.digits(value))
+    values = call.of("list", casts.digits(value))
     return Expr(f"postgres_numeric_aggregate('{_STATISTICS.get(name, name)}', {values})", NUMERIC)
 
 
@@ -175,10 +173,10 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
     if casts.needs_key(value) and name != "percentile_disc":
         raise unsupported(f"{name}() of numeric values that differ in scale", "Cast them to float8.")
     direction = "DESC" if is_descending else "ASC"
-    ordered = Expr(f"list_sort({call.values(name, value)}, '{direction}', 'NULLS LAST')", value.type.array)
+    ordered = Expr(f"list_sort({call.of('list', value)}, '{direction}', 'NULLS LAST')", value.type.array)
     if casts.needs_key(value):
-        by_key = Call(call.is_distinct, f" ORDER BY {casts.sort_key(value)} {direction} NULLS LAST", call.suffix)
-        ordered = Expr(by_key.values(name, value), value.type.array)
+        by_key = msgspec.structs.replace(call, order=f" ORDER BY {casts.sort_key(value)} {direction} NULLS LAST")
+        ordered = Expr(by_key.of("list", value), value.type.array)
     if name == "mode" and not arguments:
         # If several values are equally frequent, DuckDB returns the first that it sees.
         return Expr(f"list_mode({ordered})", value.type)

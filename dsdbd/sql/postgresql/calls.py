@@ -200,7 +200,7 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
         condition, ordered = f" FILTER (WHERE {test})", [_guarded(one, test) for one in ordered]
         arguments = arguments if fields.get("agg_within_group") else [_guarded(one, test) for one in arguments]
     expressions.scope.aggregate_depth -= not over
-    call = aggregates.Call(fields.get("agg_distinct", False), "", condition + over)
+    call = aggregates.Call(name, fields.get("agg_distinct", False), "", condition + over)
     if fields.get("agg_within_group"):
         if len(sorts) != 1:
             raise unsupported(f"{name}() with several WITHIN GROUP columns")
@@ -214,7 +214,7 @@ def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Ex
         elif expressions.environment.has_sorted_query:
             # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
             raise unsupported(f"{name}() that relies on a sorted subquery", f"Put ORDER BY inside {name}().")
-    return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order_by(terms), call.suffix))
+    return aggregates.aggregate(name, arguments, aggregates.Call(name, call.is_distinct, order_by(terms), call.suffix))
 
 
 def _row_marker(expressions: ExpressionTranslator, nodes: Sequence[Node]) -> Expr | None:

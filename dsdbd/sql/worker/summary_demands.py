@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from dsdbd.query.logical_plan import Demands, Lit, predicate_to_wire
 from dsdbd.query.summaries.demands import NEAR_POINT, DemandBuilder, Value
 from dsdbd.query.time_zones import SECOND_NS
-from dsdbd.sql.postgresql.aggregates import collected_for
+from dsdbd.sql.postgresql.aggregates import written_name
 from dsdbd.sql.pushdown.table_select import Node, literal
 from dsdbd.sql.pushdown.tag_patterns import tag_patterns
 from dsdbd.sql.pushdown.time_steps import time_step
@@ -321,8 +321,8 @@ class _Select:
 
     def _call(self, node: Node) -> Value:
         name, builder = folded(node["function_name"]), self._builder
-        if name == "list":
-            name = collected_for(self._analysis.text, node["query_location"]) or name
+        written = written_name(self._analysis.text, node["query_location"]) or name
+        name = written if name == "list" else name
         values = [self.value(one["expression"]) for one in node["arguments"]] or [Value()]
         orders = [
             self.value(one) for one in _expressions([node.get(key) for key in ("order_bys", "orders", "partitions")])
@@ -331,7 +331,7 @@ class _Select:
         if name in _RANKS:
             builder.pick_rows()
             return Value()
-        builder.require("values", Value.of_all(orders), f"{name}() in the order of a field")
+        builder.require("values", Value.of_all(orders), f"{written}() in the order of a field")
         if name in _OTHER_ROW:
             builder.derive(values[0] if values[0].origin == "last" else Value())
             builder.use("shown", values[0])
@@ -345,7 +345,7 @@ class _Select:
         if name in _KEEP_BOUNDS:
             return values[0]
         if self._is_aggregate(node):
-            return self._aggregate(node, name, values)
+            return self._aggregate(node, name, f"{written}()", values)
         for other in values[1:] if name in _CHOICES else ():
             condition = self._operate(_CHOICES[name], values[0], other)
             builder.use("tested", Value.of_all(values))
@@ -357,13 +357,13 @@ class _Select:
             return _either(values) if name in _CHOICES else Value()
         return self._operate("pow" if name in ("power", "^", "**") else name, *values)
 
-    def _aggregate(self, node: Node, name: str, values: Sequence[Value]) -> Value:
+    def _aggregate(self, node: Node, name: str, subject: str, values: Sequence[Value]) -> Value:
         function, builder = "" if node["distinct"] else _AGGREGATES.get(name, ""), self._builder
         value, is_window = values[0] if function else Value.of_all(values), node["class"] == "WINDOW"
-        builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{name}() by another field")
+        builder.require("pairs", Value.of_all(values) if len(values) > 1 else Value(), f"{subject} by another field")
         if function == "last" and len(values) > 1 and values[-1].fields:
             builder.use("shown", value)  # The extreme of a field selects the row.
-            builder.aggregate("max", values[-1], self._bucket_ns, f"{name}()")
+            builder.aggregate("max", values[-1], self._bucket_ns, subject)
         elif function == "last":
             self._analysis.reading_ends.add("min" if "min" in name or name == "first" else "max")
             builder.use("shown" if is_window else "reading", value, 1 if is_window else self._bucket_ns)
@@ -373,7 +373,7 @@ class _Select:
             builder.pick_rows()
             self._analysis.ends.add(function if value == _TIME and function else "any")
             return Value()  # The number of rows does not affect the result.
-        return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, f"{name}()")
+        return builder.aggregate(function, value, 0 if is_window else self._bucket_ns, subject)
 
     def _operate(self, name: str, *values: Value) -> Value:
         if any(one.origin == NEAR_POINT for one in values):

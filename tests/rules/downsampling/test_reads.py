@@ -117,6 +117,8 @@ def test_sql_aggregates_are_unchanged(node, text, dialect):
         ("percentile_disc(0.9) WITHIN GROUP (ORDER BY v::numeric)", "percentile_disc"),
         ("mode() WITHIN GROUP (ORDER BY total)", "mode"),
         ("stddev(DISTINCT total)", "stddev"),
+        ("stddev(DISTINCT v)", "stddev"),
+        ("avg(DISTINCT total)", "avg"),
         ("array_agg(v ORDER BY time)", "array_agg"),
         ("max(v::numeric + total)", "max"),
     ],
