@@ -130,10 +130,13 @@ class MetadataFollower:
     async def barrier(self, timeout_s: float) -> int:
         """Return a Raft index that was committed after this call started. Raises ProposalFailed."""
         reasons: list[str] = []
+        now_s = asyncio.get_running_loop().time
+        deadline_s = now_s() + timeout_s
 
         async def ask(address: str) -> int | None:
+            patience_s = max(deadline_s - now_s(), 0.0) + 1.0
             try:
-                return int(await self._peers.call(address, "POST", "/cluster/barrier", timeout_s=timeout_s + 1.0))
+                return int(await self._peers.call(address, "POST", "/cluster/barrier", timeout_s=patience_s))
             except (DSDBError, ValueError) as error:
                 if not isinstance(error, NotAVoter) and str(error) not in reasons:
                     reasons.append(str(error))

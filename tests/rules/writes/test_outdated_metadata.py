@@ -149,7 +149,7 @@ def test_data_node_does_not_wait_for_a_meta_node_that_hangs(cluster):
     assert send(node, "1", "d", **login("admin")) == 204
     for hanging, statuses in ((filter(is_leader, voters), (403, 404)), (voters, (503, 503))):
         for voter in hanging:
-            cluster.network.drop(node, voter, "/cluster/barrier")
+            cluster.network.block(node, voter, "/cluster/barrier")
         for database, status in zip(("d", "missing"), statuses, strict=True):
             cluster.advance(1)
             start_s = cluster.now_s
