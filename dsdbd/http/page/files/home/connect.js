@@ -76,8 +76,9 @@ function prometheus(database) {
   const login = userName() ? ["    basic_auth:", `      username: ${JSON.stringify(userName())}`, '      password: "…"'] : [];
   const url = `${apiAddress()}/${prometheusPath(database, "", "write")}`;
   return way("Prometheus", "Add this to prometheus.yml. For a Prometheus data source in Grafana, omit /api/v1/write from the URL.",
-    ["remote_write:", `  - url: ${url}`, "    protobuf_message: io.prometheus.write.v2.Request  # omit for Prometheus 2",
-      "    send_native_histograms: true", ...login].join("\n"));
+    ["remote_write:", `  - url: ${url}`, "    send_native_histograms: true", ...login,
+      "    # With Prometheus 3, enable this line. Histograms that have custom buckets need it.",
+      "    # protobuf_message: io.prometheus.write.v2.Request"].join("\n"));
 }
 
 function openTelemetry(database) {
