@@ -23,7 +23,7 @@ def test_a_name_is_read_back_unchanged_or_skipped(place):
         lines = exact_lines(measurement, {key: pa.array([value])}, np.array([5]), [(field, pa.array([1.5]))])
         assert lines.points + sum(lines.skipped.values()) == 1
         points = [read_point(line, 1) for _, line in numbered_lines(lines.body)]
-        expected = ((measurement, ((key, value),)), [(field, 1.5)], 5)
+        expected = ((measurement, ((key, value),)), [(field, 1.5)], 5, ())
         assert [point[1:] for point in points] == [expected] * lines.points, name
         written.update([name] * lines.points)
     assert written >= {"a\\\n", "a\\a", ",=", " a", 'a"', "a\t"}
