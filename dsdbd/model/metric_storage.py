@@ -23,19 +23,18 @@ VALUE = "value"
 """The field that holds the samples of a Prometheus metric."""
 STALE = "__stale__"
 """The marker field whose value 1 ends every metric of a series. An ordinary value with equal timestamp overrides it."""
-CLASSIC_END, CLASSIC_END_LEVEL = 2.0, 11
-"""The value of ``STALE`` that ends the bucket ``+Inf`` of a classic histogram, but not the native one in its series.
+CLASSIC_STALE, CLASSIC_STALE_LEVEL = "__classic_stale__", 11
+"""Like ``STALE``, but it does not end a native histogram. From that feature level, every node understands it.
 
-Both markers can have the same timestamp and arrive in any order. The marker of the native histogram therefore also sets
-``HISTOGRAM``. Below the feature level, every marker is 1 and ends both forms.
+The bucket ``+Inf`` of a classic histogram has it instead of ``STALE`` if its measurement also holds native histograms.
 """
 STALE_NAN_BITS = 0x7FF0000000000002
 """The bits of the NaN that Prometheus uses as a stale marker."""
 HISTOGRAM = "__histogram__"
 """The marker field of histograms. Its value is ``FIXED_BOUNDS``, or a positive number for sparse bounds.
 
-An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``.
-A stale marker has ``FIXED_BOUNDS`` or nothing. It has no bounds, so all of its buckets end when that series ends.
+An OpenTelemetry histogram has it in every point, and a native histogram in every point of ``NAME_bucket{le="+Inf"}``,
+except in stale markers. A stale native histogram has no bounds, so all of its buckets end when that series ends.
 """
 FIXED_BOUNDS, SPARSE_BOUNDS = 0.0, 1.0
 """With sparse bounds, a point has both bounds of each bucket that holds values, but may omit all other bounds.
@@ -87,7 +86,7 @@ def field_of_nonfinite(marker: str) -> str | None:
 def is_marker(field: str) -> bool:
     """Return True for a marker field. Marker fields are returned only to queries that name them."""
     return field[:2] == "__" and (
-        field in (STALE, HISTOGRAM, NATIVE) or field.startswith(_NONFINITE) or is_summary_field(field)
+        field in (STALE, CLASSIC_STALE, HISTOGRAM, NATIVE) or field.startswith(_NONFINITE) or is_summary_field(field)
     )
 
 

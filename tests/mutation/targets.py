@@ -156,7 +156,7 @@ TARGETS = {
     ),
     "histogram-forms": (
         "inputs/prometheus/read_histograms.py combined _without_classic",
-        "inputs/prometheus/stale_markers.py separate_forms",
+        "inputs/prometheus/stale_markers.py spare_native_histograms",
         "promql/reading/sparse_buckets.py _without_copies",
     ),
     "system-tables": (

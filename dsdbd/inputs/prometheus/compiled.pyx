@@ -142,7 +142,7 @@ cdef class _Table:
         cdef int32_t place, at = self.size
         if not isfinite(value):
             marker, value = marker_of(value)
-            self.has_markers |= marker == STALE
+            self.has_markers |= role == _FLOAT_START and marker == STALE
             place = self.places.setdefault((field.name, marker), len(self.fields))
             if place == len(self.fields):
                 self.fields.append(SampledField(field.name, marker))

@@ -9,16 +9,7 @@ import numpy as np
 
 from dsdbd.model.histograms import messages
 from dsdbd.model.histograms.packing import GAUGE
-from dsdbd.model.metric_storage import (
-    HISTOGRAM,
-    INFINITE_BOUND,
-    NAME_LABEL,
-    NATIVE,
-    STALE,
-    STALE_NAN_BITS,
-    VALUE,
-    original_label,
-)
+from dsdbd.model.metric_storage import INFINITE_BOUND, NAME_LABEL, NATIVE, STALE, STALE_NAN_BITS, VALUE, original_label
 from dsdbd.promql.histograms.references import is_histogram, rows_of
 from dsdbd.promql.labels import BOUND_LABEL, Matcher, label_value, with_labels, without_label
 from dsdbd.promql.reading.metric_names import BUCKETS, matches_native, native_metric, returns_native
@@ -43,7 +34,7 @@ if TYPE_CHECKING:
     An ordinary number stands for a scrape that has only the classic form.
     """
 
-FIELDS = (NATIVE, STALE, HISTOGRAM, VALUE)
+FIELDS = (NATIVE, STALE, VALUE)
 _STALE_NAN = np.int64(STALE_NAN_BITS).view(np.float64)
 
 
@@ -70,10 +61,8 @@ def add_rows(native: Native, query: Selection, rows: SeriesRows) -> int:
         return 0
     time_ns, columns = rows.data[0].values, dict(zip(FIELDS, rows.data[1:], strict=True))
     packed, values, valid = with_histograms(columns[NATIVE], *sample_values(columns, NATIVE, len(time_ns)))
-    if valid is not None:
-        has_value = columns[VALUE].valid
-        values, valid = np.where(valid, values, 0.0), None if has_value is None else valid | has_value
-    native += [(runs, packed) for runs in runs_of(labels, time_ns, values, valid)]
+    values = values if valid is None else np.where(valid, values, 0.0)
+    native += [(runs, packed) for runs in runs_of(labels, time_ns, values, None)]
     return len(packed.data) + int(time_ns.nbytes)
 
 

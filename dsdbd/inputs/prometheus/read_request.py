@@ -11,6 +11,7 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.model.histograms import messages
 from dsdbd.model.metric_storage import (
+    CLASSIC_STALE,
     HISTOGRAM,
     NAME_LABEL,
     NATIVE,
@@ -33,7 +34,7 @@ _MAX_PLAN_CHARS = 16 << 20
 _MAX_FUNCTION_BYTES = 64
 FIELDS = (VALUE, nonfinite_field(VALUE), STALE, HISTOGRAM)
 """The fields that ``select_statement`` reads, in order."""
-BUCKET_FIELDS = (*FIELDS, NATIVE)
+BUCKET_FIELDS = (*FIELDS, NATIVE, CLASSIC_STALE)
 """The fields for measurements that may have native histograms. With ``NATIVE``, a SELECT returns only stored rows."""
 
 

@@ -43,7 +43,7 @@ class RemoteWrite(Parsed, frozen=True):
         histograms: The number of valid histograms.
         invalid: The number of float samples and histograms that are not among the points.
         roles: The role of each value, or None if all have the role ``FLOAT_START``.
-        has_markers: False if no sample or histogram is a stale marker.
+        has_markers: False if no float sample is a stale marker.
         is_provisional: Whether newer metadata could change the series that the stale markers end.
     """
 

@@ -1,4 +1,4 @@
-"""Adapts stale markers to the three series that store a native histogram, which its classic form shares.
+"""Adapts float stale markers to the three series that store a native histogram, which its classic form shares.
 
 The registered fields tell which names are native histograms. Unlike a cache or a shard, they are the same on every
 node, after a restart and in every shard group.
@@ -13,14 +13,15 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.inputs.prometheus.known_series import BadSeries, histogram_targets
-from dsdbd.inputs.prometheus.samples import FLOAT_START, NEXT_FIELD, NEXT_POINT, ValueList, Values
-from dsdbd.model.metric_storage import CLASSIC_END, FIXED_BOUNDS, HISTOGRAM, NATIVE, STALE, original_label, stored_name
+from dsdbd.inputs.prometheus.samples import FLOAT_START, NEXT_POINT, ValueList, Values
+from dsdbd.model.metric_storage import CLASSIC_STALE, HISTOGRAM, NATIVE, STALE, original_label, stored_name
 from dsdbd.model.samples import Samples, Target
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from dsdbd.inputs.prometheus.samples import RemoteWrite
+    from dsdbd.model.columns import Bools
 
 _INFINITE_BOUND = re.compile(rb"(?<!\\),le=\+Inf(?:,|\Z)")
 
@@ -53,36 +54,31 @@ def end_histograms(write: RemoteWrite, fields_of: Callable[[str], Collection[str
         for number, target in enumerate(targets):
             role = NEXT_POINT if number or is_kept[at] else FLOAT_START
             added.add(at, role, target._replace(field=STALE), int(points.time_ns[at]), 1.0)
-    kept = np.flatnonzero(is_kept)
-    values = Values(points.select(kept), sent.order[kept], roles[kept], True).merged(added.values())
-    return replace(write, points=values.points, rows=values.points.rows, roles=values.roles)
+    return _replaced(write, sent, is_kept, added)
 
 
-def separate_forms(write: RemoteWrite, fields_of: Callable[[str], Collection[str] | None]) -> RemoteWrite:
-    """Record which form each stale marker ends in the series that hold native histograms (see ``CLASSIC_END``)."""
+def spare_native_histograms(write: RemoteWrite, fields_of: Callable[[str], Collection[str] | None]) -> RemoteWrite:
+    """Move the stale markers of classic histograms to ``CLASSIC_STALE`` where they would end a native histogram too."""
     points = write.points
     assert type(points) is Samples
-    sent = {name for name, key, _ in points.fields if key == NATIVE}
-    shared = [
-        place
+    sent_native = {name for name, key, _ in points.fields if key == NATIVE}
+    shared = {
+        place: name
         for place, (name, key, _) in enumerate(points.fields)
-        if key == STALE and name.endswith("_bucket") and (name in sent or NATIVE in (fields_of(name) or ()))
-    ]
+        if key == STALE and name.endswith("_bucket") and (name in sent_native or NATIVE in (fields_of(name) or ()))
+    }
     if not shared:
         return write
-    words, added = points.words.copy(), ValueList()
-    points = Samples(
-        points.keys, points.fields, points.key_of, points.field_of, points.time_ns, words, points.texts, points.begins
-    )
-    values = Values(points, np.arange(len(words), dtype=np.int32), write.roles, True)
-    roles = values.all_roles()
-    for at in np.flatnonzero(np.isin(points.field_of, shared)).tolist():
-        if not _INFINITE_BOUND.search(key := points.keys[points.key_of[at]]):
-            continue
-        if roles[at] == FLOAT_START:
-            words.view(np.float64)[at] = CLASSIC_END
-        else:
-            target = Target(points.fields[points.field_of[at]].measurement, key, HISTOGRAM)
-            added.add(at, NEXT_FIELD, target, int(points.time_ns[at]), FIXED_BOUNDS)
-    values = values.merged(added.values())
-    return replace(write, points=values.points, roles=values.roles)
+    sent = Values(points, np.arange(len(points.words), dtype=np.int32), write.roles, True)
+    added, is_kept = ValueList(), np.ones(len(points.words), np.bool_)
+    for at in np.flatnonzero(np.isin(points.field_of, list(shared)) & (sent.all_roles() == FLOAT_START)).tolist():
+        if _INFINITE_BOUND.search(key := points.keys[points.key_of[at]]):
+            is_kept[at], target = False, Target(shared[points.field_of[at]], key, CLASSIC_STALE)
+            added.add(at, FLOAT_START, target, int(points.time_ns[at]), 1.0)
+    return _replaced(write, sent, is_kept, added)
+
+
+def _replaced(write: RemoteWrite, sent: Values, is_kept: Bools, added: ValueList) -> RemoteWrite:
+    kept = np.flatnonzero(is_kept)
+    values = Values(sent.points.select(kept), sent.order[kept], sent.all_roles()[kept], True).merged(added.values())
+    return replace(write, points=values.points, rows=values.points.rows, roles=values.roles)

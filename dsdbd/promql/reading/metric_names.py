@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
+    CLASSIC_STALE,
     HISTOGRAM,
     INFINITE_BOUND,
     NAME_LABEL,
@@ -128,6 +129,11 @@ def _may_end_histograms(measurement: str, fields: Mapping[str, FieldType]) -> bo
     return STALE in fields and (len(fields) == 1 or measurement.endswith(BUCKETS))
 
 
+def has_stale_markers(fields: Container[str]) -> bool:
+    """Return True if the fields of a measurement can end a series of floats."""
+    return STALE in fields or CLASSIC_STALE in fields
+
+
 def numeric_fields(summary: MeasurementSummary) -> list[str]:
     """Return the fields of a measurement that have numeric or boolean values, finite or not."""
     fields: dict[str, None] = {}
@@ -146,7 +152,7 @@ def has_one_metric(summary: MeasurementSummary) -> bool:
 def metrics_of(name: str, summary: MeasurementSummary, exact: frozenset[str]) -> Iterator[Metric]:
     """Yield the metrics of a measurement. Alternative names are included only if they are in ``exact``."""
     fields = numeric_fields(summary)
-    if VALUE not in fields and STALE in summary.fields and NAME_LABEL in summary.tags:
+    if VALUE not in fields and has_stale_markers(summary.fields) and NAME_LABEL in summary.tags:
         fields.append(VALUE)  # These shards may have only the stale markers of a series.
     label = _field_label(summary.fields, fields)
     for field in fields:

@@ -15,7 +15,14 @@ from dsdbd.model.field_type import FieldType, has_changed_types
 from dsdbd.model.metric_storage import NAME_LABEL, NATIVE, STALE, VALUE, nonfinite_field, original_label
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.promql.labels import Matcher, whole_pattern
-from dsdbd.promql.reading.metric_names import Metric, candidate_measurements, has_one_metric, metrics_of, native_metric
+from dsdbd.promql.reading.metric_names import (
+    Metric,
+    candidate_measurements,
+    has_one_metric,
+    has_stale_markers,
+    metrics_of,
+    native_metric,
+)
 from dsdbd.storage.inventory.table import StoredFields
 from dsdbd.storage.nonblocking import check_may_wait
 
@@ -96,7 +103,8 @@ class MetricTable:
             return
         self.has_one_metric[at], self.has_several_fields[at] = has_one_metric(summary), len(stored) > 1
         self.is_remote_write[at] = stored <= _REMOTE_WRITE_FIELDS
-        self.has_only_markers[at] = STALE in summary.fields and summary.fields.get(VALUE) in (None, FieldType.STRING)
+        has_no_numbers = summary.fields.get(VALUE) in (None, FieldType.STRING)
+        self.has_only_markers[at] = has_stale_markers(summary.fields) and has_no_numbers
         if NATIVE in summary.fields:
             native = [native_metric(name, summary.fields) for name in names]
             self._add_metrics(native[0], [one.name for one in native], at)

@@ -15,9 +15,8 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
-    CLASSIC_END,
+    CLASSIC_STALE,
     FIXED_BOUNDS,
-    HISTOGRAM,
     NATIVE,
     SPARSE_BOUNDS,
     STALE,
@@ -184,18 +183,16 @@ def sample_values(columns: Mapping[str, Column], field: str, rows: int) -> tuple
         main = Column.missing(FieldType.FLOAT, rows)
     values: Floats = main.values.astype(np.float64, copy=False)
     valid = main.valid
-    for marker in (nonfinite_field(field), STALE):
+    ends = (STALE,) if field == NATIVE else (STALE, CLASSIC_STALE)
+    for marker in (nonfinite_field(field), *ends):
         column = columns.get(marker)
         if valid is None or column is None or column.type is not FieldType.FLOAT:
             continue
         at = np.flatnonzero(~valid if column.valid is None else column.valid & ~valid)
-        if field == NATIVE and marker == STALE:
-            flags = columns.get(HISTOGRAM, Column.missing(FieldType.FLOAT, rows)).valid
-            at = at if flags is None else at[flags[at] | (column.values[at] != CLASSIC_END)]
         if len(at):
             values, valid = values.copy(), valid.copy()
             valid[at] = True
-            if marker == STALE:
+            if marker in ends:
                 values.view(np.int64)[at] = STALE_NAN_BITS
             else:
                 values[at] = nonfinite_values(column.values[at])

@@ -10,6 +10,7 @@ from dsdbd.errors import RequestError
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.metric_storage import (
+    CLASSIC_STALE,
     HISTOGRAM,
     INFINITE_BOUND,
     NAME_LABEL,
@@ -76,8 +77,7 @@ class SampleScan:
             is_empty &= source.metrics[0].field == NATIVE and NATIVE not in source.summary.fields
             self._read_source(reader, source)
         for name in (self._selection.exact_names() or ())[:1] if is_empty else ():
-            stored = [reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")]
-            if any(HISTOGRAM in fields and fields.keys() - {HISTOGRAM, STALE} for fields in stored):
+            if any(HISTOGRAM in reader.summary(stored_name(name + suffix)).fields for suffix in ("", "_bucket")):
                 self.found.native_histograms.append(name)
 
     def _draw(self, reader: ShardReader, among: Sequence[str] | None, examples: Examples) -> None:
@@ -111,7 +111,7 @@ class SampleScan:
     def _read_source(self, reader: ShardReader, source: Source) -> None:
         self._charge(0)
         min_ns, max_ns = self._selection.times_ns()
-        stored, fields = source.summary.fields, stored_fields(source, source.metrics, STALE, HISTOGRAM)
+        stored, fields = source.summary.fields, stored_fields(source, source.metrics, STALE, CLASSIC_STALE, HISTOGRAM)
         is_native = source.metrics[0].field == NATIVE
         if NATIVE in stored and not is_native and any(_has_totals(source, metric) for metric in source.metrics):
             fields.append(NATIVE)
@@ -171,7 +171,7 @@ class SampleScan:
             if has_totals:
                 markers = marker.values if metric.label else separate_markers(marker.values)
                 self.found.histograms += _runs(chunk, labels, markers, marker.valid)
-            elif metric.field == NATIVE and valid is not None and _has_any(marker.valid, ~valid):
+            elif metric.field == NATIVE and valid is not None and (marker.valid is None or marker.valid[~valid].any()):
                 self.found.native_histograms.append(metric.name)
 
     def _charge(self, cost: int) -> None:
@@ -182,10 +182,6 @@ class SampleScan:
             raise TooManySamples
         check_may_scan(cost // 2 + SERIES_COST)
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)
-
-
-def _has_any(valid: Bools | None, rows: Bools) -> bool:
-    return bool((rows if valid is None else valid & rows).any())
 
 
 def _has_totals(source: Source, metric: Metric) -> bool:

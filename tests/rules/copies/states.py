@@ -69,10 +69,10 @@ def native_histograms(source):
     )
     for name in ("delay_count", "delay_sum"):
         source.written |= point(name, {"__name__": name, "host": HOSTS[1]}, end_ns, __stale__=1.0)
-    for host, markers in ((HOSTS[0], {}), (HOSTS[1], {"__histogram__": 0.0})):
+    for host, markers in ((HOSTS[0], {}), (HOSTS[1], {"__stale__": 1.0})):
         tags = {"__name__": "delay_bucket", "host": host, "le": "+Inf"}
         _send(source, tags, samples=[{"timestamp": end_ns // 10**6, "value": STALE_NAN}])
-        source.written |= point("delay_bucket", tags, end_ns, __stale__=2.0, **markers)
+        source.written |= point("delay_bucket", tags, end_ns, __classic_stale__=1.0, **markers)
 
 
 def _send(source, tags, **values):

@@ -148,3 +148,16 @@ def test_classic_marker_ends_only_the_classic_form(api, order, native_marker):
     assert api.instant('rpc_bucket{le="+Inf"}', 22).series == []
     assert read(api, {"__name__": "rpc"}, 20).keys() == {(rpc[0], 20), (rpc[1], 20), (rpc[1], 21)}
     assert read(api, {"__name__": "rpc.*", "pod": "a"}, 20).keys() == {(rpc[0], 20), (top[0], 21)}
+
+
+def test_classic_marker_in_the_next_shard_group(api):
+    monday_ms, one = 11 * DAY_MS, Histogram(3, 2, positive={1: 3})
+    rpc, top = labels_of({"__name__": "rpc"}), labels_of({"__name__": "rpc_bucket", "le": "+Inf"})
+    api.write([(rpc, [(monday_ms - 1, one)]), (top, [(monday_ms - 1, 3)])])
+    api.write([(top, [(monday_ms, STALE_NAN)])])
+    assert api.instant("histogram_count(rpc)", monday_ms).series == [((), [(monday_ms, 3)])]
+    assert [api.instant('count(rpc_bucket{le="+Inf"})', monday_ms + at).series for at in (-1, 0)] == [
+        [((), [(monday_ms - 1, 1)])],
+        [],
+    ]
+    assert read(api, {"__name__": "rpc.*"}, monday_ms) == {(top, monday_ms): encoded(monday_ms, STALE_NAN)}

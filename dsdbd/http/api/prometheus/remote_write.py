@@ -15,11 +15,11 @@ from dsdbd.http.server.request_body import decompress_snappy
 from dsdbd.http.server.responses import error_response, no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.inputs.prometheus.samples import RemoteWrite
-from dsdbd.inputs.prometheus.stale_markers import end_histograms, separate_forms
+from dsdbd.inputs.prometheus.stale_markers import end_histograms, spare_native_histograms
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
 from dsdbd.limits import MAX_KNOWN_LABELS_BYTES
 from dsdbd.meta.state import lookups
-from dsdbd.model.metric_storage import CLASSIC_END_LEVEL, NATIVE_LEVEL
+from dsdbd.model.metric_storage import CLASSIC_STALE_LEVEL, NATIVE_LEVEL
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -135,8 +135,9 @@ class _RemoteWriteFormat(BodyFormat):
         if write.has_markers:
             with contextlib.suppress(NotFound):  # Storing the points reports a missing retention policy.
                 fields_of = lookups.policy(state, target.database, target.policy).schema.get
-                write = end_histograms(write, fields_of)
-                return separate_forms(write, fields_of) if state.feature_level >= CLASSIC_END_LEVEL else write
+                if state.feature_level >= CLASSIC_STALE_LEVEL:
+                    write = spare_native_histograms(write, fields_of)
+                return end_histograms(write, fields_of)
         return write
 
     def needs_latest_metadata(self, parsed: Parsed) -> bool:
