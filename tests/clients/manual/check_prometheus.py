@@ -75,6 +75,36 @@ def test_round_trip(site, snippet, save_recording, tmp_path, source, forms):
         save_recording()
 
 
+@pytest.mark.parametrize("forms", ["classic both native", "classic native", "native both"])
+def test_reload_changes_the_form_of_histograms(site, snippet, tmp_path, forms):
+    site.create("metrics", "ALL")
+    port = free_port()
+
+    def configuration(form):
+        settings = {"scrape_native_histograms": form != "classic", "always_scrape_classic_histograms": form == "both"}
+        return scrape_job(f"127.0.0.1:{port}", NAMES, **settings) + remote_write(snippet, "manual")
+
+    with prometheus(tmp_path / "writer", configuration(forms.split()[0]), port) as (writer, own):
+        for form in forms.split():
+            (tmp_path / "writer" / "prometheus.yml").write_text(configuration(form))
+            writer.reload()
+            count = len(scrapes(own)) + 8
+            writer.wait(lambda count=count: len(scrapes(own)) > count, f"the form {form} is scraped")
+        end_s = int(time.time())
+        newer = f"SELECT * FROM up WHERE time > {end_s + 1}s"
+        writer.wait(lambda: site.rows(newer, "metrics", is_recorded=False), "samples arrive")
+        selectors = [REQUESTS, f'{{__name__=~"{REQUESTS}.*"}}']
+        expected = [stored(own, one, end_s) for one in selectors]
+        steps = {"start": str(end_s - 20), "end": str(end_s), "step": "0.05"}
+        query = f"sum(histogram_count({REQUESTS}))"
+        counts = own.post("query_range", query=query, **steps).json["data"]
+    remote_read = snippet("collect-from-agents", "remote_read:").replace("telemetry", "metrics")
+    with prometheus(tmp_path / "reader", remote_read) as (_, reader):
+        assert [stored(reader, one, end_s) for one in selectors] == expected
+    found = site.node.get("/prometheus/metrics/api/v1/query_range", query=query, **steps, **ROOT).json["data"]
+    assert found == counts and found["result"]
+
+
 def rejections(site, database):
     """Yield the cause of each rejection, and then remove it. The last one affects only the metric ``up``."""
     yield f'database not found: "{database}"'

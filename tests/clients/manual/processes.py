@@ -66,6 +66,9 @@ class Process:
         """Wait until the output has a text, in which quotes may be escaped."""
         self.wait(lambda: text in self.log.replace("\\", ""), f"the program logs {text}")
 
+    def reload(self):
+        self._process.send_signal(signal.SIGHUP)
+
     def __enter__(self):
         return self
 
