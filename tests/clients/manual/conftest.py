@@ -84,7 +84,8 @@ def snippet(request, site):
         tab.open(site.node.url("/"))
         log_in(tab, "ann", "secret")
         tab.until("!document.querySelector('.connect').hidden")
-        tab.click(".connect input")
+        # A click could miss, because the sections above the card are still loading.
+        tab.js("document.querySelector('.connect input').focus()")
         tab.write(database)
         found = snippets.card(tab, text).replace(site.node.address, site.address)
         tab.close()
