@@ -125,6 +125,7 @@ TARGETS = {
         "coordinator/reads/ended_groups.py",
         "meta/apply/group_ends.py",
         "meta/placement/balancing.py",
+        "meta/placement/worth.py",
         "meta/state/group_ends.py",
         "services/placement/balancer.py",
     ),

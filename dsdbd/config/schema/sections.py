@@ -132,6 +132,15 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
             least="0s",
         ),
     ]
+    balancing_min_size_bytes: Annotated[
+        int,
+        size(
+            "balancing-min-size",
+            16_777_216,
+            "How much stored data or expected writes automatic balancing must redistribute to be worth its cost. "
+            "0: even out any difference.",
+        ),
+    ]
     restore_grace_s: Annotated[
         float,
         duration(

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.partitioning.advisor import PartitionAdvisor
     from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.meta.placement.balancing import CurrentGroup
+    from dsdbd.meta.placement.worth import Worth
 
 log = structlog.get_logger("balancing")
 _SECOND_NS = 10**9
@@ -68,11 +69,14 @@ class GroupEnds:
         """Discard the outcomes of earlier attempts, because the cluster or its leader has changed."""
         self._postponed = {}
 
-    async def run(self, crowded: Collection[int], full: Collection[int]) -> float:
+    async def run(self, crowded: Collection[int], full: Collection[int], worth: Worth) -> float:
         """End some of the uneven groups. Return the seconds until their writes move, or 0 if none was ended."""
-        uneven = list(uneven_groups(self._node.metadata.state, self._node.clock.now_ns(), crowded, full))
+        uneven = list(uneven_groups(self._node.metadata.state, self._node.clock.now_ns(), crowded, full, worth))
         ids = {one.group.id for one, _ in uneven}
         self._postponed = {key: value for key, value in self._postponed.items() if key in ids}
+        for one, _ in uneven:
+            if one.wait_s:
+                self._postpone(one, _RECHECK_S, "it began only minutes ago")
         due = [one for one in uneven if self._is_due(one[0])][:_MAX_GROUPS]
         try:
             return _LEAD_S + 2 if due and await self._attempt(due) else 0.0

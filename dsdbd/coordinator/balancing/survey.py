@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -13,6 +14,7 @@ from dsdbd.cluster.rpc.message_codec import decode_request, decode_response, enc
 from dsdbd.coordinator.balancing.later_rows import copy_later_rows, copy_obstacle
 from dsdbd.errors import DSDBError, ShardUnavailable, Unavailable
 from dsdbd.meta.placement.balancing import DiskRoom
+from dsdbd.meta.placement.worth import MIN_RATE_SPAN_S, current_groups
 from dsdbd.replication.transfer.file_server import tree_bytes
 from dsdbd.storage.blocks.tombstone import encode_tombstones
 from dsdbd.system.disk.free_space import reserve_of, space_of, warn_below
@@ -34,7 +36,7 @@ _HEAD_COMPRESSION = 8
 
 
 class SurveyRequest(msgspec.Struct, frozen=True):
-    """What a node does and reports in addition to its version, hints and disk space.
+    """What a node does and reports in addition to its version, hints, disk space and write rates.
 
     Attributes:
         drains: Finish all writes that began before ``metadata_index``, and never again write with older metadata.
@@ -56,6 +58,7 @@ class Survey(msgspec.Struct):
     """A node's response. ``obstacles`` has the reason for each checked or copied shard whose group cannot end.
 
     ``tombstones`` has the encoded tombstones of each copied shard for the time range of its successor.
+    ``rates`` has the points per second of each current shard that has received writes.
     """
 
     version: str
@@ -64,6 +67,7 @@ class Survey(msgspec.Struct):
     sizes: dict[int, int] = {}
     obstacles: dict[int, str] = {}
     tombstones: dict[int, bytes] = {}
+    rates: dict[int, float] = {}
 
 
 async def survey(node: LocalNode, members: Iterable[Node], request: SurveyRequest) -> dict[int, Survey]:
@@ -102,6 +106,17 @@ async def serve_survey(services: Services, body: bytes) -> bytes:
     return encode(found)
 
 
+def _write_rates(services: Services) -> dict[int, float]:
+    node, store = services.node, services.storage.require()
+    now_ns, rates = node.clock.now_ns(), {}
+    for _, _, group in current_groups(node.metadata.state, now_ns):
+        for shard in (store.shard(one.id) for one in group.shards if node.data_id in one.owners):
+            if shard is not None and shard.points:
+                counted_s = min(node.uptime_s, time.monotonic() - shard.created_s, (now_ns - group.start_ns) / 1e9)
+                rates[shard.shard_id] = shard.points / max(counted_s, MIN_RATE_SPAN_S)
+    return rates
+
+
 def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
     node, store = services.node, services.storage.require()
     found.obstacles |= {one: reason for one in request.checked if (reason := copy_obstacle(services, one))}
@@ -110,6 +125,7 @@ def _inspect(services: Services, request: SurveyRequest, found: Survey) -> None:
         if place is not None and place.group.end_ns < node.clock.now_ns() and not node.fatal.done():
             with contextlib.suppress(OSError, DSDBError):  # The disk may be full.
                 store.flush(shard.shard_id)
+    found.rates = _write_rates(services)
     leaving_bytes = 0
     for shard in store.shards() if request.measures else ():
         size_bytes = tree_bytes(shard.directory)

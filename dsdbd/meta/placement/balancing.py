@@ -12,17 +12,20 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.meta.placement import move_plans, zones
 from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad
 from dsdbd.meta.placement.new_groups import owners_of_new_group
-from dsdbd.meta.state import lookups
+from dsdbd.meta.placement.worth import EVERYTHING, current_groups
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from dsdbd.meta.placement.cluster_load import PlannedShard
     from dsdbd.meta.placement.new_groups import OwnerLists
+    from dsdbd.meta.placement.worth import Worth
     from dsdbd.meta.state import MetaState, ShardGroup
 
 START_DEVIATION = 0.15
 """The deviation from a node's fair share at which balancing starts. It ends within the planner's smaller tolerances."""
+SPLIT_DEVIATION = 0.25
+"""The deviation from a node's fair share of the bytes that justifies dividing a history between nodes."""
 MIN_REMAINDER_NS = 60 * 10**9
 """A shard group is not shortened by less than this."""
 _STEPS_PER_DISK, _MAX_STEP_BYTES = 40, 10 * 10**9
@@ -55,32 +58,35 @@ class DiskRoom(NamedTuple):
 
 
 class CurrentGroup(NamedTuple):
-    """The shard group that receives a retention policy's current writes."""
+    """The shard group that receives a retention policy's current writes, and the seconds until it may end."""
 
     database: str
     policy: str
     group: ShardGroup
+    wait_s: float = 0.0
 
 
 def uneven_groups(
-    state: MetaState, now_ns: int, crowded: Collection[int], full: Collection[int]
+    state: MetaState, now_ns: int, crowded: Collection[int], full: Collection[int], worth: Worth = EVERYTHING
 ) -> Iterator[tuple[CurrentGroup, tuple[int, ...]]]:
     """Yield the current shard groups whose writes a new group would distribute better, with the nodes to avoid.
 
-    ``crowded`` holds the nodes without spare disk space, and ``full`` holds the nodes that reject writes.
+    ``crowded`` holds the nodes without spare disk space, and ``full`` holds the nodes that reject writes. Writes leave
+    a full node whatever they are worth.
     """
     places, pinned = zones.zones_of(state.data_nodes), {node.id for node in state.data_nodes if node.pinned}
-    for database in state.databases.values():
-        for policy in database.policies.values():
-            group = lookups.group_for_time(policy, now_ns)
-            if group is None or group.end_ns - now_ns < MIN_REMAINDER_NS or group.downsampled_ns:
-                continue
-            if group.original_end_ns is not None or any(shard.incoming or not shard.owners for shard in group.shards):
-                continue
-            current = tuple(shard.owners for shard in group.shards)
-            avoid = tuple(sorted({*crowded, *full, *pinned.difference(*current)}))
-            if _is_better(owners_of_new_group(state, database.name, policy, now_ns, avoid), current, places, full):
-                yield CurrentGroup(database.name, policy.name, group), avoid
+    for database, policy, group in current_groups(state, now_ns):
+        if group.end_ns - now_ns < MIN_REMAINDER_NS or group.downsampled_ns:
+            continue
+        if group.original_end_ns is not None or any(shard.incoming or not shard.owners for shard in group.shards):
+            continue
+        current = tuple(shard.owners for shard in group.shards)
+        is_urgent = any(owner in full for owner in chain.from_iterable(current))
+        if not is_urgent and not worth.may_end(group, now_ns):
+            continue
+        avoid = tuple(sorted({*crowded, *full, *pinned.difference(*current)}))
+        if _is_better(owners_of_new_group(state, database, policy, now_ns, avoid), current, places, full):
+            yield CurrentGroup(database, policy.name, group, 0.0 if is_urgent else worth.wait_s(group, now_ns)), avoid
 
 
 def _is_better(planned: OwnerLists, current: OwnerLists, places: Mapping[int, str], full: Collection[int]) -> bool:
@@ -117,12 +123,14 @@ def plan_balancing(
     now_ns: int,
     *,
     has_started: bool = False,
+    worth: Worth = EVERYTHING,
 ) -> BalancingPlan:
     """Plan moves off the disks that are filling up or, if there are no such moves, towards an even load.
 
-    All data nodes must be up. ``has_started`` continues earlier moves even if the load is within ``START_DEVIATION``.
+    All data nodes must be up. ``has_started`` continues earlier moves even if the load is within ``START_DEVIATION``,
+    or if the remaining moves alone would not be worth their cost.
     """
-    cluster = _RestrictedLoad(state, sizes, disks, full, now_ns)
+    cluster = _RestrictedLoad(state, sizes, disks, full, now_ns, worth)
     urgent = sorted((one for one in disks if disks[one].is_filling or one in full), key=lambda one: disks[one].above(0))
     disk_users = {cluster.host[one]: cluster.on_host_of(one, cluster.nodes) for one in urgent}.values()
     shortages = {
@@ -130,12 +138,17 @@ def plan_balancing(
         for donors in disk_users
         if (missing := cluster.relieve(donors, is_full=any(one in full for one in donors)))
     }
-    if not cluster.moves:
-        move_plans.even_active_groups(cluster, cluster.receivers)
-        if has_started or cluster.is_uneven():
-            # The moves of a shard run one after another. Merging them could put two replicas in one zone meanwhile.
-            move_plans.even_out(cluster, merges_moves=not zones.are_set(state.data_nodes))
-    return BalancingPlan(move_plans.plan_of(cluster), shortages)
+    if cluster.moves:
+        return BalancingPlan(move_plans.plan_of(cluster), shortages)
+    move_plans.even_active_groups(cluster, cluster.receivers)
+    for_writes = move_plans.plan_of(cluster)
+    if has_started or cluster.is_uneven():
+        # The moves of a shard run one after another. Merging them could put two replicas in one zone meanwhile.
+        move_plans.even_out(cluster, merges_moves=not zones.are_set(state.data_nodes))
+    plan = move_plans.plan_of(cluster)
+    if not has_started and plan.size_bytes < worth.min_bytes:
+        plan = for_writes.only({shard.id for shard in cluster.shards.values() if cluster.is_busy(shard)})
+    return BalancingPlan(plan, shortages)
 
 
 class _RestrictedLoad(ClusterLoad):
@@ -150,10 +163,16 @@ class _RestrictedLoad(ClusterLoad):
         disks: Mapping[int, DiskRoom],
         full: Collection[int],
         now_ns: int,
+        worth: Worth,
     ) -> None:
         self._pinned = {node.id for node in state.data_nodes if node.pinned}
         super().__init__(state, sizes, (), {*full, *self._pinned}, now_ns)
-        self._disks = disks
+        self._disks, self._worth = disks, worth
+        self._may_split = not worth.min_bytes
+        min_bytes = worth.min_shard_bytes([shard.size_bytes for shard in self.shards.values()])
+        for shard in self.shards.values():
+            if shard.size_bytes < min_bytes and not self.is_busy(shard):
+                self.mark_trifle(shard)
         self._gained: Counter[str] = Counter()
         """The bytes that arrive on each host, whose processes share a disk."""
         self._freed: Counter[str] = Counter()
@@ -169,18 +188,26 @@ class _RestrictedLoad(ClusterLoad):
             if one in self.receivers or (one not in self._pinned and self.excess(BYTES, one) > 0)
         )
 
+    def is_busy(self, shard: PlannedShard) -> bool:
+        """Return True if the writes that a shard will receive justify its move, whatever its size."""
+        return shard.active and self._worth.is_busy(shard.group_id)
+
     def is_uneven(self) -> bool:
         """Return True if a node is far enough from its fair share to start balancing."""
-        return any(
-            abs(self.excess(measure, one)) > START_DEVIATION * self.target[measure][one]
-            for measure in MEASURES
-            for one in self.serving
-        )
+        return any(self._deviates(measure, START_DEVIATION) for measure in MEASURES)
+
+    def _deviates(self, measure: int, share: float) -> bool:
+        return any(abs(self.excess(measure, one)) > share * self.target[measure][one] for one in self.serving)
+
+    def may_split_histories(self) -> bool:
+        """Return True once the moves of other replicas have left the bytes of a node far from its fair share."""
+        self._may_split = self._may_split or self._deviates(BYTES, SPLIT_DEVIATION)
+        return self._may_split
 
     def can_move(self, shard: PlannedShard, donor: int, receiver: int) -> bool:
         """Return True if a replica may move for the sake of balance."""
         fits = self._gained[self.host[receiver]] + shard.size_bytes <= self._disks[receiver].spare
-        is_allowed = receiver not in shard.former_owners and shard.copies <= shard.replica_n
+        is_allowed = receiver not in shard.former_owners and shard.copies <= shard.replica_n and not shard.is_trifle
         return fits and is_allowed and super().can_move(shard, donor, receiver)
 
     def move(self, shard: PlannedShard, receiver: int, replaces: int = 0) -> None:

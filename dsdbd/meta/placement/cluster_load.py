@@ -52,6 +52,8 @@ class PlannedShard:
         self.active = active
         """Whether the shard's group covers the present or the future, and so receives the live writes."""
         self.dropped = dropped
+        self.is_trifle = False
+        """Whether the shard is too small to count as a replica, or to move for the sake of balance."""
         self.replica_n = 1 if dropped else place.policy.replica_n
         self.size_bytes = size_bytes
         self.owners = shard.owners
@@ -68,7 +70,7 @@ class PlannedShard:
     @property
     def amounts(self) -> tuple[int, int]:
         """The load that one replica adds to a node, as bytes and replica count."""
-        return (0, 0) if self.dropped else (self.size_bytes, 1)
+        return (0, 0) if self.dropped else (self.size_bytes, 0 if self.is_trifle else 1)
 
     @property
     def copies(self) -> int:
@@ -188,6 +190,16 @@ class ClusterLoad:
         if self._anchors is None:
             self._anchors = self._choose_anchors()
         return self._anchors.get(shard.history) == node_id
+
+    def may_split_histories(self) -> bool:
+        """Return True if the replicas of anchors may move for the sake of balance."""
+        return True
+
+    def mark_trifle(self, shard: PlannedShard) -> None:
+        """Remove a shard from the replica counts. Call ``share_among`` afterwards."""
+        for node_id in (*shard.staying, *shard.arriving):
+            self.load[COPIES][node_id] -= shard.amounts[COPIES]
+        shard.is_trifle = True
 
     def active_copies(self, shard: PlannedShard, node_id: int) -> int:
         """Return a node's number of replicas in the shard's group, or 0 if the group is not active."""

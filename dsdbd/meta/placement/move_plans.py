@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import math
 from functools import partial
-from itertools import product
+from itertools import compress, product
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.limits import MAX_MOVES_PER_COMMAND
@@ -67,6 +67,11 @@ class MovePlan(NamedTuple):
     def first(self, count: int) -> MovePlan:
         """Return a plan with only the first ``count`` shard transfers; a later plan covers the remaining ones."""
         return self._replace(moves=self.moves[:count], sizes=self.sizes[:count])
+
+    def only(self, shard_ids: Collection[int]) -> MovePlan:
+        """Return a plan with only the transfers of the given shards."""
+        kept = [move.shard_id in shard_ids for move in self.moves]
+        return self._replace(moves=tuple(compress(self.moves, kept)), sizes=tuple(compress(self.sizes, kept)))
 
     def commands(self) -> Iterator[BeginMoves]:
         """Yield the moves as BeginMoves commands of bounded size."""
@@ -201,7 +206,7 @@ def even_out(cluster: ClusterLoad, *, spreads: bool = False, merges_moves: bool 
             _spread(cluster, cluster.receivers)
         even_active_groups(cluster, cluster.receivers)
         for anchors, measure in product((False, True), MEASURES):
-            if _balance(cluster, measure, anchors=anchors):
+            if (not anchors or cluster.may_split_histories()) and _balance(cluster, measure, anchors=anchors):
                 break
         if len(cluster.moves) == count:
             break

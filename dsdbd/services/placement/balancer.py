@@ -21,6 +21,7 @@ from dsdbd.errors import DSDBError, Unavailable
 from dsdbd.meta.commands import BeginMoves, CancelMoves
 from dsdbd.meta.placement.balancing import plan_balancing
 from dsdbd.meta.placement.move_plans import largest_sizes
+from dsdbd.meta.placement.worth import EVERYTHING, worth_of
 from dsdbd.meta.state import hosts, lookups
 from dsdbd.meta.state.group_ends import pending_ends
 from dsdbd.meta.state.layout import same_layout
@@ -64,10 +65,11 @@ class Balancer(LeaderJob):
         """The time of the first change of the members since the last check."""
         self._check_s = 0.0
         self._planned: tuple[MetaState, float, object] | None = None
-        """The metadata, the time and the condition of the disks for the last plan, or None if a plan is due."""
+        """The metadata, the time and the state of disks and writes for the last plan, or None if a plan is due."""
         self._failure = ""
         self._shortages: list[Check] = []
         self._full: Collection[int] = ()
+        self._worth = EVERYTHING
         node.health.register(self._checks)
         services.status.balancing = self.status
 
@@ -195,18 +197,20 @@ class Balancer(LeaderJob):
         for node_id in filling.intersection(move.node_id for move in self._queue.unfinished(state)):
             await node.metadata.propose(CancelMoves(node_id=node_id, only_automatic=True))
             self._discard_plan()
-        if wait_s := await self._ends.run(crowded, full):
+        rates = [one.rates for one in found.values()]
+        self._worth = worth_of(state, rates, node.clock.now_ns(), node.config.cluster.balancing_min_size_bytes)
+        if wait_s := await self._ends.run(crowded, full, self._worth):
             # Shards that no longer receive writes are cheaper to move.
             self._check_s = elapsed_s() + wait_s
             self._discard_plan()
             return
         before, planned_s, condition = self._planned or (state, -math.inf, None)
         max_age_s = _MAX_PLAN_AGE_S if same_layout(before, state) and not filling else _MIN_PLAN_AGE_S
-        if elapsed_s() - planned_s >= max_age_s or condition != (crowded, filling, full):
+        if elapsed_s() - planned_s >= max_age_s or condition != (crowded, filling, full, self._worth):
             await self._plan(full, flushes=False)
             if self._queue.waiting and not filling:
                 await self._plan(full, flushes=True)
-            self._planned = state, elapsed_s(), (crowded, filling, full)
+            self._planned = state, elapsed_s(), (crowded, filling, full, self._worth)
             self._update_progress()
 
     async def _plan(self, full: Collection[int], *, flushes: bool) -> None:
@@ -217,8 +221,9 @@ class Balancer(LeaderJob):
         if state.data_nodes != nodes:
             raise Unavailable("the data nodes have just changed")
         sizes = largest_sizes(one.sizes for one in found.values())
+        now_ns, has_started = node.clock.now_ns(), bool(queue.unfinished(state))
         plan = await asyncio.to_thread(
-            plan_balancing, state, sizes, disks, full, node.clock.now_ns(), has_started=bool(queue.unfinished(state))
+            plan_balancing, state, sizes, disks, full, now_ns, has_started=has_started, worth=self._worth
         )
         queue.waiting, queue.sizes = list(plan.moves.moves), sizes
         self._shortages = [

@@ -156,6 +156,7 @@ class FaultNode:
             environ = {**os.environ, **self.clock.environ, **self.environ, "DSDB_CLUSTER_ZONE": self.zone}
             # With the default delay, balancing would never start between two faults.
             environ |= {"DSDB_CLUSTER_BALANCING_DELAY": "1s", **self.slow_syncs.environ}
+            environ["DSDB_CLUSTER_BALANCING_MIN_SIZE"] = "0"  # The campaign's few points must move as well.
             with self.log_path.open("ab") as log:
                 self.process = subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environ, cwd=self.root

@@ -103,7 +103,7 @@ def wait_settled(service: Daemon) -> None:
 @pytest.mark.timeout(600)
 def test_nothing_acknowledged_is_lost(cluster: Cluster) -> None:
     rng = random.Random(SEED)
-    settings = {"cluster": ['balancing-delay = "0s"'], "http": ["log-enabled = false"]}
+    settings = {"cluster": ['balancing-delay = "0s"', "balancing-min-size = 0"], "http": ["log-enabled = false"]}
     service = cluster.add(balanced=True, settings=settings).start()
     service.rows("CREATE DATABASE d")
     agent = Agent(service)

@@ -12,21 +12,25 @@ SURVEY = "/internal/balancing"
 
 
 class Growing:
-    """``first`` is the only voter, unless ``voters`` is higher. The wall clock starts in the middle of a week."""
+    """``first`` is the only voter, unless ``voters`` is higher. The wall clock starts in the middle of a week.
 
-    def __init__(self, cluster, count, clause="", *, voters=1, zones=""):
+    A few points are enough to be balanced, unless ``moves_trifles`` is False, which keeps the default settings.
+    """
+
+    def __init__(self, cluster, count, clause="", *, voters=1, zones="", moves_trifles=True):
         cluster.shift_wall_clocks(-time.time() % WEEK_S)
         self.cluster, self.nodes, self.points = cluster, [], {}
         self._voters, self._zones = voters, zones
+        self._balancing = ["balancing-min-size = 0"] if moves_trifles else []
         self.first = self.join()
         self.join(count - 1)
         self.first.rows(f"CREATE DATABASE d {clause}")
 
     def join(self, count=1):
         for at in range(len(self.nodes), len(self.nodes) + count):
-            settings = {"meta": [f"enabled = {str(at < self._voters).lower()}"]}
+            settings = {"meta": [f"enabled = {str(at < self._voters).lower()}"], "cluster": [*self._balancing]}
             if self._zones:
-                settings["cluster"] = [f'zone = "{self._zones[at]}"']
+                settings["cluster"].append(f'zone = "{self._zones[at]}"')
             join = [one.meta_address for one in self.nodes[:1]]
             self.nodes.append(self.cluster.add(join=join, settings=settings, balanced=True).start())
         return self.nodes[-1]

@@ -50,7 +50,7 @@ def test_surplus_processes_drain_into_their_siblings_without_balancing(cluster):
 
 
 def test_new_processes_take_current_writes(cluster):
-    (host,) = start_hosts(cluster, 1, balanced=True)
+    (host,) = start_hosts(cluster, 1, balanced=True, settings={"cluster": ["balancing-min-size = 0"]})
     fill(host.first, "WITH SHARD DURATION 5200w", time.time_ns())
     host.start(3)
     wait_until(lambda: {one for (one,) in owners(host.first)} == set(host.ids), "all processes own shards", 120)

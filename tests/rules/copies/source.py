@@ -120,7 +120,7 @@ class Source:
             "meta": [f"enabled = {str(not self.nodes).lower()}"],
             "data": ['cache-snapshot-write-cold-duration = "2s"'],
             "retention": ['check-interval = "2s"'],
-            "cluster": ['balancing-delay = "1s"'],
+            "cluster": ['balancing-delay = "1s"', "balancing-min-size = 0"],
         }
         join = [one.meta_address for one in self.nodes[:1]]
         self.nodes.append(self.cluster.add(join=join, settings=settings, balanced=True).start())
