@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 _POLL_S = 0.02
 _MEMORY_TIMEOUT_S = 20.0
 """How long a statement waits for the memory to start a worker while there is no worker that it could take over."""
+_START_S = 0.5
+"""About the time, and the CPU time, that the start of a worker takes."""
 IDLE_TIMEOUT_S = 90.0
 """How long an idle worker is kept alive.
 
@@ -99,6 +101,11 @@ class WorkerPool:
         self._configs: dict[WorkerProcess, Config] = {}
         """The configuration with which each running worker was started."""
         self._idle: list[_Idle] = []
+        self._leased_s: dict[WorkerProcess, float] = {}
+        """When each busy worker got its statement."""
+        self._queued_since_s: float | None = None
+        """Since when statements have been waiting for busy workers without a break."""
+        self._changed = asyncio.Event()
         self._is_closed = False
         self._loop = asyncio.get_running_loop()
         budget.track(Share.SQL, lambda: sum(worker.used_bytes() for worker in list(self._configs)))
@@ -114,8 +121,11 @@ class WorkerPool:
             while self.waiting[0] is not cancelled or (worker := self._find_worker(owner)) is None:
                 if not self._configs and self._loop.time() > max(began_s, self._retired_s) + self._memory_timeout_s:
                     raise self.budget.rejection("an SQL worker process cannot be started")
-                await asyncio.sleep(_POLL_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_POLL_S):
+                        await self._changed.wait()
                 cancelled.check()
+            self._leased_s[worker] = self._loop.time()
             return Lease(self, worker, owner)
         except BaseException as error:
             self.slots.release(owner.tenant)
@@ -124,6 +134,7 @@ class WorkerPool:
             raise
         finally:
             self.waiting.remove(cancelled)
+            self._wake_waiters()
 
     def release(self, worker: WorkerProcess, owner: Owner) -> None:
         """Return a worker that has completed its statement to the pool, and let the next waiting statement run."""
@@ -132,7 +143,7 @@ class WorkerPool:
             self.discard(worker, owner)
             return
         self._add_idle(worker, owner)
-        self.slots.release(owner.tenant)
+        self._end_lease(worker, owner)
 
     def discard(self, worker: WorkerProcess, owner: Owner, in_use: asyncio.Future[Any] | None = None) -> None:
         """Kill a worker process, and let the next waiting statement run.
@@ -143,7 +154,31 @@ class WorkerPool:
         if not self._idle and not self._is_closed and self._has_spare_memory():
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error
                 self._add_idle(self._start(), None)
+        self._end_lease(worker, owner)
+
+    def _end_lease(self, worker: WorkerProcess, owner: Owner) -> None:
+        del self._leased_s[worker]
+        if not self.waiting:
+            self._queued_since_s = None
         self.slots.release(owner.tenant)
+        self._wake_waiters()
+
+    def _wake_waiters(self) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+    def _expects_worker(self, tenant: Tenant) -> bool:
+        """Return True if a busy worker will probably be free sooner than a new one could start.
+
+        A start costs as much as dozens of short statements, so a burst of them shares the running workers. The pool
+        grows for long statements, for a lasting queue, and for a second tenant.
+        """
+        now_s, held = self._loop.time(), self.slots.held
+        if self._queued_since_s is None:
+            self._queued_since_s = now_s
+        if held.total > held.of(tenant)[1] or now_s - self._queued_since_s >= _START_S:
+            return False
+        return any(worker.is_ready and now_s - since_s < _START_S for worker, since_s in self._leased_s.items())
 
     def close(self) -> None:
         """Kill all workers."""
@@ -168,6 +203,7 @@ class WorkerPool:
         setup = self._setups.next_setup(config)
         worker = WorkerProcess(setup, hidden_paths(config), functools.partial(self._setups.note_ready, setup))
         self._configs[worker] = config
+        self._queued_since_s = None
         return worker
 
     def _has_spare_memory(self) -> bool:
@@ -175,7 +211,7 @@ class WorkerPool:
         return self.budget.free_bytes() >= 2 * WORKER_BYTES
 
     def _find_worker(self, owner: Owner) -> WorkerProcess | None:
-        """Return the best idle worker or a new one, or None if there is no memory for one.
+        """Return the best idle worker or a new one, or None if the statement has to wait for a worker or for memory.
 
         A worker needs a new DuckDB instance when its user or dialect changes. A dashboard also keeps its worker between
         refreshes, because it would have to wait for a new process if a report took it.
@@ -184,6 +220,8 @@ class WorkerPool:
             if self._configs[idle.worker] is not self._config() or not idle.worker.is_alive:
                 self._retire_idle(idle.worker)
         if not self._idle:
+            if self._expects_worker(owner.tenant):
+                return None
             # The additional worker must leave memory for the statements that are already running.
             needed_bytes = WORKER_BYTES if len(self._configs) < self.slots.count else 2 * WORKER_BYTES
             return self._start() if self.budget.has_room(needed_bytes) else None

@@ -80,6 +80,11 @@ class WorkerProcess:
         """Whether the process is still running."""
         return self._process.poll() is None
 
+    @property
+    def is_ready(self) -> bool:
+        """Whether the process has finished starting."""
+        return self._idle_bytes is not None
+
     def wait_until_ready(self) -> None:
         """Block until a new worker has finished starting. Raises SqlError."""
         if self._idle_bytes is None:

@@ -11,6 +11,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import Overloaded
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.sql import protocol
+from dsdbd.sql.execution import worker_pool
 from dsdbd.sql.execution.worker_pool import Owner, WorkerPool
 from dsdbd.sql.interface import SqlError
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
@@ -66,6 +67,32 @@ def test_without_memory_a_panel_gets_the_next_free_worker(tmp_path):
             (await queued).release()
 
     asyncio.run(scenario())
+
+
+def test_a_burst_shares_a_running_worker_until_its_queue_lasts(tmp_path, monkeypatch):
+    async def scenario():
+        config = load_config(None, {}, base=str(tmp_path))
+        with contextlib.closing(WorkerPool(lambda: config, MemoryBudget(64 << 30))) as pool:
+            monkeypatch.setattr(worker_pool, "_START_S", 600)
+            lease = first = await request(pool, "viewer")
+            first.worker.wait_until_ready()
+            for waiting in [request(pool, "viewer") for _ in range(8)]:
+                await asyncio.sleep(0)
+                lease.release()
+                lease = await waiting
+                assert lease.worker is first.worker
+            waiting = request(pool, "viewer")
+            await asyncio.sleep(0)
+            assert not waiting.done()
+            monkeypatch.setattr(worker_pool, "_START_S", 0)
+            second = await waiting
+            assert second.worker is not first.worker
+            monkeypatch.setattr(worker_pool, "_START_S", 600)
+            other = await request(pool, "analyst")  # Another user does not wait.
+            for one in (lease, second, other):
+                one.release()
+
+    asyncio.run(asyncio.wait_for(scenario(), 60))
 
 
 def test_a_statement_waits_for_memory(tmp_path):
