@@ -1,4 +1,4 @@
-"""Measure SQL performance: the fifteen Time Series Benchmark Suite queries, data frames and connection setup.
+"""Measure SQL performance: the fifteen Time Series Benchmark Suite queries, a panel, data frames and connections.
 
     python -m benchmarks.sql [--scale 100] [--hours 28] [--runs 20]
 
@@ -9,21 +9,27 @@ points. Prints a table of the median latencies and their ratios.
 from __future__ import annotations
 
 import argparse
+import contextlib
+import http.client
+import itertools
 import re
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlencode
 
 import duckdb
 import psycopg
 
 from benchmarks._cluster import print_line
 from benchmarks._program import machine, stop_servers_on_signal
-from benchmarks.tsbs.generator import Workload, cpu_bodies
+from benchmarks.scale.meters import CpuMeter
+from benchmarks.tsbs.generator import START_NS, Workload, cpu_bodies
 from benchmarks.tsbs.queries import KINDS, Query, queries
 from tests.live.daemons import Daemon, free_port, wait_until
 
@@ -125,6 +131,46 @@ def measure_connections(port: int, runs: int) -> None:
     print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, first connection {times[0]:.1f} ms")
 
 
+def measure_panels(daemon: Daemon, workload: Workload, runs: int) -> None:
+    """Print the CPU time of the daemon and its workers for a host panel whose host and times change in every run."""
+
+    def panel(number: int, *, in_influxql: bool = False) -> str:
+        first, last = (
+            datetime.fromtimestamp(START_NS / 1e9 + at_s + number / 1000, UTC).isoformat() for at_s in (0, 3600)
+        )
+        where = f"hostname = 'host_{number % workload.hosts}' AND time >= '{first}' AND time <= '{last}'"
+        if in_influxql:
+            return f"SELECT mean(usage_user) FROM cpu WHERE {where} GROUP BY time(1m)"
+        bucket = 'floor(extract(epoch from "time")/60)*60 AS "time"'
+        return f"SELECT {bucket}, avg(usage_user) FROM cpu WHERE {where} GROUP BY 1 ORDER BY 1"
+
+    assert daemon.process is not None
+    address = f"host={daemon.host} port={daemon.pgsql_port} dbname=telegraf user=anna"
+    with (
+        psycopg.connect(address, autocommit=True) as session,
+        contextlib.closing(http.client.HTTPConnection(daemon.host, daemon.http_port)) as link,
+    ):
+
+        def get(path: str, text: str) -> None:
+            link.request("GET", f"{path}?{urlencode({'db': 'telegraf', 'epoch': 'ms', 'q': text})}")
+            response = link.getresponse()
+            assert response.read() and response.status == 200
+
+        clients: dict[str, Callable[[int], object]] = {
+            "InfluxQL": lambda number: get("/query", panel(number, in_influxql=True)),
+            "SQL over HTTP": lambda number: get("/sql", panel(number)),
+            "SQL over the PostgreSQL port": lambda number: session.execute(panel(number)).fetchall(),
+        }
+        numbers, costs_ms = itertools.count(), {name: [] for name in clients}
+        for _, (name, ask) in itertools.product(range(5), clients.items()):
+            meter = CpuMeter([daemon.process.pid])
+            for number in itertools.islice(numbers, 10 * runs):
+                ask(number)
+            costs_ms[name].append(meter.read()[1][0] * 100 / runs)
+    for name, found in costs_ms.items():
+        print_line(f"CPU time of a host panel in {name}: {statistics.median(found):.2f} ms")
+
+
 def main() -> None:
     """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -141,6 +187,7 @@ def main() -> None:
         try:
             fill(daemon, workload)
             measure_connections(daemon.pgsql_port, options.runs)
+            measure_panels(daemon, workload, options.runs)
             measure_frames(daemon, options.runs)
             with exported(daemon, Path(name) / "files") as files:
                 compare_queries(daemon, files, workload, options.runs)

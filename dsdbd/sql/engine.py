@@ -21,6 +21,7 @@ from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
 from dsdbd.sql.execution.counting import counted
 from dsdbd.sql.execution.execution import Execution
+from dsdbd.sql.execution.known_panels import KnownPanel, KnownPanels, PanelRequest, panel_request
 from dsdbd.sql.execution.lookup import TableLookup, whole_system_table
 from dsdbd.sql.execution.reads import Reads
 from dsdbd.sql.execution.spool import Spool
@@ -64,6 +65,9 @@ class SqlEngine:
         self._system = SystemTables(services)
         self._cleanup: asyncio.Future[None] | None = None
         self._pool = WorkerPool(lambda: node.config, node.memory)
+        self._panels = KnownPanels()
+        self._counters = {"panels": 0}
+        node.statistics.register("sql", self._counters)
         self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
         threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix="dsdb-sql")
@@ -84,16 +88,51 @@ class SqlEngine:
         options = await self._reader.cluster.begin(session.read_options, can_warn=True)
         if not parameters and (name := whole_system_table(self._node.metadata.state, session, text)):
             return await self._read_system_table(name, text, session, options)
+        request = None
+        if not parameters:
+            request = panel_request(text, session, self._node.config, is_partitioned=self._is_partitioned(session))
+        if request is not None and (panel := self._panels.get(request)) is not None:
+            if (result := await self._refresh(panel, request.literals, text, session, options)) is not None:
+                return result
+            options.begin_statement(stores_result=False)
         try:
-            command = protocol.Run(text, self._client(session), encode_value(parameters))
+            literals = None if request is None else request.literals
+            command = protocol.Run(text, self._client(session), encode_value(parameters), literals)
         except RecursionError as error:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         try:
-            return await self._run(call, command, session, options, is_lazy=True)
+            return await self._run(call, command, session, options, request, is_lazy=True)
         except (ScanInterrupted, WorkerGone):
             # The client has not received any rows, so the statement can start again with other replicas or workers.
             options.begin_statement(stores_result=False)
-        return await self._run(call, command, session, options, is_lazy=False)
+        return await self._run(call, command, session, options, request, is_lazy=False)
+
+    async def _refresh(
+        self, panel: KnownPanel, literals: list[str], text: str, session: SqlSession, options: ReadOptions
+    ) -> SqlResult | None:
+        """Return the result of a known panel, or None if a worker has to run the statement after all."""
+        cancelled = Cancellation()
+
+        def stop(reason: str) -> None:
+            cancelled.cancel(reason)
+            reads.cancel(reason)
+
+        with self._tracked(text, session, cancelled, stop):
+            scheduler = self._node.scheduler
+            reads = Reads(self._reader.rows, scheduler, session.shards, options, is_lazy=False, may_scan=False)
+            if (turn := scheduler.turns.request()) is not None:
+                await cancelled.guard(turn)
+            lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
+            try:
+                batch = await panel.rows(literals, session, lookup, reads)
+            except asyncio.CancelledError:
+                stop("the client disconnected")  # This also stops the threads and the requests to other nodes.
+                raise
+        if batch is None:
+            return None
+        self._counters["panels"] += 1
+        batches = _batches([batch], None)
+        return SqlResult(panel.schema, batches, _nothing, options.message(), is_partial=bool(options.missing))
 
     async def _read_system_table(self, name: str, text: str, session: SqlSession, options: ReadOptions) -> SqlResult:
         """Return a table without a worker, because workers start slowly, and a busy node may have none to spare."""
@@ -110,7 +149,14 @@ class SqlEngine:
             raise RequestError("SQL is disabled on this node: [sql] enabled is false")
 
     async def _run(
-        self, call: Call, command: protocol.Run, session: SqlSession, options: ReadOptions, *, is_lazy: bool
+        self,
+        call: Call,
+        command: protocol.Run,
+        session: SqlSession,
+        options: ReadOptions,
+        request: PanelRequest | None,
+        *,
+        is_lazy: bool,
     ) -> SqlResult:
         with contextlib.ExitStack() as stack:
             execution = await self._start_execution(command.text, session, options, stack, is_lazy=is_lazy)
@@ -120,6 +166,8 @@ class SqlEngine:
                 call.started_s += execution.startup_s  # Otherwise, every occasional statement would look expensive.
             assert isinstance(rows, protocol.Rows), "the result of Run"
             schema, first_batches = protocol.decode_rows(payload)
+            if request is not None:
+                self._panels.note(request, rows.panel)
             cleanup = stack.pop_all()
 
         async def end() -> None:
@@ -169,8 +217,13 @@ class SqlEngine:
             view,
             session.parameter_types,
             session.transaction_start_us,
-            owner is not None and any(are_partitioned(one.shard_groups) for one in owner.policies.values()),
+            self._is_partitioned(session),
         )
+
+    def _is_partitioned(self, session: SqlSession) -> bool:
+        """Return True if the session's database has partitioned shard groups. Raises NotFound."""
+        policies = lookups.database(self._node.metadata.state, session.database).policies if session.database else {}
+        return any(are_partitioned(one.shard_groups) for one in policies.values())
 
     async def _remove_old_files(self, cancelled: Cancellation) -> None:
         """Before the first statement, remove the temporary files that a killed daemon has left behind."""

@@ -19,6 +19,7 @@ from dsdbd.decoding import msgpack_decoder
 from dsdbd.sql.catalog import SessionView
 from dsdbd.sql.interface import Description, Dialect
 from dsdbd.sql.literals.timestamps import Context
+from dsdbd.sql.panels.panel import Panel
 
 CHUNK_BYTES = 4 << 20
 """The target maximum size of the rows in one message between the daemon and a SQL worker.
@@ -98,6 +99,8 @@ class Run(_Message, frozen=True):
     text: str
     client: Client
     parameters: Any
+    literals: list[str] | None = None
+    """The literals of the statement's shape, if the daemon would like to know whether the statement is a panel."""
 
 
 class Describe(_Message, frozen=True):
@@ -214,11 +217,21 @@ class RequestFailed(_Message, frozen=True):
     """Tells a worker that its request failed. The daemon keeps the error and reports it to the SQL client."""
 
 
+class FoundPanel(msgspec.Struct, frozen=True):
+    """The description of a statement that is a panel. It holds while the lookup of ``path`` returns ``table``."""
+
+    panel: Panel
+    path: tuple[str, ...]
+    use: ColumnUse | None
+    table: FoundTable
+
+
 class Rows(_Message, frozen=True):
     """A chunk of scan or result rows, with an Arrow IPC stream as payload. ``warning`` is for the client."""
 
     is_last: bool
     warning: str = ""
+    panel: FoundPanel | None = None
 
 
 class Described(_Message, frozen=True):

@@ -107,6 +107,7 @@ TARGETS = {
         "coordinator/reads/shard_choice.py",
         "meta/state/partitions.py",
     ),
+    "panels": ("sql/panels/*.py", "sql/execution/known_panels.py"),
     "manifests": (
         "storage/manifest/*.py",
         "storage/background/manifests.py",

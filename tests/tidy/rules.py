@@ -54,6 +54,7 @@ PURE_MODULES = (
     "dsdbd/query_tracking/shapes.py",
     "dsdbd/query_tracking/slow_queries.py",
     "dsdbd/sql/catalog/*.py",
+    "dsdbd/sql/panels/*.py",
     "dsdbd/sql/postgresql/*.py",
     "dsdbd/services/shard_groups.py",
     "dsdbd/services/placement/replica_counts.py",

@@ -188,12 +188,16 @@ class ClusterReader:
         cancelled: Cancellation,
         places: tuple[ShardPlace, ...] | None = None,
         wanted: WantedSeries | None = None,
+        *,
+        needs_extents: bool = True,
     ) -> dict[str, MeasurementSchema]:
-        """Return the merged responses to a schema request."""
-        if places is None:
+        """Return the merged responses to a schema request. Without ``needs_extents``, they may be out of date."""
+        if places is None or not needs_extents:
             await self.prepare(request, None, times, cancelled)
-            choice = self.choose(request, None, times, cancelled.options, wanted)
-            if (found := await self.local_schemas(request, choice, times, cancelled)) is not None:
+            options = cancelled.options
+            choice = self.choose(request, None, times, options, wanted) if places is None else self.shards.of(places)
+            found = await self.local_schemas(request, choice, times, cancelled, needs_extents=needs_extents)
+            if found is not None:
                 return found
         responses = await self.gather(request, None, times, cancelled, places, wanted)
         return query.merge_schemas(query.decode_schema(raw) for raw in responses if isinstance(raw, bytes))
@@ -347,7 +351,7 @@ class ClusterReader:
             )
         await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
         plan = None
-        if len(request.argument) <= MAX_INLINE_BYTES and request.kind in ("query", "select"):
+        if len(request.argument) <= MAX_INLINE_BYTES and request.kind in ("query", "select", "aggregates"):
             plan = requested_plan(request)
         if when_behind is WhenBehind.REPAIR:
             await self._scatter.repair_local_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)

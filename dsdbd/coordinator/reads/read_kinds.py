@@ -39,7 +39,9 @@ _KINDS = {
     "select": ReadKind("select", may_be_inline=True, derives_buckets=True),
     "groups": ReadKind("groups"),
     "rows": ReadKind("rows", has_all_rows=True, derives_buckets=True, reads_dropped=True),
-    "aggregates": ReadKind("aggregates", has_all_rows=True, derives_buckets=True, has_fallback=True),
+    "aggregates": ReadKind(
+        "aggregates", may_be_inline=True, has_all_rows=True, derives_buckets=True, has_fallback=True
+    ),
     **{
         f"review {name}": ReadKind(name, is_review=True, always_responds=True, has_fallback=True)
         for name in ("select", "groups", "rows", "aggregates")

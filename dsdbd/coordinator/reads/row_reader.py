@@ -13,7 +13,7 @@ import msgspec
 
 from dsdbd import query
 from dsdbd.coordinator.reads.explained_shards import shard_lines
-from dsdbd.coordinator.reads.owner_response import lacks_result, merged
+from dsdbd.coordinator.reads.owner_response import MAX_INLINE_BYTES, lacks_result, merged, size_bytes
 from dsdbd.coordinator.reads.pruning import predicates
 from dsdbd.coordinator.reads.pruning.schemas import has_columns, has_only_raw_points
 from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, are_partitioned, shards_between
@@ -62,13 +62,15 @@ class RowReader:
         patterns: Sequence[str],
         cancelled: Cancellation,
         times: tuple[int, int] = _ALL_TIMES,
+        *,
+        needs_extents: bool = True,
     ) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
         ``times`` is the inclusive time range of the shards to read. Raises NotFound or ShardUnavailable.
         """
         request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, list(names), list(patterns))
-        return await self._cluster.schemas(request, times, cancelled)
+        return await self._cluster.schemas(request, times, cancelled, needs_extents=needs_extents)
 
     async def sampled_schema(
         self,
@@ -90,7 +92,9 @@ class RowReader:
         request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, [name])
 
         async def sample(places: tuple[ShardPlace, ...]) -> MeasurementSchema | None:
-            found = await self._cluster.schemas(request, _ALL_TIMES, cancelled, places) if places else {}
+            if not places:
+                return None
+            found = await self._cluster.schemas(request, _ALL_TIMES, cancelled, places, needs_extents=False)
             if name not in found:
                 return None
             schema = without_markers(found[name])
@@ -139,7 +143,8 @@ class RowReader:
         self._counters["aggregates"] += 1
         if len(responses) == 1 and isinstance(responses[0], query.PartialResult):
             return responses[0]
-        return await cancelled.guard(self._threads.run(merged, plan, responses))
+        is_small = sum(map(size_bytes, responses)) <= MAX_INLINE_BYTES
+        return await self._threads.step(partial(merged, plan, responses), cancelled, may_be_small=is_small)
 
     async def explain(self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int]) -> list[str]:
         """Return an EXPLAIN line for each shard that a plan reads."""

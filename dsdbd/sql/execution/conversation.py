@@ -88,7 +88,7 @@ class Conversation:
             case protocol.ContinueScan(scan):
                 return self._next_chunk(scan, self._scans.pop(scan))
             case protocol.ReadAggregates(plan):
-                partial = self.reads.aggregate(decode_plan(plan))
+                partial = self.reads.wait(self.reads.aggregate(decode_plan(plan)))
                 return protocol.Aggregates(partial is not None), b"" if partial is None else encode_partial(partial)
             case protocol.ExplainScan(plan):
                 return protocol.Explained(self.reads.explain(decode_plan(plan))), b""

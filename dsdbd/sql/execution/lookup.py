@@ -40,7 +40,7 @@ def whole_system_table(state: MetaState, session: SqlSession, text: str) -> str 
 
 
 class TableLookup:
-    """Resolves table names for one statement. Methods block, so call them from a thread."""
+    """Resolves table names for one statement. Call the methods that block from a thread."""
 
     def __init__(self, state: MetaState, session: SqlSession, reads: Reads, system: system_tables.SystemTables) -> None:
         self._state = state
@@ -56,10 +56,20 @@ class TableLookup:
         *qualifier, name = path
         for location in locations_of(self._state, self._session, qualifier):
             if location.policy:
-                found = self._measurement(location, name, use)
+                found = self._reads.wait(self._measurement(location, name, use))
             else:
                 found = self._system_table(location, name.lower())
             if found is not None:
+                return found
+        return None
+
+    async def find_measurement(self, path: Sequence[str], use: ColumnUse | None) -> FoundTable | None:
+        """Look up a table like ``find``, but on the event loop. Return None if the name may be a system table."""
+        *qualifier, name = path
+        for location in locations_of(self._state, self._session, qualifier):
+            if not location.policy:
+                return None
+            if (found := await self._measurement(location, name, use)) is not None:
                 return found
         return None
 
@@ -70,18 +80,18 @@ class TableLookup:
         content = encode_rows(rows.schema, rows.to_batches()).to_pybytes()
         return FoundTable(location.database, "", name, qualifiers_of(self._state, location), content)
 
-    def _measurement(self, location: TableLocation, written: str, use: ColumnUse | None) -> FoundTable | None:
+    async def _measurement(self, location: TableLocation, written: str, use: ColumnUse | None) -> FoundTable | None:
         database, policy = location.database, location.policy
         if not self._session.may_read(database):
             raise Forbidden(
                 f'permission denied for database "{database}": user "{self._session.user}" does not have the '
                 "READ privilege"
             )
-        sampled = {} if use is None else self._reads.sampled_schemas(database, policy, written, use)
+        sampled = {} if use is None else await self._reads.sampled_schemas(database, policy, written, use)
         schemas = (
             sampled
-            or self._reads.schemas(database, policy, [written])
-            or self._reads.schemas(database, policy, (), [f"(?i)^{re2.escape(written)}$"])
+            or await self._reads.schemas(database, policy, [written])
+            or await self._reads.schemas(database, policy, (), [f"(?i)^{re2.escape(written)}$"])
         )
         name = stored_name(written, schemas)
         if name is None:
@@ -102,7 +112,7 @@ class TableLookup:
         measurements = {}
         for policy in owner.policies:
             schema = default_schema(state, owner.name) if policy == owner.default_rp else policy
-            measurements[schema] = encode_schema(self._reads.schemas(owner.name, policy, (), ("",)))
+            measurements[schema] = encode_schema(self._reads.all_schemas(owner.name, policy))
         system = pa.schema(
             (name, pa.struct(list(schema)))
             for name, schema in system_tables.SCHEMAS.items()

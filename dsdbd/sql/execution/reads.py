@@ -19,14 +19,14 @@ from dsdbd.errors import Forbidden, NeedsRawPoints
 from dsdbd.meta.state import lookups
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals
 from dsdbd.model.summary_fields import may_have_summaries
-from dsdbd.query import QueryCancelled
+from dsdbd.query.cancel import StopReason
 from dsdbd.query.schema import without_markers
 from dsdbd.sql.interface import SqlError
 from dsdbd.sql.statements.statement import quoted
 from dsdbd.system.process.query_job import current_job
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
+    from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Mapping, Sequence
 
     from dsdbd.cluster.load.query_scheduler import QueryScheduler
     from dsdbd.coordinator.reads.row_reader import RowReader
@@ -43,7 +43,8 @@ class Reads:
     """Reads schemas, rows and aggregates from the cluster for one SQL statement.
 
     Create the object on the event loop, but call its blocking methods from a thread. ``is_lazy`` allows lazy scans,
-    which are faster but raise ScanInterrupted instead of failing over.
+    which are faster but raise ScanInterrupted instead of failing over. Without ``may_scan``, the extents of the schemas
+    may be out of date, so only aggregates can be read.
     """
 
     def __init__(
@@ -54,33 +55,34 @@ class Reads:
         options: ReadOptions,
         *,
         is_lazy: bool,
+        may_scan: bool = True,
     ) -> None:
         self._rows = rows
         self._scheduler = scheduler
         self._job = current_job.get()
         self._cancellations: weakref.WeakSet[Cancellation] = weakref.WeakSet()
         self._lock = threading.Lock()
-        self._is_cancelled = False
+        self._stopped = Cancellation()
         self._shards = shards
         self._options = options
         self._is_lazy = is_lazy
+        self._may_scan = may_scan
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent] | None] = {}
         self._summarized: set[tuple[str, str, str]] = set()
         self._first_state = rows.metadata.state
 
-    def cancel(self) -> None:
+    def cancel(self, reason: str = StopReason.INTERRUPTED) -> None:
         """Cancel all current and future reads. Must be called on the event loop."""
         with self._lock:
-            self._is_cancelled = True
+            self._stopped.cancel(reason)
             for cancellation in self._cancellations:
-                cancellation.cancel()
+                cancellation.cancel(reason)
 
     def _cancellation(self) -> Cancellation:
         """Return a new cancellation token for one read, so that cancelling it does not affect other reads."""
         with self._lock:
-            if self._is_cancelled:
-                raise QueryCancelled("query interrupted")
+            self._stopped.check()
             self._cancellations.add(cancellation := Cancellation(self._options))
         return cancellation
 
@@ -108,23 +110,30 @@ class Reads:
         if (turn := self._scheduler.turns.request()) is not None:
             await turn
 
-    def schemas(
+    async def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str] = ()
     ) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the measurements that match the given names or RE2 patterns.
 
         Marker fields, and measurements that have no other fields, are omitted. Raises NotFound or ShardUnavailable.
         """
-        found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
+        cancelled = self._cancellation()
+        found = await self._rows.schemas(database, policy, names, patterns, cancelled, needs_extents=self._may_scan)
         self._summarized |= {(database, policy, name) for name in found if may_have_summaries(found[name].fields)}
-        return {name: visible for name, schema in found.items() if (visible := without_markers(schema)).fields}
+        return _visible(found)
 
-    def sampled_schemas(self, database: str, policy: str, name: str, use: ColumnUse) -> dict[str, MeasurementSchema]:
+    def all_schemas(self, database: str, policy: str) -> dict[str, MeasurementSchema]:
+        """Return the schemas of all measurements like ``schemas``, but filter them in the calling thread."""
+        return _visible(self.wait(self._rows.schemas(database, policy, (), ("",), self._cancellation())))
+
+    async def sampled_schemas(
+        self, database: str, policy: str, name: str, use: ColumnUse
+    ) -> dict[str, MeasurementSchema]:
         """Return a measurement's schema in a few shards that have all the used columns, or else an empty dictionary."""
         if self._shards:
             return {}
         likely = AllOf(tuple(AnyOf(tuple(TagEquals(key, one) for one in use.values[key])) for key in use.values))
-        found = self.wait(self._rows.sampled_schema(database, policy, name, use.names, likely, self._cancellation()))
+        found = await self._rows.sampled_schema(database, policy, name, use.names, likely, self._cancellation())
         if found is None:
             return {}
         known = lookups.policy(self._rows.metadata.state, database, policy)
@@ -159,11 +168,11 @@ class Reads:
         )
         yield from self._checked(self._from_slices(slices), plan)
 
-    def aggregate(self, plan: SelectPlan) -> PartialResult | None:
+    async def aggregate(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial aggregates for a query plan, or None if the shard owners cannot compute them."""
         self._check_allowed(plan := self._with_options(plan))
-        found = self.wait(self._rows.aggregate(plan, self._cancellation(), self._shards))
-        self._review(plan, "aggregates")
+        found = await self._rows.aggregate(plan, self._cancellation(), self._shards)
+        await self._review(plan, "aggregates")
         return found
 
     def explain(self, plan: SelectPlan) -> str:
@@ -181,17 +190,18 @@ class Reads:
     def _checked(self, batches: Iterator[Any], plan: SelectPlan) -> Iterator[Any]:
         """Yield the batches of a scan, checking for downsampled data at the start and if the metadata has changed."""
         state = self._rows.metadata.state
-        self._review(plan, "rows")
+        if plan.demands is not None:
+            self.wait(self._review(plan, "rows"))
         yield from batches
-        if state is not self._rows.metadata.state:
-            self._review(plan, "rows")
+        if plan.demands is not None and state is not self._rows.metadata.state:
+            self.wait(self._review(plan, "rows"))
 
-    def _review(self, plan: SelectPlan, kind: str) -> None:
+    async def _review(self, plan: SelectPlan, kind: str) -> None:
         """Add a warning if a plan reads estimated points, or raise SqlError if they would be misleading."""
         if plan.demands is None:
             return
         try:
-            if warning := self.wait(self._rows.review(plan, kind, self._cancellation(), self._shards)):
+            if warning := await self._rows.review(plan, kind, self._cancellation(), self._shards):
                 self._options.warn_of_downsampling(warning)
         except NeedsRawPoints as error:
             raise SqlError(error.message, "Not implemented") from error
@@ -222,6 +232,10 @@ class Reads:
         finally:
             ahead.cancel()
             asyncio.run_coroutine_threadsafe(_close(ahead, slices), self._loop)
+
+
+def _visible(schemas: Mapping[str, MeasurementSchema]) -> dict[str, MeasurementSchema]:
+    return {name: visible for name, schema in schemas.items() if (visible := without_markers(schema)).fields}
 
 
 async def _close(ahead: Any, slices: Any) -> None:

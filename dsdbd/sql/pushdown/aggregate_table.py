@@ -15,7 +15,7 @@ from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.time_zones import is_aligned
 from dsdbd.sql.pushdown.aggregate_pushdown import BUCKET, ROWS, STATES, PartialAggregates, state_column
-from dsdbd.sql.pushdown.time_steps import steps_are_exact
+from dsdbd.sql.pushdown.exact_states import are_exact
 from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, scan_plan
 from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, ScanFilter, TableColumn, scan_filter
 from dsdbd.sql.tables.table import Column, MeasurementTable, ReadRows
@@ -89,7 +89,7 @@ class AggregateTable(ScannedDataset):
         if found.is_exact and are_zones_known and all(key.role.role == "tag" for key in keys):
             plan = self._plan(found, keys, counts_rows=any(column.name == ROWS for column in columns))
             result = self._read(plan, self._parts.local_interval_ns, sorted(self._parts.zones))
-        if result is None or not (result.states is None or self._is_exact(result.states)):
+        if result is None or not (result.states is None or are_exact(result.states, self._parts.zones)):
             for batch in self._points.batches(names, expression):
                 arrays = [_of_points(column, batch[name]) for column, name in zip(columns, names, strict=True)]
                 yield pa.RecordBatch.from_arrays(arrays, names)
@@ -104,18 +104,6 @@ class AggregateTable(ScannedDataset):
             interval_ns=self._parts.interval_ns,
             counts_rows=counts_rows,
         )
-
-    def _is_exact(self, states: AggregateStates) -> bool:
-        """Return whether the partial aggregates from the shard owners give the same result as scanning the rows.
-
-        They do not if a sum overflowed, or if a time bucket expression can change within a bucket.
-        """
-        for name, column in states.columns.items():
-            if name.endswith(":wraps") and column.values.any():
-                return False
-            if name.endswith(":sum") and not np.isfinite(column.values).all():
-                return False
-        return steps_are_exact(self._parts.zones, int(states.bucket.min()), int(states.bucket.max()))
 
 
 def _of_points(column: _PartColumn, values: Any) -> Any:

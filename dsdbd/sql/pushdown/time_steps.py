@@ -18,7 +18,7 @@ import msgspec
 
 from dsdbd.query.time_zones import SECOND_NS, is_aligned
 from dsdbd.sql.pushdown.table_select import Node, literal, plain_call
-from dsdbd.sql.statements.statement import folded
+from dsdbd.sql.statements.statement import folded, nodes
 
 _DAY_S = 86_400
 _ZONE_STEP_S = 900
@@ -72,6 +72,55 @@ class TimeStep(msgspec.Struct, frozen=True):
     """The corresponding step in local time, which can be longer."""
 
 
+class UtcBucket(msgspec.Struct, frozen=True):
+    """An expression that rounds a column down to a multiple of ``seconds``. ``is_epoch`` makes it a number."""
+
+    seconds: int
+    column: Node
+    is_epoch: bool = False
+
+
+def utc_bucket(node: Node) -> UtcBucket | None:
+    """Return the buckets whose start an expression computes in a UTC session, if their length divides a day."""
+    found = None
+    match plain_call(node):
+        case "date_trunc", [part, column] if _part(part) in ("second", "minute", "hour", "day"):
+            found = UtcBucket(_PARTS_S[_part(part)], column)
+        case "time_bucket" | "date_bin", [width, column, *origin] if len(origin) < 2:
+            if all(_is_midnight(one, "UTC") for one in origin):
+                found = UtcBucket(fixed_length_s(width), column)
+        case "*", [number, factor]:
+            number, factor = (one["child"] if is_whole_decimal(one) else one for one in (number, factor))
+            match plain_call(number):
+                case "floor", [quotient]:
+                    found = _epoch_bucket(quotient, literal(factor, "INTEGER", "STRING") or "")
+    return found if found is not None and found.seconds and _DAY_S % found.seconds == 0 else None
+
+
+def _epoch_bucket(quotient: Node, factor: str) -> UtcBucket | None:
+    match plain_call(quotient):
+        case "/", [dividend, divisor] if factor.isdecimal() and literal(divisor, "INTEGER") == factor:
+            match plain_call(dividend):
+                case "date_part", [part, column] if _part(part) == "epoch":
+                    return UtcBucket(int(factor), column, is_epoch=True)
+    return None
+
+
+def is_whole_decimal(node: Node) -> bool:
+    """Return True for a cast to ``DECIMAL(38, 0)``, which is how the postgresql dialect represents a whole numeric."""
+    match node:
+        case {"class": "CAST", "type_expr": {"type_name": str(name), "children": [*arguments]}}:
+            return folded(name) == "decimal" and [literal(one, "INTEGER") for one in arguments] == ["38", "0"]
+    return False
+
+
+def fixed_length_s(node: Node) -> int:
+    """Return the length in seconds of a positive constant interval without months, or 0 for any other expression."""
+    number, unit = _interval(node)
+    is_negative = any(str(one.get("text", "")).startswith("-") for one in nodes(node))
+    return 0 if is_negative else number * _FIXED_UNITS_S.get(unit, 0)
+
+
 def time_step(node: Node, session_zone: str) -> TimeStep | None:
     """Return the time bucketing that an expression performs, or None if its form is not recognized."""
     step = _truncation(node, session_zone)
@@ -93,7 +142,7 @@ def steps_are_exact(zones: Collection[str], first_ns: int, last_ns: int) -> bool
 
 
 def _truncation(node: Node, session_zone: str) -> TimeStep | None:
-    if _cast_type(node) == "date":
+    if cast_type(node) == "date":
         return _step_of(node["child"], _DAY_S)
     match plain_call(node):
         case "date_trunc" | "date_part" | "datepart", [part, moment]:
@@ -136,7 +185,7 @@ def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
     for _ in range(_MAX_CONVERSIONS + 1 if seconds else 0):
         if moment["class"] == "COLUMN_REF":
             return TimeStep(seconds, moment, frozenset(zones))
-        if _cast_type(moment) in _TIMESTAMP_TYPES:
+        if cast_type(moment) in _TIMESTAMP_TYPES:
             moment = moment["child"]
             continue
         match plain_call(moment):
@@ -149,7 +198,7 @@ def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
     return None
 
 
-def _cast_type(node: Node) -> str:
+def cast_type(node: Node) -> str:
     """Return the lowercase target type of a cast.
 
     Return an empty string if the expression is not a cast or the type has arguments.
@@ -166,14 +215,14 @@ def _part(node: Node) -> str:
 
 def _interval(node: Node) -> tuple[int, str]:
     """Return the magnitude and unit of a constant interval. The magnitude is 0 for any other expression."""
-    text = literal(node["child"] if _cast_type(node) == "interval" else node, "STRING")
+    text = literal(node["child"] if cast_type(node) == "interval" else node, "STRING")
     match plain_call(node):
         case str(name), [number] if name.startswith("to_"):
             # The parser turns INTERVAL 5 MINUTE into to_minutes(trunc(5::DOUBLE)::BIGINT).
-            match plain_call(number["child"]) if _cast_type(number) in ("bigint", "integer") else None:
+            match plain_call(number["child"]) if cast_type(number) in ("bigint", "integer") else None:
                 case "trunc", [inner]:
                     number = inner
-            number = number["child"] if _cast_type(number) == "double" else number
+            number = number["child"] if cast_type(number) == "double" else number
             text = f"{literal(number, 'INTEGER', 'STRING')} {name.removeprefix('to_')}"
     found = _INTERVAL.fullmatch(folded(text or ""))
     return (int(found[1]), found[2]) if found else (0, "")
@@ -204,6 +253,6 @@ def _is_midnight(origin: Node, session_zone: str) -> bool:
     The session's time zone must be UTC, or the date must be recent enough that all UTC offsets are multiples of 15
     minutes.
     """
-    text = literal(origin["child"] if _cast_type(origin) in {"date", *_TIMESTAMP_TYPES} else origin, "STRING")
+    text = literal(origin["child"] if cast_type(origin) in {"date", *_TIMESTAMP_TYPES} else origin, "STRING")
     found = _MIDNIGHT.fullmatch(text or "")
     return found is not None and (session_zone in _UTC or int(found[1]) >= _FIRST_ALIGNED_YEAR)

@@ -45,6 +45,9 @@ class DaemonLink:
         """How the statement uses its rows, if it may read summaries."""
         self.on_read: Callable[[SelectPlan], None] | None = None
         """If set, it is called before each plan is read."""
+        self.aggregated: list[tuple[SelectPlan, int]] = []
+        """The plans whose partial aggregates the statement has received, each with its number of rows."""
+        self.has_scanned = False
         self.failure: Exception | None = None
         """The first exception raised by a scan. It is saved because DuckDB reports it only as a string."""
 
@@ -52,7 +55,7 @@ class DaemonLink:
         """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
         self._tables, self.demands, self.use = {}, None, None
-        self.on_read = None
+        self.on_read, self.aggregated, self.has_scanned = None, [], False
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
@@ -88,6 +91,7 @@ class DaemonLink:
         """Execute a query plan and yield its rows as record batches."""
         if self.on_read:
             self.on_read(plan)
+        self.has_scanned = True
         scan, plan = next(self._scans), self.limit.apply(plan) if self.limit else plan
         if (demands := self.demands) is not None:
             demands = replace(demands, bounds_ns=(plan.min_ns, plan.max_ns))
@@ -108,7 +112,11 @@ class DaemonLink:
         if self.demands is not None:
             plan = replace(plan, demands=replace(self.demands, bucket_ns=bucket_ns, zones=list(zones)))
         response, payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)
-        return decode_partial(plan, bytes(payload)) if response.has_result else None
+        if not response.has_result:
+            return None
+        partial = decode_partial(plan, bytes(payload))
+        self.aggregated.append((plan, len(partial.states or ())))
+        return partial
 
     def explain(self, plan: SelectPlan) -> str:
         """Describe the shards that a query plan reads."""

@@ -64,7 +64,7 @@ class _Server:
                 if isinstance(command, protocol.Describe):
                     return protocol.encode_description(run.describe(command.text))
                 parameters = decode_value(command.parameters)
-                return run.send_rows(command.text, parameters)
+                return run.send_rows(command.text, parameters, command.literals)
         except Exception as error:
             return self._failed(error, has_parameters=bool(parameters)), b""
 

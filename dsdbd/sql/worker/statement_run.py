@@ -12,10 +12,13 @@ import pyarrow as pa
 from dsdbd.limits import MAX_SQL_ROW_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.interface import Description, SqlError
+from dsdbd.sql.panels.panel import MAX_CELLS
+from dsdbd.sql.panels.recognition import find_panel
 from dsdbd.sql.postgresql.errors import runtime_error
 from dsdbd.sql.postgresql.translation import converted
 from dsdbd.sql.pushdown.aggregate_pushdown import find_aggregates
 from dsdbd.sql.pushdown.aggregate_table import AggregateTable, view_columns
+from dsdbd.sql.pushdown.table_select import TableSelect
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Statement, edited, nodes, original_position
 from dsdbd.sql.worker.binding import Binder
@@ -96,10 +99,11 @@ class StatementRun:
             found = describe(bound, self._instance, self._client.parameter_types)
         return Description(found.parameters, self._with_names(found.schema, found.schema.names))
 
-    def send_rows(self, text: str, parameters: Parameters) -> protocol.Frame:
+    def send_rows(self, text: str, parameters: Parameters, literals: list[str] | None = None) -> protocol.Frame:
         """Run a statement and send its result rows to the daemon.
 
-        The last message is returned for the caller to send.
+        The last message is returned for the caller to send. Given the ``literals`` of the statement's shape, it also
+        says whether the statement is a panel.
         """
         with self._translating_errors():
             bound = self._bind(text, parameters)
@@ -120,7 +124,20 @@ class StatementRun:
                 rows, size_bytes = rows + part.num_rows, size_bytes + part_bytes
             with self._translating_errors():
                 batch = self._next_batch()
-        return protocol.Rows(is_last=True, warning=warning), _encoded(schema, chunk)
+        panel = None if literals is None or warning else self._panel(bound, literals, schema)
+        return protocol.Rows(is_last=True, warning=warning, panel=panel), _encoded(schema, chunk)
+
+    def _panel(self, bound: BoundStatement, literals: list[str], schema: Any) -> protocol.FoundPanel | None:
+        daemon = self._daemon
+        if daemon.has_scanned or len(daemon.aggregated) != 1 or len(bound.tables) != 1 or bound.relations:
+            return None
+        (table,), ((plan, rows),) = bound.tables, daemon.aggregated
+        select = TableSelect.of(bound.statement.tree["statements"][0]["node"], {table.name.start: table.columns})
+        (found,) = daemon.find_tables([table.name.path])
+        if select is None or found is None or rows * len(schema) > MAX_CELLS:
+            return None
+        panel = find_panel(select, literals, plan, schema, protocol.encode_rows(schema).to_pybytes())
+        return None if panel is None else protocol.FoundPanel(panel, table.name.path, daemon.use, found)
 
     def close(self) -> None:
         """Release the statement's reader and catalog relations, and trim the view cache."""

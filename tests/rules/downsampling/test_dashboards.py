@@ -269,3 +269,24 @@ def test_label_values_inside_an_interval_are_unchanged(node, match, start):
     times = {"start": str(start), "end": str(start + 100)}
     found, raw = (node.get(f"/prometheus/{name}/api/v1/label/host/values", **match, **times) for name in ("d", "raw"))
     assert found.json == raw.json
+
+
+@with_each_dialect
+def test_refreshed_sql_panels_read_summaries_like_workers(node, dialect):
+    def answered():
+        return node.rows("SHOW STATS FOR 'sql'")[0][0]
+
+    before, warnings, rng = answered(), set(), np.random.default_rng(88)
+    shapes = (("hour", "avg(v), count(*)"), ("minute", "avg(v)"), ("minute", "sum(n), max(code)"), ("day", "min(v)"))
+    for unit, calls in shapes:
+        for host, step in (("a", HOUR), ("b", HOUR), ("sparse", 437), ("a", 437), ("unknown", 60)):
+            first, last = sorted(FIRST + step * rng.choice(50 * HOUR // step, 2, replace=False))
+            text = (
+                f"SELECT date_trunc('{unit}', time), {calls} FROM m WHERE host = '{host}' AND "
+                f"time >= '{np.datetime64(int(first), 's')}Z' AND time < '{np.datetime64(int(last), 's')}Z' "
+                "GROUP BY 1 ORDER BY 1"
+            )
+            found, plain = (sql(node, one, dialect=dialect) for one in (text, f"{text} -- only a worker runs this"))
+            assert is_close(found[0], plain[0]) and found[1] == plain[1], text
+            warnings.add(bool(found[1]))
+    assert answered() >= before + 8 and warnings == {True, False}
