@@ -7,14 +7,13 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int32s
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.hash_table import INDEX_BATCH_SIZE
 from dsdbd.storage.index.series_table import join_keys, literals
-from dsdbd.storage.index.tag_values import ValueDictionary
+from dsdbd.storage.index.tag_values import ValueDictionary, string_buffers
 
 
 class BulkTags:
@@ -23,6 +22,7 @@ class BulkTags:
     Attributes:
         prefix: The measurement name, escaped as in a series key.
         names: The tag keys, ascending.
+        count: The number of series.
         has_backslashes: Whether any name or value contains a backslash. Such a value may parse differently from a
             series key, in which case the key is authoritative.
     """
@@ -30,6 +30,7 @@ class BulkTags:
     def __init__(self, measurement: str, prefix: str, tags: Mapping[str, TagColumn]) -> None:
         self.prefix = prefix
         self.names = tuple(tags)
+        self.count = max((len(column.codes) for column in tags.values()), default=1)
         self._tags = tags
         self._values: dict[str, Any] = {name: StringDictionary.of(column.values).array for name, column in tags.items()}
         self._escapes = {name for name, array in self._values.items() if _has_any(array, (",", "=", " "))}
@@ -54,6 +55,7 @@ class BulkTags:
         mapping = self._codes.get(name)
         if mapping is None:
             mapping = self._codes[name] = np.full(len(self._values[name]), -1, dtype=np.int32)
+            dictionary.reserve(self._values[name])
         found = mapping[codes]
         if found.min(initial=0) < 0:
             used: Bools = np.zeros(len(mapping), dtype=np.bool_)
@@ -65,4 +67,5 @@ class BulkTags:
 
 
 def _has_any(values: Any, specials: Sequence[str]) -> bool:
-    return any(bool(pc.any(pc.match_substring(values, special)).as_py()) for special in specials)
+    data = string_buffers(values)[1]
+    return any(bool((data == ord(special)).any()) for special in specials)

@@ -33,17 +33,18 @@ class GrowingArray:
     def extend(self, values: npt.NDArray[Any]) -> None:
         """Append an array of entries, growing the buffer if necessary."""
         end = self.count + len(values)
-        self._reserve(end)
+        self.reserve(end)
         self._buffer[self.count : end] = values
         self.count = end
 
     def append(self, value: int) -> None:
         """Append one entry."""
-        self._reserve(self.count + 1)
+        self.reserve(self.count + 1)
         self._buffer[self.count] = value
         self.count += 1
 
-    def _reserve(self, needed: int) -> None:
+    def reserve(self, needed: int) -> None:
+        """Make room for a total of ``needed`` entries."""
         if needed > len(self._buffer):
             # Spare capacity uses no physical memory, because the OS maps pages on first write.
             larger = np.empty(max(needed, len(self._buffer) * 3 // 2), dtype=self._buffer.dtype)
@@ -123,7 +124,7 @@ class HashTable:
         positions = np.flatnonzero(taken)
         self._unplaced.update((positions + first).tolist())
         if len(self) > len(self._slots) * _MAX_LOAD_FACTOR:
-            self._grow()
+            self.reserve(len(self))
         else:
             _insert_ids(self._slots, self._hashes.view(), _all_but(first, len(self), self._unplaced))
         return positions
@@ -146,10 +147,14 @@ class HashTable:
             self._unplaced.add(number)
         return placed
 
-    def _grow(self) -> None:
+    def reserve(self, count: int) -> None:
+        """Make room for a total of ``count`` hashes at once, because each doubling inserts all hashes again."""
         size = len(self._slots)
-        while len(self) > size * _MAX_LOAD_FACTOR:
+        while count > size * _MAX_LOAD_FACTOR:
             size *= 2
+        if size == len(self._slots):
+            return
+        self._hashes.reserve(count)
         slots: Int32s = np.full(size, -1, dtype=np.int32)
         hashes = self._hashes.view()
         for start in range(0, len(hashes), INDEX_BATCH_SIZE):

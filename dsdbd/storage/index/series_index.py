@@ -186,8 +186,7 @@ class SeriesIndex:
         if available.
         """
         numbers = np.full(len(keys), -1, dtype=np.int64)
-        in_order = np.sort(hashes)
-        known = None if bool((in_order[1:] == in_order[:-1]).any()) else taken
+        known = None if _has_repeats(hashes) else taken
         for group in parse_uniform(keys) if groups is None else groups:
             table_id = self._columns.table_id(group.prefix, group.names)
             codes = [
@@ -241,10 +240,13 @@ class SeriesIndex:
             yield lambda: self.numbers((prefix.encode(),))
             return
         bulk = BulkTags(measurement, prefix, {name: tags[name] for name in names})
-        for start in range(0, len(tags[names[0]].codes), INDEX_BATCH_SIZE):
+        for start in range(0, bulk.count, INDEX_BATCH_SIZE):
             yield partial(self._number_step, bulk, start)
 
     def _number_step(self, bulk: BulkTags, start: int) -> Numbers:
+        if not start and bulk.count > INDEX_BATCH_SIZE:
+            with self._adding:
+                self._table.reserve(bulk.count)
         codes = bulk.codes(start)
         numbers = np.empty(len(codes[bulk.names[0]]), dtype=np.int64)
         for present, rows in _by_presence(codes):
@@ -271,7 +273,7 @@ class SeriesIndex:
         for column, wanted in zip(table.codes, codes, strict=True):
             same &= column.view()[rows] == wanted[hit] if column.count else False
         new = np.flatnonzero(numbers < 0)
-        if not same.all() or len(set(keys)) < len(keys):
+        if not same.all() or _has_repeats(hashes[new]):
             return self._resolve(keys)
         numbers[new] = self._columns.append(table_id, [column[new] for column in codes], len(new))
         self._register(keys, new, hashes, np.zeros(len(keys), dtype=np.bool_))
@@ -359,6 +361,11 @@ class SeriesIndex:
     def in_key_order(self, numbers: Numbers) -> Numbers:
         """Return the series IDs sorted by series key."""
         return self.keys.in_order(numbers)
+
+
+def _has_repeats(hashes: Int64s) -> bool:
+    in_order = np.sort(hashes)
+    return bool((in_order[1:] == in_order[:-1]).any())
 
 
 def _prefix_of(key: bytes) -> str:

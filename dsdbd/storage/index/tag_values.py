@@ -52,6 +52,12 @@ class _PackedValues:
         """The memory used by the values and their hash table, in bytes."""
         return self._bytes.size_bytes + self._ends.size_bytes + self._table.size_bytes
 
+    def reserve(self, count: int, size_bytes: int) -> None:
+        """Make room for a total of ``count`` values with ``size_bytes`` bytes."""
+        self._bytes.reserve(size_bytes)
+        self._ends.reserve(count + 1)
+        self._table.reserve(count)
+
     def array(self) -> Any:
         """Return a zero-copy Arrow ``large_string`` array of all values."""
         ends = self._ends.view()
@@ -191,6 +197,13 @@ class ValueDictionary:
             if len(self) > before:
                 self._update_meter(int(np.diff(string_buffers(part)[0])[found >= before].sum()))
         return codes
+
+    def reserve(self, values: Any) -> None:
+        """Make room for distinct values (Arrow ``large_string``) that will be added in batches."""
+        if len(values) > max(self._max_dict_values, len(self), INDEX_BATCH_SIZE):
+            packed = self._switch_to_packed() if self._packed is None else self._packed
+            packed.reserve(len(values), len(string_buffers(values)[1]))
+            self._update_meter(0)
 
     def _update_meter(self, new_text_bytes: int) -> None:
         self._text_bytes += new_text_bytes

@@ -10,6 +10,7 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.storage.catalog.series_catalog import CatalogEntry
 
 _MAX_SERIES_IN_SET = 16
+_MAX_SERIES_IN_LIST = 1 << 14
 
 
 class ShardSeries:
@@ -61,12 +62,26 @@ class ShardSeries:
     def add(self, numbers: Int64s) -> None:
         """Record that the series with the given IDs exist in the shard."""
         marks = self._marks
-        if marks is None:
+        if len(numbers) > _MAX_SERIES_IN_LIST:
+            self._add_many(numbers)
+        elif marks is None:
             self._add_new(set(numbers.tolist()) - self._id_set)
         elif len(numbers) and (int(numbers.max()) >= len(marks) or not marks[numbers].all()):
             inside = numbers[numbers < len(marks)]
             new = np.concatenate([inside[~marks[inside]], numbers[numbers >= len(marks)]])
             self._add_new(np.unique(new).tolist())
+
+    def _add_many(self, numbers: Int64s) -> None:
+        """Add IDs without creating an object for each, which would hold the shard's lock and the GIL for long."""
+        known = self.mask()
+        if int(numbers.max()) < len(known) and known[numbers].all():
+            return
+        marks = np.zeros(max(int(numbers.max()) + 1, len(known)), dtype=np.bool_)
+        marks[numbers] = True
+        marks[: len(known)] |= known
+        self._tags.update(self.entry.tag_keys(numbers))
+        self.count = int(np.count_nonzero(marks))
+        self._marks, self._id_set = marks, set()
 
     def _add_new(self, numbers: Collection[int]) -> None:
         self.count += len(numbers)

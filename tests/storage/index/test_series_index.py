@@ -349,3 +349,21 @@ def test_keys_are_rebuilt_in_any_quantity(value, count):
     for size in (0, 1, 2, 100, 2000):
         chosen = np.random.default_rng(size).permutation(count)[:size]
         assert index.keys.take(numbers[chosen]) == [keys[position] for position in chosen]
+
+
+@pytest.mark.parametrize("hash_of", [hash, lambda key: hash(key) % 20_000_000])
+@pytest.mark.parametrize("known", [0, 100, 20_000])
+def test_a_large_file_gets_the_ids_of_its_keys(hash_of: Callable[[Any], int], known: int) -> None:
+    count, rng, index = 40_000, np.random.default_rng(known), SeriesIndex(hash_of)
+    codes = rng.permutation(count).astype(np.int32)
+    keys = [f"m,id=s{code},kind=k{code % 7}".encode() for code in codes.tolist()]
+    chosen = rng.permutation(count)[:known]
+    earlier = index.numbers([keys[at] for at in chosen], may_cache=False)
+    tags = {
+        "id": TagColumn(codes, [f"s{code}" for code in range(count)]),
+        "kind": TagColumn(codes % 7, [f"k{code}" for code in range(7)]),
+    }
+    numbers = index.numbers_of_columns("m", tags)
+    assert len(index) == count and index.keys.take(numbers) == keys
+    assert (numbers[chosen] == earlier).all() and (index.find(keys) == numbers).all()
+    assert index.select(TagEquals("id", f"s{codes[-1]}")).tolist() == [numbers[-1]]
