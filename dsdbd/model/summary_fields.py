@@ -15,6 +15,8 @@ from dsdbd.model.field_type import FieldType
 PREFIX = "__summary_"
 LEVELS_WITHOUT_ESTIMATES = range(3, 8)
 """The feature levels at which summaries exist, but a node may run version 0.3.0, which reads them only as a whole."""
+MIN_VALUES_PER_SUMMARY_COLUMN = 512
+"""The values per column from which a small measurement with summaries gets its own file if it is alone in a shard."""
 _STATE = re.compile(rf"{PREFIX}[a-z0-9]+_(?:float|integer|string|boolean)__")
 _ROW_COUNT = re.compile(rf"{PREFIX}rows_([1-9][0-9]{{0,8}})s__")
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,13 +13,14 @@ import pyarrow.compute as pc
 from dsdbd.limits import MAX_STRING_BYTES
 from dsdbd.model.columns import Column, Int64s, Points
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.summary_fields import MIN_VALUES_PER_SUMMARY_COLUMN
 from dsdbd.query.downsampling.stretches import Stretches
 
 _MAX_RATIO = 0.7
 """The largest size of a summary, relative to its raw points."""
 _MAX_TOTAL_RATIO = 0.8
 _SHARED_VALUES, _DEDICATED_VALUES = 16_384, 100_000
-"""A measurement with fewer values is in a shared file, and one with more values has dedicated files."""
+"""A measurement with fewer values is in a shared file unless it is alone, and one with more has dedicated files."""
 _FOOTER_BYTES, _GROUP_BYTES, _GROUP_ROWS, _RUN_BYTES = 350, 250, 16_384, 8
 """The overhead of a column in a dedicated file and in each row group, and of a field and series in a shared file."""
 _COLUMN_BYTES = 20
@@ -44,32 +46,23 @@ class Size(NamedTuple):
         return Size(len(table), values, time_bytes + sum(_shares(column, one)[0] for column in columns), shared_bytes)
 
 
-class Comparison:
-    """Compares the files of a measurement with and without summaries, whose many columns have an overhead."""
+def shrinks(before: Iterable[Points], after: Sequence[Points], factor: float) -> bool:
+    """Return True if a measurement becomes clearly smaller in any file layout, despite the columns of its summaries.
 
-    def __init__(self) -> None:
-        self._sizes = np.zeros((2, len(Size._fields)))
-        self._columns: tuple[set[str], set[str]] = set(), set()
-
-    def add(self, before: Iterable[Points], after: Iterable[Points]) -> None:
-        """Add a sample of the raw rows, and the rows that would replace it."""
-        for side, tables in enumerate((before, after)):
-            for table in tables:
-                self._sizes[side] += Size.of(table)
-                self._columns[side].update(table.fields)
-
-    def is_smaller(self, rows: int) -> bool:
-        """Return True if a measurement with this many rows becomes clearly smaller in any file layout."""
-        sizes = self._sizes * rows / self._sizes[0, 0]
-        before, after = Size(*sizes[0]), Size(*sizes[1])
-        return bool(_max_file_bytes(after, len(self._columns[1])) <= _MAX_TOTAL_RATIO * before.size_bytes)
+    ``before`` is a sample of the raw rows, ``after`` would replace it, and the whole is ``factor`` times as large.
+    """
+    size = Size(*np.sum([Size.of(table) for table in after], axis=0) * factor)
+    needed_bytes = _max_file_bytes(size, len({key for table in after for key in table.fields})) / _MAX_TOTAL_RATIO
+    # A part of the raw rows is usually large enough already.
+    return any(total * factor >= needed_bytes for total in accumulate(Size.of(table).size_bytes for table in before))
 
 
 def _max_file_bytes(size: Size, columns: int) -> float:
     """Return the size in the largest layout that the rows may get."""
     dedicated = size.size_bytes + columns * (_FOOTER_BYTES + _GROUP_BYTES * (size.rows // _GROUP_ROWS + 1))
     shared = size.size_bytes + size.shared_bytes
-    return max(dedicated * (size.values > _SHARED_VALUES), shared * (size.values <= _DEDICATED_VALUES))
+    may_be_dedicated = size.values > _SHARED_VALUES or size.values >= MIN_VALUES_PER_SUMMARY_COLUMN * columns
+    return max(dedicated * may_be_dedicated, shared * (size.values <= _DEDICATED_VALUES))
 
 
 def are_smaller(
@@ -77,7 +70,7 @@ def are_smaller(
 ) -> Any:
     """Return a mask of the stretches whose summary saves enough space. ``summaries`` has a row for each stretch."""
     # Repeated values cost almost nothing, so each column's size is attributed to the rows in which it changes.
-    time_changes = stretches.total(stretches.gaps(time_ns) != 1)
+    time_changes = 0 * stretches.counts if stretches.is_even else stretches.total(stretches.gaps(time_ns) != 1)
     before = _shares(Column(FieldType.INTEGER, time_ns), time_changes + 1)
     for column in fields.values():
         before += _shares(column, stretches.total(stretches.changes(column.values)) + 1)
@@ -94,7 +87,7 @@ def are_smaller(
 
 def _shares(column: Column, weights: Any) -> Any:
     """Divide the compressed size of a column in proportion to some weights."""
-    if column.valid is not None:
+    if column.valid is not None and not column.valid.all():
         column = column.take(np.flatnonzero(column.valid))
     if (count := len(column)) > _SAMPLES * _SAMPLED_VALUES:
         starts = np.linspace(0, count - _SAMPLED_VALUES, _SAMPLES, dtype=np.int64)
@@ -107,6 +100,8 @@ def _compressed_bytes(column: Column) -> int:
     values = column.values
     if column.type is FieldType.STRING:
         forms = [b"\0".join(values.cast(pa.binary()).to_pylist())]
+    elif column.type is FieldType.INTEGER and len(values) > _SAMPLED_VALUES and _mostly_rise(values):
+        forms = [_split(np.diff(values, prepend=0))]
     else:
         coded = pa.array(values).dictionary_encode()
         distinct, codes = np.asarray(coded.dictionary), np.asarray(coded.indices)
@@ -114,6 +109,11 @@ def _compressed_bytes(column: Column) -> int:
         forms = [values.tobytes(), _split(deltas)]
         forms += [distinct.tobytes() + _split(codes.astype(np.uint16))] if 1 < len(distinct) < len(codes) / 2 else []
     return min(len(_ZSTD.compress(form)) for form in forms)
+
+
+def _mostly_rise(values: Any) -> bool:
+    """Return True for samples of timestamps and counters, whose deltas are always the smallest form."""
+    return bool(np.count_nonzero(values[1:] <= values[:-1]) <= _SAMPLES and np.ptp(values) >= len(values))
 
 
 def _split(values: Any) -> bytes:

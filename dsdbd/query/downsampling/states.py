@@ -20,7 +20,9 @@ def summary_columns(
     field: str, column: Column, time_ns: Int64s, stretches: Stretches, is_state: Bools | None
 ) -> dict[str, Column]:
     """Return the marker fields, with a row for each stretch. Strings and booleans must be constant in a stretch."""
-    gaps = np.diff(time_ns, prepend=0)
+    if stretches.is_even:
+        return _value_columns(field, column, time_ns, stretches, is_state)
+    gaps = stretches.steps(time_ns)
     gaps[stretches.starts] = gaps[stretches.starts + 1]
     is_incomplete = (usual := stretches.low(gaps)) < stretches.high(gaps)
     if is_incomplete.any():
@@ -52,25 +54,28 @@ def _value_columns(
         states |= {name: values[rows], f"{name}age": last_ns - time_ns[rows]}
     if column.type not in NUMBERS:
         return marker_columns(field, last, states)
-    previous, heights = np.roll(values, 1), (values - stretches.each(states["min"])).astype(np.float64)
-    has_fallen = (values < previous) & ~stretches.is_start
-    states["fall"] = stretches.total(np.where(has_fallen, previous - values, 0))
-    states["reset"] = stretches.total(np.where(has_fallen, previous, 0.0))
-    states["m2"] = _squares(stretches, heights)
+    heights = (values - stretches.each(states["min"])).astype(np.float64, copy=False)
+    drops = -np.minimum(stretches.steps(values), 0)
+    states["fall"] = stretches.total(drops) + 0  # Adding 0 turns -0.0 into the default value.
+    states["reset"] = stretches.total(np.roll(values, 1).astype(np.float64, copy=False) * (drops > 0)) + 0
+    mean = stretches.mean(heights)
+    states["m2"] = stretches.total((heights - stretches.each(mean)) ** 2)
     if column.type is FieldType.INTEGER:
         states["wraps"] = np.rint((stretches.total(values * 1.0) - states["sum"]) / 2.0**64).astype(np.int64)
     assert is_state is not None, "the field is a number"
     varies, has_steps = states["min"] < states["max"], is_state[stretches.starts]
     has_signs = ~has_steps & (np.sign(states["min"]) != np.sign(states["max"]))
-    numbers = {
-        "negative": stretches.total(np.minimum(values, 0.0)) * has_signs,
-        "area": stretches.extra_area(stretches.gaps(time_ns), values),
-        "swing": _swing(stretches, heights) * (~has_steps & (states["fall"] > 0)),
-    }
+    has_swing, numbers = ~has_steps & (states["fall"] > 0), {}
+    if has_signs.any():
+        numbers["negative"] = stretches.total(np.minimum(values, 0.0)) * has_signs
+    numbers["area"] = stretches.extra_area(time_ns, values)
+    if has_swing.any():
+        wholes = [states["max"] - states["min"] - mean, mean, np.sqrt(states["m2"] / (stretches.counts - 1))]
+        numbers["swing"] = _swing(stretches, heights, wholes) * has_swing
     details = {name: Column(DETAILS[name], one, one != 0) for name, one in numbers.items()}
     details["steps"] = _runs(stretches, values, varies & has_steps)
-    details["signs"] = _runs(stretches, np.sign(values).astype(np.int8), has_signs)
     if has_signs.any():
+        details["signs"] = _runs(stretches, np.sign(values).astype(np.int8), has_signs)
         edges = np.hstack([_edges(stretches, values, mask) for mask in (values > 0, values < 0)]).ravel()
         details["edges"] = _runs(Stretches(np.arange(len(edges)) % 6 == 0), edges, has_signs)
     named = {state_field(name, field, column.type): one for name, one in non_empty_columns(details).items()}
@@ -83,23 +88,17 @@ def _edges(stretches: Stretches, values: Any, has_sign: Bools) -> Any:
     return np.array([float(f"{one:.3g}") for one in (sums / np.maximum(totals, 1)).tolist()]).reshape(-1, 3)
 
 
-def _squares(stretches: Stretches, values: Any) -> Any:
-    return stretches.total((values - stretches.each(stretches.mean(values))) ** 2)
-
-
-def _swings(stretches: Stretches, values: Any) -> list[Any]:
-    mean = stretches.mean(values)
-    deviation = np.sqrt(_squares(stretches, values) / np.maximum(stretches.counts - 1, 1))
-    return [stretches.high(values) - mean, mean - stretches.low(values), deviation]
-
-
-def _swing(stretches: Stretches, values: Any) -> Int64s:
-    ratios, wholes = [], _swings(stretches, values)
+def _swing(stretches: Stretches, values: Any, wholes: list[Any]) -> Int64s:
+    """Return the state ``swing``. ``wholes`` has each of ``SWINGS`` for the whole stretches."""
+    ratios = []
     for points in SWING_POINTS:
-        groups = Stretches(stretches.positions % points == 0)
-        owners, is_full = Stretches(stretches.is_start[groups.starts]), groups.counts == points
-        for part, whole in zip(_swings(groups, values), wholes, strict=True):
-            ratios.append(owners.total(part * is_full) / owners.total(is_full) / whole)
+        counts = stretches.counts // points
+        owners = np.repeat(np.arange(len(counts)), counts)
+        groups = values.take(stretches.parts(counts, points) + np.arange(points)[:, None])
+        groups -= groups.mean(axis=0)
+        deviation = np.sqrt(np.einsum("ij,ij->j", groups, groups) / (points - 1))
+        for part, whole in zip((groups.max(axis=0), -groups.min(axis=0), deviation), wholes, strict=True):
+            ratios.append(np.bincount(owners, part, len(counts)) / counts / whole)
     return encode_swing(ratios)
 
 

@@ -15,7 +15,7 @@ from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.summary_fields import is_summary_field, row_count_field
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.downsampling.savings import Comparison, are_smaller
+from dsdbd.query.downsampling.savings import are_smaller, shrinks
 from dsdbd.query.downsampling.states import summary_columns
 from dsdbd.query.downsampling.stretches import MIN_POINTS, Stretches, are_describable, divide
 from dsdbd.query.shard_reader import ShardReader
@@ -80,10 +80,11 @@ class Summarizer:
                 sample.append((chunk, list(self._replacement(chunk, summarizes=True))))
         if all(sum(map(len, tables)) == len(chunk) for chunk, tables in sample):
             return {}
-        comparison = Comparison()
-        for chunk, tables in sample:
-            comparison.add(self._replacement(chunk, summarizes=False), tables)
-        return {_identity(chunk): tables for chunk, tables in sample} if comparison.is_smaller(rows) else {}
+        before = (table for chunk, _ in sample for table in self._replacement(chunk, summarizes=False))
+        after = [table for _, tables in sample for table in tables]
+        if not shrinks(before, after, rows / sum(len(chunk) for chunk, _ in sample)):
+            return {}
+        return {_identity(chunk): tables for chunk, tables in sample}
 
     def chunks(self) -> Iterator[ScanChunk]:
         """Yield the raw points in parts that can be summarized separately."""
@@ -96,10 +97,10 @@ class Summarizer:
             every_type=True,
         )
         for chunk in self._reader.scan(request) if self._fields else ():
-            parts = np.repeat(chunk.run_starts // _MAX_ROWS, chunk.run_lengths())
-            for part in np.unique(chunk.run_starts // _MAX_ROWS):
+            parts = chunk.run_starts // _MAX_ROWS
+            for part in np.unique(parts):
                 self._check()
-                yield chunk.where(parts == part)
+                yield chunk.where(np.repeat(parts == part, chunk.run_lengths())) if parts[-1] else chunk
 
     def _replacement(self, chunk: ScanChunk, *, summarizes: bool) -> Iterator[Points]:
         fields = non_empty_columns(chunk.fields)
@@ -117,33 +118,37 @@ class Summarizer:
     ) -> tuple[Int64s, Int64s, dict[str, Column]]:
         """Return the ``rows`` that summaries replace, the last row of each summary, and the summaries."""
         present = {name: one for name, one in fields.items() if one.valid is None or one.valid[rows[0]]}
-        values = _take(present, rows)
-        stretches, states = divide(cells, time_ns[rows], values)
-        is_candidate = stretches.each(are_describable(stretches, time_ns[rows], {one: values[one] for one in states}))
-        rows, stretches = rows[is_candidate], Stretches(stretches.is_start[is_candidate])
-        if not len(rows):
-            return rows, rows, {}
-        values, time_ns = _take(present, rows), time_ns[rows]
+        values, time_ns = _take(present, rows), time_ns if len(rows) == len(time_ns) else time_ns[rows]
+        stretches, states = divide(cells, time_ns, values)
+        is_candidate = stretches.each(are_describable(stretches, time_ns, {one: values[one] for one in states}))
+        if not is_candidate.any():
+            return rows[:0], rows[:0], {}
+        if not is_candidate.all():
+            rows, time_ns, stretches = rows[is_candidate], time_ns[is_candidate], stretches.only(is_candidate)
+            values = _take(values, np.flatnonzero(is_candidate))
+            states = {name: one[is_candidate] for name, one in states.items()}
         summaries = _take(values, stretches.lasts)
         summaries[row_count_field(self._interval_ns)] = Column(FieldType.INTEGER, stretches.counts)
         for name, column in values.items():
-            is_state = states[name][is_candidate] if name in states else None
-            summaries |= summary_columns(name, column, time_ns, stretches, is_state)
+            summaries |= summary_columns(name, column, time_ns, stretches, states.get(name))
         is_kept = are_smaller(stretches, time_ns, values, summaries)
         kept = {name: column.take(np.flatnonzero(is_kept)) for name, column in summaries.items()}
-        return rows[stretches.each(is_kept)], rows[stretches.lasts[is_kept]], kept
+        return rows if is_kept.all() else rows[stretches.each(is_kept)], rows[stretches.lasts[is_kept]], kept
 
     def _tables(
         self, known: SeriesSet, series: Int64s, time_ns: Int64s, fields: Mapping[str, Column], mask: Bools
     ) -> Iterator[Points]:
         chosen, step = np.flatnonzero(mask), _MAX_BATCH_VALUES // (len(fields) + 1) + 1
         for rows in (chosen[start : start + step] for start in range(0, len(chosen), step)):
-            numbers, index = np.unique(series[rows], return_inverse=True)
+            of_rows = series[rows]
+            starts = np.flatnonzero(np.append(True, of_rows[1:] != of_rows[:-1]))
+            numbers, of_runs = np.unique(of_rows[starts], return_inverse=True)
+            index = np.repeat(of_runs.astype(np.int32), np.diff(starts, append=len(rows)))
             keys = SeriesSet(self._measurement, known.all_keys, numbers, {}).series_keys()
             columns = {
                 self._key(field_of(name), one.type): decode_dictionary(one.take(rows)) for name, one in fields.items()
             }
-            yield Points(self._measurement, keys, index.astype(np.int32), time_ns[rows], non_empty_columns(columns))
+            yield Points(self._measurement, keys, index, time_ns[rows], non_empty_columns(columns))
 
     def _key(self, field: str, kind: FieldType) -> str:
         return key_for(field, kind, self._registered.get(field, self._fields.get(field, kind)))
@@ -178,7 +183,9 @@ def _all(count: int) -> Bools:
 
 
 def _take(fields: Mapping[str, Column], rows: Int64s) -> dict[str, Column]:
-    return {name: decode_dictionary(Column(one.type, one.values).take(rows)) for name, one in fields.items()}
+    """Return the values in some ascending rows."""
+    columns = {name: Column(one.type, one.values) for name, one in fields.items()}
+    return {name: decode_dictionary(one if len(rows) == len(one) else one.take(rows)) for name, one in columns.items()}
 
 
 def _field_sets(chunk: ScanChunk, fields: Mapping[str, Column], interval_ns: int) -> Iterator[tuple[Int64s, Stretches]]:
@@ -188,8 +195,14 @@ def _field_sets(chunk: ScanChunk, fields: Mapping[str, Column], interval_ns: int
     """
     masks = {name: _all(len(chunk)) if one.valid is None else one.valid for name, one in fields.items()}
     is_marked = np.logical_or.reduce([~_all(len(chunk)), *(masks[name] for name in filter(is_marker, masks))])
-    is_cell_start = is_marked | (np.diff(chunk.time_ns // interval_ns, prepend=0) != 0)
+    intervals = chunk.time_ns // interval_ns
+    is_cell_start = is_marked | np.append(True, intervals[1:] != intervals[:-1])
     is_cell_start[chunk.run_starts] = True
+    if masks and not is_marked.any() and all(mask.all() for mask in masks.values()):
+        cells = Stretches(is_cell_start)
+        if (is_long := cells.each(cells.counts >= MIN_POINTS)).any():
+            yield np.flatnonzero(is_long), cells.only(is_long)
+        return
     cell, field_set = np.cumsum(is_cell_start), is_marked.astype(np.int64)
     distinct = {mask.tobytes(): mask for name, mask in masks.items() if not is_marker(name)}.values()
     for mask in distinct:

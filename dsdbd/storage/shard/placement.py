@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.summary_fields import is_summary_field
+from dsdbd.model.summary_fields import MIN_VALUES_PER_SUMMARY_COLUMN, is_summary_field
 from dsdbd.storage.blocks.value_table import series_of
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import is_sparse
@@ -127,12 +127,18 @@ class Placement:
             is_crowded &= in_head >= _MIN_VALUES_TO_SAVE_KEYS
         is_own |= is_crowded
         if np.count_nonzero(is_held & ~is_own) == 1 and not state.shared:
-            only = state.catalog.fields.measurement_name(int(np.argmax(is_held & ~is_own)))
-            is_own = is_held if self._columns_per_field(only) == 1 else is_own
+            only = int(np.argmax(is_held & ~is_own))
+            is_own = is_held if self._outweighs_its_columns(only, int(in_head[only])) else is_own
         names = map(state.catalog.fields.measurement_name, np.flatnonzero(is_own).tolist())
         with state.lock:
             own = [name for name in names if not max_values or not self._is_sparse(head, name)]
         return own, bool((is_large & ~is_own).any())
+
+    def _outweighs_its_columns(self, measurement: int, values: int) -> bool:
+        """Return False if the many columns of a measurement's summaries would make a dedicated file much larger."""
+        name = self._state.catalog.fields.measurement_name(measurement)
+        columns = len(self._state.fields.of(name))
+        return self._columns_per_field(name) == 1 or values >= MIN_VALUES_PER_SUMMARY_COLUMN * columns
 
     def _columns_per_field(self, name: str) -> float:
         """Return the factor by which downsampling summaries increase the number of a measurement's columns."""
