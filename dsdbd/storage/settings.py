@@ -55,6 +55,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
         group_max_bytes: The maximum size of the encoded batches that share one fdatasync.
         merge_files: The number of adjacent, similarly sized segments that are compacted into one.
         merge_max_bytes: The maximum decoded size of a compaction's inputs, and therefore of a segment.
+        period_rows: The number of rows up to which segments of consecutive time ranges are compacted into one.
+        period_series_rows: The same limit for each series. The higher of the two limits applies.
         merge_memory_bytes: The maximum size of the decoded row groups that a compaction holds in memory.
         merge_bytes_per_s: The node's compaction rate limit, in decoded bytes per second.
         full_merge_age_s: The idle time after which a shard is fully compacted.
@@ -84,6 +86,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
     group_max_bytes: int = 16 << 20
     merge_files: int = 8
     merge_max_bytes: int = 4 << 30
+    period_rows: int = 4 << 20
+    period_series_rows: int = 1_024
     merge_memory_bytes: int = 256 << 20
     merge_bytes_per_s: int = 32 << 20
     full_merge_age_s: float = 86_400.0

@@ -14,7 +14,14 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows
-from dsdbd.storage.compaction.policy import choose_full_merge, choose_merge, within_memory
+from dsdbd.storage.compaction.policy import (
+    Coverage,
+    choose_completion,
+    choose_full_merge,
+    choose_merge,
+    follow_each_other,
+    within_memory,
+)
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
 from dsdbd.storage.segment.format import DEFAULT_LAYOUT, SegmentLayout
 from dsdbd.storage.segment.reader import Segment, schema_of
@@ -51,14 +58,32 @@ def throttle_wait_s(size_bytes: int, bytes_per_s: int, spent_s: float) -> float:
 
 
 def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, full: bool) -> list[Segment]:
-    """Return the adjacent segments to compact next, oldest first, or an empty list if there are none."""
+    """Return the adjacent segments to compact next, oldest first, or an empty list. Raises CorruptFile or OSError."""
     plan = choose_full_merge if full else choose_merge
     sizes = [segment.memory_bytes for segment in segments]
-    choice = plan(sizes, fan=settings.merge_files, max_bytes=settings.merge_max_bytes)
+    max_bytes = min(_bytes_per_period(segments, settings), settings.merge_max_bytes)
+    choice = plan(sizes, fan=settings.merge_files, max_bytes=max_bytes)
+    if choice is None and max_bytes < settings.merge_max_bytes:
+        choice = choose_completion(sizes, max_bytes=max_bytes)
     if choice is None:
         return []
     held = [segment.group_bytes for segment in segments]
     return list(segments[choice[0] : within_memory(held, *choice, max_bytes=settings.merge_memory_bytes)])
+
+
+def _bytes_per_period(segments: Sequence[Segment], settings: StoreSettings) -> int:
+    """Return the decoded size that limits the time range of a file.
+
+    A file is sorted by series, so a query for a short time range of many series decodes all of it. There is no such
+    limit for segments that cover the same times, because compacting them removes duplicates and lengthens no range.
+    """
+    rows = sum(segment.rows for segment in segments)
+    if rows > settings.period_rows:
+        covered = [Coverage(segment.rows, *segment.typical_run()) for segment in segments]
+        most = max(settings.period_rows, settings.period_series_rows * max(one.series for one in covered))
+        if follow_each_other(covered, fan=settings.merge_files):
+            return most * sum(segment.memory_bytes for segment in segments) // rows
+    return settings.merge_max_bytes
 
 
 def has_disk_space(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:

@@ -3,8 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 _SMALLEST_TIER_BYTES = 64 << 10
+
+
+class Coverage(NamedTuple):
+    """The rows of a segment, its number of series, and the time range of its typical series."""
+
+    rows: int
+    series: int
+    first_ns: int
+    last_ns: int
 
 
 def _tier(size: int, fan: int) -> int:
@@ -50,6 +60,33 @@ def choose_full_merge(sizes: Sequence[int], *, fan: int, max_bytes: int) -> tupl
             if pays and (best is None or stop + 1 - start > best[1] - best[0]):
                 best = start, stop + 1
     return best
+
+
+def choose_completion(sizes: Sequence[int], *, max_bytes: int) -> tuple[int, int] | None:
+    """Return the oldest of the newest small segments if they fill a file, and otherwise None.
+
+    The result has over half of ``max_bytes``. Tiers alone would leave files of a much smaller fraction.
+    """
+    start = len(sizes)
+    while start > 0 and 2 * sizes[start - 1] <= max_bytes:
+        start -= 1
+    total = 0
+    for stop in range(start, len(sizes)):
+        if (total := total + sizes[stop]) > max_bytes:
+            return start, stop
+    return None
+
+
+def follow_each_other(segments: Sequence[Coverage], *, fan: int) -> bool:
+    """Return True if less than 1/``fan`` of the rows can have duplicates in other segments, judging by their times."""
+    ordered, repeated = sorted(segments, key=lambda one: one.first_ns), 0.0
+    for at, one in enumerate(ordered):
+        for other in ordered[at + 1 :]:
+            if other.first_ns > one.last_ns:
+                break
+            shared_ns = min(one.last_ns, other.last_ns) - other.first_ns + 1
+            repeated += shared_ns * min(each.rows / (each.last_ns - each.first_ns + 1) for each in (one, other))
+    return repeated * fan < sum(one.rows for one in segments)
 
 
 def within_memory(group_bytes: Sequence[int], start: int, stop: int, *, max_bytes: int) -> int:

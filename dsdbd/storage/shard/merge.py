@@ -149,9 +149,20 @@ class SegmentMerger:
 
     def _merge_once(self, name: str, throttle: Throttle, full: bool) -> bool:
         with self._state.lock:
-            measurement = self._state.measurement(name)
-            segments = choose_segments(measurement.segments, self._state.settings, full=full)
-        return len(segments) > 1 and self._rewrite(name, segments, throttle)
+            segments = list(self._state.measurement(name).segments)
+            self._state.pin(segments)
+        try:
+            chosen = choose_segments(segments, self._state.settings, full=full)
+        except CorruptFile as error:
+            self._state.quarantine(error)
+            return True
+        except FileNotFoundError:
+            if self._state.dropped:
+                return False
+            raise
+        finally:
+            self._state.unpin(segments)
+        return len(chosen) > 1 and self._rewrite(name, chosen, throttle)
 
     def _rewrite(self, name: str, segments: Sequence[Segment], throttle: Throttle) -> bool:
         """Compact adjacent segments into one. Return True on success, or if a corrupt input was quarantined."""
