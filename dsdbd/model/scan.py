@@ -248,6 +248,8 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     A chunk has one type for each field. If a row has several, only the first is returned, unless ``every_type`` is set.
     The other values are then in additional columns, which are named by ``field_type.hidden_key``.
+
+    ``whole_runs`` is a hint that the runs of a series should not interleave in time, even if that needs a merge.
     """
 
     measurement: str
@@ -258,6 +260,7 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
     edge: Edge | None = None
     every_row: bool = False
     every_type: bool = False
+    whole_runs: bool = False
 
     @property
     def only_with_values(self) -> bool:

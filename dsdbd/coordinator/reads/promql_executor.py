@@ -32,6 +32,7 @@ from dsdbd.promql.evaluation.budget import Limits
 from dsdbd.promql.execution import SlicedResult, Usage, evaluate
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import BOUND_LABEL, without_label
+from dsdbd.promql.reading.condensing import as_stretches
 from dsdbd.promql.reading.examples import EXAMPLES, MAX_EXAMPLES
 from dsdbd.promql.reading.listing import ListRequest, merge_lists
 from dsdbd.promql.reading.metric_names import candidate_measurements
@@ -39,6 +40,7 @@ from dsdbd.promql.reading.replicas import deduplicated, deduplicated_list, with_
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, FoundSamples
 from dsdbd.promql.reading.selection import NS_PER_MS
 from dsdbd.promql.reading.sparse_buckets import needs_all_bounds
+from dsdbd.promql.reading.stretches import STRETCHES_LEVEL
 from dsdbd.promql.reading.unpacking import unpacked
 from dsdbd.promql.summary_demands import SelectorDemands, function_demands, selector_demands
 from dsdbd.promql.syntax.tree import RangeSelector
@@ -146,6 +148,7 @@ class PromqlExecutor:
         reader = _Reader(self._cluster, self._threads, source, cancelled)
         reader.replica_label = cancelled.options.replica_label(self._metadata.state, source[0])
         reader.supports_stored = self._metadata.state.feature_level >= STORED_LEVEL
+        reader.condenses = self._metadata.state.feature_level >= STRETCHES_LEVEL and not reader.replica_label
         return reader
 
 
@@ -157,12 +160,23 @@ class _Reader:
         self.last_cost = 0
         self.replica_label = ""
         self.supports_stored = True
+        self.condenses = False
+        """Whether owners may return stretches. It is cleared once the query proves to need the samples."""
         self.demands: SelectorDemands = {}
 
     async def samples(
         self, selections: Sequence[Selection], limits: Limits, batch: tuple[Matcher, ...]
     ) -> dict[Selection, FoundSamples]:
         """Return the samples of the series that also satisfy the matchers of a batch. Raises TooLarge."""
+        points = self._cancelled.points.used
+        while (found := await self._samples(selections, limits, batch)) is None:
+            self.condenses, self._cancelled.points.used = False, points
+        return found
+
+    async def _samples(
+        self, selections: Sequence[Selection], limits: Limits, batch: tuple[Matcher, ...]
+    ) -> dict[Selection, FoundSamples] | None:
+        """Read the selections. Return None if an owner has returned stretches that cannot replace the samples."""
         found: dict[Selection, FoundSamples] = {}
         table: Table | None = None
         used, on_bounds = 0, [one for one in batch if one.name == BOUND_LABEL]
@@ -177,7 +191,15 @@ class _Reader:
             if self.replica_label:
                 demands = demands or function_demands(selection.function, selection.max_ms - selection.min_ms + 1)
                 wanted = with_context(wanted)._replace(demands=demands)
+            if wanted.grid is not None and (on_bounds or not self.condenses):
+                wanted = wanted._replace(grid=None)
             samples = await self._read(wanted.within(batch), limits, used)
+            if samples.stretches:
+                convert = partial(as_stretches, samples, selection, limits.samples - used)
+                is_small = samples.cost() <= SMALL_QUERY_VALUES
+                if (ordered := await self._threads.step(convert, self._cancelled, may_be_small=is_small)) is None:
+                    return None
+                samples = ordered
             if samples.downsampled_ns:
                 self._check_option()
             if on_bounds:
@@ -185,7 +207,7 @@ class _Reader:
                     raise limits.too_many_samples()
                 samples.runs = [runs.matching(on_bounds) for runs in samples.runs]  # Owners always add le="+Inf".
             elif needs_all_bounds(samples, selection):
-                samples = await self._read(wanted.without(BOUND_LABEL).within(batch), limits, used)
+                samples = await self._read(wanted.without(BOUND_LABEL).within(batch)._replace(grid=None), limits, used)
             if samples.packed:
                 unpack = partial(unpacked, samples, selection, table := table or Table())
                 samples = await self._threads.step(
@@ -199,6 +221,8 @@ class _Reader:
                 samples = await self._threads.step(merge, self._cancelled, may_be_small=is_small)
             found[selection] = samples
             used += samples.cost()
+        if any(one.stretches for one in found.values()) and any(one.histograms for one in found.values()):
+            return None  # Sparse histograms are compared with the buckets of all other selections.
         self.last_cost = used
         return found
 
@@ -212,9 +236,10 @@ class _Reader:
     async def examples(self, selection: Selection, batch: tuple[Matcher, ...]) -> list[Labels]:
         """Return the labels of some of the series that ``samples`` would read."""
         try:
-            found = await self._read(selection.within(batch)._replace(function=EXAMPLES), Limits(samples=1), 0)
+            wanted = selection.within(batch)._replace(function=EXAMPLES, grid=None)
+            found = await self._read(wanted, Limits(samples=1), 0)
         except TooLarge:  # An owner runs version 0.3.0, which can only list its first series.
-            all_bounds = selection.without(BOUND_LABEL).within(batch)
+            all_bounds = selection.without(BOUND_LABEL).within(batch)._replace(grid=None)
             listed = await self.labels(ListRequest("series", (all_bounds,), limit=MAX_EXAMPLES))
             return [one for one in listed[:: len(listed) // MAX_EXAMPLES + 1] if isinstance(one, tuple)]
         # A batch must have all replicas of its series.

@@ -14,6 +14,7 @@ from dsdbd.promql.evaluation.budget import Budget
 from dsdbd.promql.evaluation.range_functions import KEEP_NAME, LAST, LAST_TIMESTAMP, OF_DELTAS, RANGE_FUNCTIONS
 from dsdbd.promql.evaluation.replica_windows import without_switches
 from dsdbd.promql.evaluation.steps import Query, Steps
+from dsdbd.promql.evaluation.stretch_functions import over_stretches
 from dsdbd.promql.evaluation.value_functions import VALUE_FUNCTIONS
 from dsdbd.promql.evaluation.vector import Groups, Vector
 from dsdbd.promql.evaluation.windows import Apply, WindowFunction, over_windows
@@ -156,6 +157,8 @@ class Evaluator:
         def apply(chosen: Iterable[Samples], applied: WindowFunction) -> Vector:
             return over_windows(chosen, ends, node.range_ms, applied, self._budget)
 
+        if isinstance(source, SeriesRuns) and source.stretches is not None:
+            return over_stretches(name, source.stretches, apply).pruned()
         if name not in OF_DELTAS or not any(is_delta := [DELTA in labels for labels in source.labels]):
             vector = self._over_blocks(name, function, blocks, apply)
             if isinstance(source, SeriesRuns) and source.outages:

@@ -4,15 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
 import numpy as np
 
-from dsdbd.model.columns import Bools
+from dsdbd.model.columns import Bools, Int64s
 from dsdbd.promql import kernel
 from dsdbd.promql.evaluation import reducers
 from dsdbd.promql.evaluation.reducers import Ranges
 from dsdbd.promql.evaluation.windows import WindowFunction, Windows
 from dsdbd.promql.reading.runs import Floats
+from dsdbd.promql.reading.stretches import differ
+
+
+class Extremes(NamedTuple):
+    """The times of the first and the last sample in each window, and the number of samples."""
+
+    first_ms: Int64s
+    last_ms: Int64s
+    samples: Int64s | Floats
 
 
 def _last(windows: Windows) -> Floats:
@@ -41,10 +51,18 @@ def extrapolation(
 ) -> Floats:
     """Return the factor that extends the change between the first and the last sample to each window."""
     _, first, end = windows.ranges
-    first_ms, last_ms = windows.time_ms[first], windows.time_ms[end - 1]
+    extremes = Extremes(windows.time_ms[first], windows.time_ms[end - 1], end - first)
+    return extrapolation_between(extremes, windows, start_value, change, is_counter=is_counter, per_second=per_second)
+
+
+def extrapolation_between(
+    extremes: Extremes, windows: Windows, start_value: Floats, change: Floats, *, is_counter: bool, per_second: bool
+) -> Floats:
+    """Return the factor of ``extrapolation``, without using the samples of the windows."""
+    first_ms, last_ms, samples = extremes
     end_ms = windows.ends.first_ms + windows.step * windows.ends.step_ms
     sampled_s = (last_ms - first_ms) / 1000
-    interval_s = sampled_s / (end - 1 - first)
+    interval_s = sampled_s / (samples - 1)
     # A series that stays 1.1 intervals away from an edge is assumed to start or end half an interval from its samples.
     before_s, after_s = (
         np.where(gap_s >= interval_s * 1.1, interval_s / 2, gap_s)
@@ -85,12 +103,6 @@ def _count_pairs(windows: Windows, holds: Callable[[Floats, Floats], Bools]) -> 
     counts = np.append(0.0, np.cumsum(holds(values[:-1], values[1:])))
     within: Floats = counts[end - 1] - counts[first]
     return within
-
-
-def differ(previous: Floats, current: Floats) -> Bools:
-    """Compare values, and treat all NaNs as equal."""
-    mask: Bools = (previous != current) & ~(np.isnan(previous) & np.isnan(current))
-    return mask
 
 
 def _regression(windows: Windows) -> tuple[Floats, Floats]:

@@ -8,12 +8,15 @@ from typing import NamedTuple
 import numpy as np
 
 from dsdbd.model.columns import Int64s
-from dsdbd.promql.reading.selection import Selection
+from dsdbd.promql.reading.selection import Grid, Selection
+from dsdbd.promql.reading.stretches import INNER
 from dsdbd.promql.syntax import tree
 
 DEFAULT_LOOKBACK_MS = 300_000
 _DEFAULT_SUBQUERY_STEP_MS = 60_000
 """Prometheus' default evaluation interval."""
+_MIN_STRETCH_MS = 600_000
+"""The step, or the length of a single window, from which stretches are much fewer than samples."""
 
 
 class Steps(NamedTuple):
@@ -74,7 +77,12 @@ class Query(NamedTuple):
         """Return the samples that a selector needs."""
         ends = self.window_ends(selector.shift, steps)
         function = "last_over_time" if isinstance(selector, tree.Selector) else selector.function
-        return Selection(selector.matchers, ends.first_ms - self.range_ms(selector) + 1, ends.last_ms, function)
+        start_ms, grid = ends.first_ms - self.range_ms(selector), None
+        if isinstance(selector, tree.RangeSelector) and function in INNER:
+            step_ms = ends.step_ms if ends.size > 1 else 0
+            if (step_ms or selector.range_ms) >= _MIN_STRETCH_MS:
+                grid = Grid(step_ms, start_ms % step_ms, ends.first_ms % step_ms) if step_ms else Grid(0)
+        return Selection(selector.matchers, start_ms + 1, ends.last_ms, function, None, grid)
 
     def selections(self, steps: Steps) -> list[Selection]:
         """Return the distinct selections that the expression needs at the given steps."""

@@ -28,6 +28,7 @@ from dsdbd.promql.histograms.decoding import Packed
 from dsdbd.promql.histograms.references import is_histogram, references, rows_of
 from dsdbd.promql.histograms.table import Table
 from dsdbd.promql.labels import Labels, Matcher, label_value
+from dsdbd.promql.reading.stretches import STRETCH_COST, Stretches
 from dsdbd.system.memory.large_buffers import copied, packed
 
 Floats = npt.NDArray[np.float64]
@@ -80,6 +81,7 @@ class FoundSamples(msgspec.Struct):
         discarded: The cost of the samples that the coordinator has read, but removed as duplicates.
         packed: Runs whose values may refer to the native histograms beside them. ``unpacked`` moves them to ``runs``.
         table: The histograms to which ``runs`` refer. Their size, as a number of samples, is ``table_cost``.
+        stretches: Further samples in reduced form, if the selection has a grid.
     """
 
     runs: list[Runs] = msgspec.field(default_factory=list)
@@ -91,6 +93,7 @@ class FoundSamples(msgspec.Struct):
     packed: list[tuple[Runs, Packed]] = msgspec.field(default_factory=list)
     table: Table | None = None
     table_cost: int = 0
+    stretches: list[Stretches] = msgspec.field(default_factory=list)
 
     def has_packed_histograms(self) -> bool:
         """Return False if ``packed`` has only stale markers, which then have no histogram to end."""
@@ -102,6 +105,8 @@ class FoundSamples(msgspec.Struct):
         for runs, histograms in self.packed:
             cost += histograms.cost()
             parts.append(runs)
+        for some in self.stretches:
+            cost += STRETCH_COST * len(some.series) + SERIES_COST * len(some.labels)
         return cost + sum([len(one.values) + SERIES_COST * len(one.labels) for one in parts])
 
     def has_sparse_buckets(self) -> bool:
@@ -119,6 +124,7 @@ class FoundSamples(msgspec.Struct):
         for part in parts:
             found.runs += part.runs
             found.packed += part.packed
+            found.stretches += part.stretches
             found.histograms += part.histograms
             found.native_histograms += part.native_histograms
             found.downsampled_ns = max(found.downsampled_ns, part.downsampled_ns)
@@ -129,17 +135,24 @@ class FoundSamples(msgspec.Struct):
         runs, histograms = list(map(_encode_runs, self.runs)), list(map(_encode_runs, self.histograms))
         native = [(_encode_runs(one), offsets.data, data.data) for one, (offsets, data) in self.packed]
         message = runs, histograms, self.native_histograms, self.downsampled_ns, native
+        if self.stretches:
+            stretches = [
+                (one.labels, [np.ascontiguousarray(array).data for array in one[1:]]) for one in self.stretches
+            ]
+            return packed((*message, stretches), self.size_bytes())
         return packed(message if native else message[:-1], self.size_bytes())  # Version 0.3.0 expects four elements.
 
     @staticmethod
     def decode(data: bytes) -> FoundSamples:
         """Decode the response of an owner. Raises CorruptData."""
         try:
-            runs, histograms, names, interval_ns, native = decode_msgpack(data, _Encoded)
+            runs, histograms, names, interval_ns, native, stretches = decode_msgpack(data, _Encoded)
             decoded = list(map(_decode_runs, runs)), list(map(_decode_runs, histograms))
-            return FoundSamples(*decoded, names, interval_ns, packed=[_decode_packed(*one) for one in native])
+            found = FoundSamples(*decoded, names, interval_ns, packed=[_decode_packed(*one) for one in native])
+            found.stretches = [Stretches.decode(*one) for one in stretches]
         except (msgspec.MsgspecError, ValueError) as error:
             raise CorruptData(f"samples of {len(data)} bytes cannot be decoded: {error}") from error
+        return found
 
 
 _EncodedRuns = tuple[list[Labels], memoryview, memoryview, memoryview, memoryview]
@@ -151,6 +164,7 @@ class _Encoded(NamedTuple):
     native_histograms: list[str]
     downsampled_ns: int
     packed: tuple[tuple[_EncodedRuns, memoryview, memoryview], ...] = ()
+    stretches: tuple[tuple[list[Labels], list[memoryview]], ...] = ()
 
 
 def _encode_runs(runs: Runs) -> tuple[object, ...]:

@@ -15,6 +15,7 @@ from dsdbd.promql.errors import EvaluationError
 from dsdbd.promql.labels import DELTA, Labels, labels_text
 from dsdbd.promql.reading.runs import Floats, Outages, Runs
 from dsdbd.promql.reading.selection import NS_PER_MS
+from dsdbd.promql.reading.stretches import Stretches
 
 _BLOCK_SAMPLES = 50_000
 _Piece = tuple[int, int, int, int]
@@ -72,6 +73,8 @@ class SeriesRuns:
     """
 
     outages: Outages | None = None
+    stretches: Stretches | None = None
+    """If set, there are no runs, and only the selection's function can read the series."""
 
     def __init__(self, parts: Sequence[Runs], *, allows_conflicts: bool = False, are_ms: bool = False) -> None:
         self._parts, self._allows_conflicts, self._are_ms = parts, allows_conflicts, are_ms
@@ -85,6 +88,13 @@ class SeriesRuns:
         ordered = sorted(by_labels.items(), key=itemgetter(0))
         self.labels = [labels for labels, _ in ordered]
         self._series = [sorted(pieces) for _, pieces in ordered]
+
+    @staticmethod
+    def of_stretches(stretches: Stretches) -> SeriesRuns:
+        """Return the series of sorted stretches."""
+        runs = SeriesRuns([])
+        runs.stretches, runs.labels, runs.size = stretches, stretches.labels, len(stretches.series)
+        return runs
 
     def joined(self) -> Samples:
         """Return the samples of all series."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import numpy as np
 
@@ -21,10 +22,10 @@ from dsdbd.model.metric_storage import (
     stored_name,
 )
 from dsdbd.model.predicate import AllOf, TagEquals, TagPredicate, flattened
-from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, runs_of
+from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet, runs_of
 from dsdbd.model.summaries import has_summaries
 from dsdbd.model.summary_fields import intervals_in
-from dsdbd.promql.labels import BOUND_LABEL, Labels
+from dsdbd.promql.labels import BOUND_LABEL, DELTA, Labels
 from dsdbd.promql.reading.examples import EXAMPLES, Examples
 from dsdbd.promql.reading.metric_names import Metric, Source, sources
 from dsdbd.promql.reading.runs import (
@@ -37,8 +38,10 @@ from dsdbd.promql.reading.runs import (
     separate_markers,
     with_histograms,
 )
+from dsdbd.promql.reading.samples import is_stale
 from dsdbd.promql.reading.selection import Selection, tag_predicate
 from dsdbd.promql.reading.series_labels import series_labels
+from dsdbd.promql.reading.stretches import STRETCH_COST, Stretches, condensed
 from dsdbd.promql.reading.summaries import estimate_samples
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.shard_reader import ShardReader
@@ -47,9 +50,22 @@ from dsdbd.query.summaries.stored_rows import scan_overlapping, state_fields
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
+_PLAIN_ROWS = 16_384
+"""The number of rows that a scan returns as they are before it starts to reduce them to stretches."""
+_MIN_CHUNK_FRACTION = 1 / 64
+"""A chunk with a smaller fraction of these rows is not worth reducing."""
+
 
 class TooManySamples(Exception):
     """A selection has more samples than the coordinator allows, or than this node can hold."""
+
+
+class _Read(NamedTuple):
+    """The rows of one series set. ``stretches`` replaces some chunks, and has an entry for each of their metrics."""
+
+    series: SeriesSet
+    chunks: list[ScanChunk]
+    stretches: list[dict[int, Stretches]]
 
 
 class SampleScan:
@@ -64,7 +80,8 @@ class SampleScan:
         self._selection = selection
         self._max_samples, self._max_series = max_samples, max_series
         self._cancelled = cancelled
-        self._cost = 0
+        self._cost = self._rows = 0
+        self._plain_rows = min(_PLAIN_ROWS, max_samples // 8)
         self._examples = Examples() if selection.function == EXAMPLES else None
 
     def read(self, reader: ShardReader, among: Sequence[str] | None = None) -> None:
@@ -117,28 +134,68 @@ class SampleScan:
             fields.append(NATIVE)
         if interval_ns := 0 if is_native else max(intervals_in(stored), default=0):
             fields += state_fields(stored, {metric.field for metric in source.metrics}, ALL_STATES)
+        condenses = self._selection.grid is not None and not (interval_ns or is_native) and _has_plain_samples(source)
         request = ScanRequest(
             measurement=source.measurement,
             predicate=source_predicate(source, with_infinite_bound=True),
             min_ns=min_ns,
             max_ns=max_ns,
             fields=fields,
+            whole_runs=condenses,
         )
-        chunks: dict[int, list[ScanChunk]] = {}
+        series_sets: dict[int, _Read] = {}
         for chunk in scan_overlapping(reader, request, stored) if interval_ns else reader.scan(request):
+            read = series_sets.setdefault(id(chunk.series), _Read(chunk.series, [], []))
+            if condenses and (reduced := self._condensed(chunk, source.metrics)) is not None:
+                read.stretches.append(reduced)
+                continue
             self._charge(len(chunk) + SERIES_COST * len(chunk.run_starts))
             if NATIVE in chunk.fields:
                 self._charge(chunk.fields[NATIVE].values.nbytes // 2)
-            chunks.setdefault(id(chunk.series), []).append(chunk)
-        for of_series_set in chunks.values():
-            rows = sorted({row for chunk in of_series_set for row in chunk.run_series.tolist()})
-            self._check_series(len(rows))
-            for number, metric in enumerate(source.metrics):
-                if number:
-                    self._charge(sum(len(one) + SERIES_COST * len(one.run_starts) for one in of_series_set))
-                labels = series_labels(of_series_set[0].series, rows, metric, source.matchers)
-                read = list(self._expanded(of_series_set, metric.field, interval_ns)) if interval_ns else of_series_set
-                self._add_metric(source, metric, read, dict(zip(rows, labels, strict=True)))
+            read.chunks.append(chunk)
+        for read in series_sets.values():
+            self._add_series(source, read, interval_ns)
+
+    def _condensed(self, chunk: ScanChunk, metrics: Sequence[Metric]) -> dict[int, Stretches] | None:
+        """Return the stretches of a chunk by the index of their metric, or None if its rows should be kept."""
+        self._rows += len(chunk)
+        function, grid = self._selection.function, self._selection.grid
+        if grid is None or self._rows <= self._plain_rows or len(chunk) < self._plain_rows * _MIN_CHUNK_FRACTION:
+            return None
+        check_may_scan(len(chunk) * len(metrics) // 2)
+        found = {}
+        for number, metric in enumerate(metrics):
+            values, valid = sample_values(chunk.fields, metric.field, len(chunk))
+            series, starts, time_ns = chunk.run_series.astype(np.int64), chunk.run_starts, chunk.time_ns
+            if STALE in chunk.fields or CLASSIC_STALE in chunk.fields:
+                valid = ~is_stale(values) if valid is None else valid & ~is_stale(values)
+            if valid is not None and not valid.all():
+                kept, starts = runs_of(valid, starts)
+                series, time_ns, values = series[kept], time_ns[valid], values[valid]
+            if len(values):
+                if (stretches := condensed(series, starts, time_ns, values, function, grid)) is None:
+                    return None
+                found[number] = stretches
+        self._charge(STRETCH_COST * sum(len(one.series) for one in found.values()))
+        return found
+
+    def _add_series(self, source: Source, read: _Read, interval_ns: int) -> None:
+        chunks, rows = read.chunks, {row for chunk in read.chunks for row in chunk.run_series.tolist()}
+        if reduced := [one.series for by_metric in read.stretches for one in by_metric.values()]:
+            rows.update(np.unique(np.concatenate(reduced)).tolist())
+        ordered = sorted(rows)
+        self._check_series(len(ordered))
+        for number, metric in enumerate(source.metrics):
+            if number:
+                self._charge(sum(len(one) + SERIES_COST * len(one.run_starts) for one in chunks))
+            if parts := [by_metric[number] for by_metric in read.stretches if number in by_metric]:
+                self._charge(SERIES_COST * len(ordered))
+            labels = series_labels(read.series, ordered, metric, source.matchers)
+            if parts:
+                self.found.stretches.append(_labelled(Stretches.joined(labels, parts), ordered))
+            if chunks:
+                plain = list(self._expanded(chunks, metric.field, interval_ns)) if interval_ns else chunks
+                self._add_metric(source, metric, plain, dict(zip(ordered, labels, strict=True)))
 
     def _expanded(self, chunks: list[ScanChunk], field: str, interval_ns: int) -> Iterator[ScanChunk]:
         """Yield the rows in the selected time range, with samples in place of downsampling summaries."""
@@ -182,6 +239,22 @@ class SampleScan:
             raise TooManySamples
         check_may_scan(cost // 2 + SERIES_COST)
         query_memory.reserve(self._cost * SAMPLE_BYTES // 2)
+
+
+def _has_plain_samples(source: Source) -> bool:
+    """Return False if a measurement may have histograms with markers, or increments instead of counters."""
+    fields = source.summary.fields
+    return HISTOGRAM not in fields and NATIVE not in fields and DELTA[0] not in source.summary.tags
+
+
+def _labelled(stretches: Stretches, rows: list[int]) -> Stretches:
+    """Make stretches refer to their labels, which belong to the sorted ``rows``. Omit the series without labels."""
+    stretches = stretches._replace(series=np.searchsorted(rows, stretches.series))
+    if all(stretches.labels):
+        return stretches
+    has_labels = np.array(list(map(bool, stretches.labels)))
+    kept = stretches.take(has_labels[stretches.series])
+    return kept._replace(labels=list(filter(None, kept.labels)), series=(np.cumsum(has_labels) - 1)[kept.series])
 
 
 def _has_totals(source: Source, metric: Metric) -> bool:

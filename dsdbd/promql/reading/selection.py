@@ -19,6 +19,14 @@ from dsdbd.query.logical_plan import Demands
 NS_PER_MS = 1_000_000
 
 
+class Grid(NamedTuple):
+    """The edges of a selector's windows, as remainders of a division by ``step_ms``, which is 0 for one window."""
+
+    step_ms: int
+    start_phase_ms: int = 0
+    end_phase_ms: int = 0
+
+
 class Selection(NamedTuple):
     """The samples in an inclusive time range of the series that satisfy all matchers."""
 
@@ -29,10 +37,12 @@ class Selection(NamedTuple):
     """The function that reads the samples, which determines how they are estimated from summaries."""
     demands: Demands | None = None
     """How the expression uses the samples. It is set only in a request to a shard owner."""
+    grid: Grid | None = None
+    """If set, a shard owner may return stretches that do not cross these edges instead of samples."""
 
     def for_owners(self) -> tuple[object, ...]:
-        """Return the form to encode, which version 0.3.0 can decode unless there are demands."""
-        return self[:-1] if self.demands is None else self
+        """Return the form to encode. Version 0.3.0 cannot decode demands, and version 0.4.0 cannot decode a grid."""
+        return self if self.grid is not None else self[:-2] if self.demands is None else self[:-1]
 
     def times_ns(self) -> tuple[int, int]:
         """Return the inclusive range of the stored timestamps, which are truncated to milliseconds when read."""

@@ -257,7 +257,9 @@ def selected_samples(
     histograms: list[_Histogram] = []
     for selection, read in found.items():
         samples[selection].outages = read.outages
-        if read.histograms or selection.on(BOUND_LABEL):
+        if read.stretches:
+            samples[selection] = SeriesRuns.of_stretches(*read.stretches)
+        elif read.histograms or selection.on(BOUND_LABEL):
             markers = SeriesRuns(read.histograms, allows_conflicts=True).joined()
             series[selection], marked = _separated(
                 selection, samples[selection].joined(), markers, _Expansion(read.table, charge)

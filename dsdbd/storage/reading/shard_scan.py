@@ -215,7 +215,8 @@ class SelectedSeries:
             reader = BlockReader(sources, types, request.min_ns, request.max_ns)
             # The blocks were collected earlier, so all of their series IDs are below the current size of the index.
             wanted = WantedSeries(self._numbers, len(self._index))
-            yield from Scan(self._series, wanted, reader, request.only_with_values, request.edge).pieces()
+            scan = Scan(self._series, wanted, reader, request.only_with_values, request.edge, request.whole_runs)
+            yield from scan.pieces()
 
 
 def _by_types(pinned: Sequence[MeasurementView]) -> list[tuple[dict[str, FieldType], list[MeasurementView]]]:

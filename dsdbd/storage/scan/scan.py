@@ -58,6 +58,7 @@ class Scan(msgspec.Struct, frozen=True):
         reader: Provides the blocks, fields and time range.
         only_with_values: Whether to skip rows in which all requested fields are null.
         edge: If set, only the first or last rows of each series are required (see ``ScanRequest``).
+        whole_runs: Whether to avoid runs of a series that interleave in time.
     """
 
     series: SeriesSet
@@ -65,6 +66,7 @@ class Scan(msgspec.Struct, frozen=True):
     reader: BlockReader
     only_with_values: bool
     edge: Edge | None = None
+    whole_runs: bool = False
 
     def pieces(self) -> Iterator[ScanChunk]:
         """Yield the scan's rows in batches. Raises CorruptFile or OSError."""
@@ -137,15 +139,18 @@ class Scan(msgspec.Struct, frozen=True):
 
     def _read_all(self, parts: Sequence[RunSelection]) -> Iterator[ScanChunk]:
         limit = self.reader.piece_rows
-        overlapping = overlapping_series(parts, len(self.series))
+        overlapping = self._overlapping(parts)
         may_merge = overlapping is not None or any(self.reader.sources[part.source].deletions for part in parts)
         if may_merge and sum(part.rows() for part in parts) > limit:
             # A merge reads its blocks in turn, so blocks that do not fit in the cache together would be decoded
             # repeatedly.
             for group in self._by_time(parts, max(limit // 2, 1)):
-                yield from self._read_group(group, overlapping_series(group, len(self.series)))
+                yield from self._read_group(group, self._overlapping(group))
         else:
             yield from self._read_group(parts, overlapping)
+
+    def _overlapping(self, parts: Sequence[RunSelection]) -> Bools | None:
+        return overlapping_series(_by_last_time(parts) if self.whole_runs else parts, len(self.series))
 
     def _by_time(self, parts: Sequence[RunSelection], rows: int) -> Iterator[Sequence[RunSelection]]:
         """Yield the row ranges selected from the scan's blocks in groups that do not overlap in time.
@@ -167,7 +172,7 @@ class Scan(msgspec.Struct, frozen=True):
         limit = self.reader.piece_rows
         rows = sum(part.rows() for part in parts)
         # Large selections are read separately, so they may overlap in time as long as no timestamp is duplicated.
-        apart = overlapping is not None and rows >= self.reader.limits.join_rows * len(parts)
+        apart = overlapping is not None and not self.whole_runs and rows >= self.reader.limits.join_rows * len(parts)
         to_merge = self._series_to_merge(parts, self._with_equal_times(parts) if apart else overlapping)
         if to_merge is not None:
             chosen = [part.where(to_merge[part.position]) for part in parts]
@@ -178,8 +183,11 @@ class Scan(msgspec.Struct, frozen=True):
                 yield from self._merged(group, max_rows)
         joined: list[RunSelection] = []
         rows = 0
-        for part in parts:
+        for part in _by_last_time(parts) if self.whole_runs else parts:
             if apart or len(parts) == 1 or part.rows() >= min(self.reader.limits.join_rows, limit):
+                if joined and self.whole_runs:
+                    yield from self._joined(joined)
+                    joined, rows = [], 0
                 for portion in self.reader.portions(part):
                     yield from self._read_part(portion)
                 continue
@@ -327,6 +335,11 @@ class Scan(msgspec.Struct, frozen=True):
                 rows = part.stops[chosen] - count if newest else part.starts[chosen] + count - 1
                 cut[here[chosen]] = self.reader.times(part.source, rows, rows + 1)
         return cut
+
+
+def _by_last_time(parts: Sequence[RunSelection]) -> list[RunSelection]:
+    """Sort selections by their newest rows, which a late point does not change."""
+    return sorted(parts, key=lambda part: int(part.last_ns.max(initial=MIN_NS)))
 
 
 def buffer_batches(pieces: Iterator[ScanChunk], max_bytes: int) -> Iterator[list[ScanChunk]]:

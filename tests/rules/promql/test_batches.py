@@ -179,7 +179,7 @@ def test_excessive_queries_fail_early(cluster, start):
     api.write([counter(2000, "long"), *(counter(1, pod=f"p{n}") for n in range(1000))])
     api.write(counter(1, "wide", pod=f"p{n}") for n in range(2000))
     for query, limit in [
-        ("sum(rate(long[1h]))", "MAX_PROMQL_SAMPLES"),
+        ("sum(deriv(long[1h]))", "MAX_PROMQL_SAMPLES"),
         ("count_over_time(x[1h])", "MAX_PROMQL_CELLS"),
         ("count(count_over_time(wide[1h]))", "max-select-series"),
     ]:

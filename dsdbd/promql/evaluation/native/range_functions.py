@@ -9,7 +9,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.promql.evaluation.native.context import UNDEFINED, Context, defined
-from dsdbd.promql.evaluation.range_functions import LAST, differ, extrapolation
+from dsdbd.promql.evaluation.range_functions import LAST, extrapolation
 from dsdbd.promql.evaluation.reducers import Ranges
 from dsdbd.promql.evaluation.vector import Vector
 from dsdbd.promql.evaluation.windows import Apply, WindowFunction, Windows
@@ -17,6 +17,7 @@ from dsdbd.promql.histograms import arithmetic
 from dsdbd.promql.histograms.references import Floats, is_histogram, references, rows_of
 from dsdbd.promql.histograms.table import spread, starts_of
 from dsdbd.promql.reading.samples import Samples
+from dsdbd.promql.reading.stretches import differ
 
 _IGNORE_VALUES = frozenset(f"{name}_over_time" for name in ("absent", "count", "first", "last", "present"))
 
