@@ -44,22 +44,26 @@ class ManifestUpdater:
             changed = self._changes.take()
             self._waiting |= changed
             self._update(self._waiting - changed, self._closing.is_set)
-            self._prepare_inventories(changed)
+            self._prepare_inventories(changed, self._closing.is_set)
             for shard in filter(None, map(self._find, changed)):
                 with contextlib.suppress(OSError, DSDBError):
                     self._usage.follow(shard, self._closing.is_set)
 
-    def _prepare_inventories(self, changed: Container[int]) -> None:
+    def _prepare_inventories(self, changed: Container[int], is_stopped: Callable[[], bool]) -> None:
         for shard_id, due_s in list(self._inventory_due_s.items()):
+            if is_stopped():
+                return
             if shard_id in changed or due_s <= time.monotonic():
-                del self._inventory_due_s[shard_id]
-                if shard_id not in changed and not self._closing.is_set() and (shard := self._find(shard_id)):
+                if shard_id not in changed and (shard := self._find(shard_id)):
                     with contextlib.suppress(OSError, DSDBError):
-                        prepare_inventory(shard, self._closing.is_set)
+                        prepare_inventory(shard, is_stopped)
+                if not is_stopped():
+                    del self._inventory_due_s[shard_id]
 
     def finish(self, deadline_s: float) -> None:
-        """Update the remaining manifests until a monotonic time. The thread must have exited."""
+        """Update the remaining manifests and inventories until a monotonic time. The thread must have exited."""
         self._update(self._waiting | self._changes.take(), lambda: time.monotonic() > deadline_s)
+        self._prepare_inventories((), lambda: time.monotonic() > deadline_s)
 
     def _update(self, shard_ids: Iterable[int], is_stopped: Callable[[], bool]) -> None:
         updated = []

@@ -53,6 +53,15 @@ def test_a_large_shard_gets_its_notes_but_its_inventory_waits_while_its_points_a
 
 
 @simulated
+def test_a_clean_shutdown_stores_the_inventory_that_was_due(tmp_path):
+    store = open_store(tmp_path)
+    put(store, 1, [(f"h{host}", 0, {"f": 1.0}) for host in range(8192)])
+    path = store.shard(KEY.shard_id).directory / MANIFEST_FILE
+    store.close(flush_s=60)
+    assert any(key.startswith("inventory") for key in read_note_index(path))
+
+
+@simulated
 def test_a_missing_file_that_is_put_back_is_added_without_a_restart(tmp_path):
     store = open_store(tmp_path)
     try:
