@@ -14,6 +14,7 @@ from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import CorruptData
 from dsdbd.limits import MAX_PROMQL_LISTED
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.field_type import has_changed_types
 from dsdbd.model.metric_storage import ESCAPE, NAME_LABEL, NATIVE, VALUE, original_label, stored_name
 from dsdbd.model.scan import Edge, ScanChunk, ScanRequest, SeriesSet
 from dsdbd.model.sized_cache import SizedCache
@@ -191,6 +192,8 @@ class _Lister(NamedTuple):
     def add_inventory(self, inventory: Inventory) -> None:
         """Add what the inventory proves, and then read the measurements that may have further entries."""
         check_may_scan(_LOOKUP_COST + inventory.tags.count // _SERIES_PER_VALUE)
+        if inventory.derived is None and self._adds_nothing(inventory):
+            return
         certain, doubtful = inventory.between(*self.selection.times_ns())
         if inventory.derived is None or self.request.kind == "series":
             self._search(inventory, certain, doubtful)
@@ -207,6 +210,20 @@ class _Lister(NamedTuple):
                 inventory.derived.put(key, encoded, _ENTRY_BYTES + len(repr(key)) + len(rows) + len(encoded), rows)
             self.listed.texts.update(own.texts)
         self.listed.check_size()
+
+    def _adds_nothing(self, inventory: Inventory) -> bool:
+        """Return True if the result already has every name or value in an inventory, as it does for most old shards."""
+        kind, label, known = self.request.kind, self.request.label, self.listed.texts
+        if kind == "series" or inventory.unlisted or not known:
+            return False
+        if kind == "names":
+            keys = {key for fields in set(inventory.fields) for key, _ in fields}
+            adds_labels = "count" in keys or NATIVE in keys or has_changed_types(keys)
+            return not adds_labels and known.issuperset(map(original_label, inventory.tags.names()))
+        if label in (NAME_LABEL, BOUND_LABEL, "quantile"):  # These values also come from the names of fields.
+            return False
+        values = inventory.tags.values(stored_name(label))
+        return len(values) <= len(known) and known.issuperset(map(original_label, values.to_pylist()))
 
     def _search(self, inventory: Inventory, certain: Bools, doubtful: Bools) -> bool:
         """Add the entries, and return True if they depend only on the arguments."""

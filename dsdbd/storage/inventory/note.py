@@ -89,6 +89,7 @@ class NoteTags(TagTable):
     def __init__(self, note: InventoryNote) -> None:
         super().__init__(note.count)
         self._packed = note.tags
+        self._values: dict[str, Any] = {}
 
     def names(self) -> list[str]:
         """Return the tag keys."""
@@ -97,11 +98,18 @@ class NoteTags(TagTable):
     def tag(self, key: str) -> Tag:
         """Return the values of a tag key, which need not exist."""
         if key in self._packed and key not in self._pieces:
-            codes, lengths, text = map(Packed.array, self._packed[key][1:])
-            offsets = np.append(0, np.cumsum(lengths, dtype=np.int64))
-            values = pa.LargeStringArray.from_buffers(len(lengths), pa.py_buffer(offsets), pa.py_buffer(text))
-            self._pieces[key] = (Tag(self._rows(key)[0], codes, values),)
+            self._pieces[key] = (Tag(self._rows(key)[0], self._packed[key].codes.array(), self.values(key)),)
         return super().tag(key)
+
+    def values(self, key: str) -> Any:
+        """Return an Arrow array that includes all values of a tag key, without decoding the rows."""
+        if key not in self._packed:
+            return super().values(key)
+        if key not in self._values:
+            lengths, text = self._packed[key].lengths.array(), pa.py_buffer(self._packed[key].text.array())
+            offsets = pa.py_buffer(np.append(0, np.cumsum(lengths, dtype=np.int64)))
+            self._values[key] = pa.LargeStringArray.from_buffers(len(lengths), offsets, text)
+        return self._values[key]
 
     def _rows(self, key: str) -> list[Int32s | slice]:
         if key not in self._packed:

@@ -99,6 +99,10 @@ class TagTable:
             pieces = self._pieces[key] = (_combined(pieces),)
         return pieces[0]
 
+    def values(self, key: str) -> Any:
+        """Return an Arrow array that includes all values of a tag key."""
+        return self.tag(key).values
+
     def with_key(self, key: str) -> Bools:
         """Return a mask of the rows that have a tag."""
         found: Bools = np.zeros(self.count, np.bool_)
