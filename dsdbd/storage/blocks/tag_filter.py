@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from typing import Any
 
@@ -55,6 +56,18 @@ def matching(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int)
 def _value_count(predicate: TagPredicate, tags: Mapping[str, TagColumn]) -> int:
     """Return the number of tag values that a predicate tests, which determines its cost."""
     return sum(len(tags[key].values) for key in keys_of(predicate) & tags.keys())
+
+
+def digest_of_tags(tags: Mapping[str, TagColumn]) -> bytes:
+    """Return a hash that is equal only for columns with the same series in the same order, as most files have."""
+    digest = hashlib.sha256()
+    for key, column in tags.items():
+        values = StringDictionary.of(column.values).array
+        _, offsets, text = values.buffers()
+        digest.update(repr((key, len(column.codes), values.offset, len(values), offsets.size, text.size)).encode())
+        for data in (np.ascontiguousarray(column.codes, np.int32).data, offsets, text):
+            digest.update(data)
+    return digest.digest()
 
 
 def take_series(column: TagColumn, chosen: Int64s) -> TagColumn:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
 from msgspec.structs import replace
 
+from dsdbd.model.columns import Int64s
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.scan import TagColumn
+from dsdbd.model.series import Series
 from dsdbd.model.sized_cache import SizedCache
 from dsdbd.storage.blocks.block import Runs
 from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
-from dsdbd.storage.blocks.tag_filter import keys_of, matching, take_series
+from dsdbd.storage.blocks.tag_filter import digest_of_tags, keys_of, matching, take_series
 from dsdbd.storage.cold.shared_parts import SharedParts
 from dsdbd.storage.cold.snapshot import Snapshot, Unflushed
 from dsdbd.storage.index.accounting import KeyCaches, Meter
@@ -29,6 +32,10 @@ from dsdbd.system.memory import query_memory
 _MAX_COPIED_ROWS = 2_048
 """Up to this many rows are copied from a file, so that the column cache does not keep whole row groups for them."""
 _SAMPLE_SERIES = 256
+_MAX_SERIES_FOR_ALL_TAGS = 32_768
+"""In a larger file, the other tags are decoded only if the tags of the predicate match a series."""
+_MAX_SERIES_BY_KEY = 8
+"""Up to this many series are indexed one at a time, which avoids the fixed cost of Arrow's kernels."""
 _SOURCE_BYTES, _RUN_BYTES, _ROW_GROUP_BYTES = 4_000, 56, 80
 """The memory used per file, per selected series in a file, and per row group of an open file."""
 
@@ -71,6 +78,8 @@ class Selector:
     def __init__(self, directory: ShardDirectory, snapshot: Snapshot, wanted: Wanted, cache: SizedCache) -> None:
         self._directory, self._snapshot, self._wanted, self._cache = directory, snapshot, wanted, cache
         self._found = Selection()
+        self._last: tuple[bytes, Int64s, Int64s] | None = None
+        """The digest of the previous file's tags, and the positions and IDs of its selected series."""
 
     def select(self, parts: Sequence[Part], shared: SharedParts) -> Selection:
         """Select from the parts and the unflushed rows. Raises CorruptFile, OSError, RequestError or Overloaded."""
@@ -139,20 +148,39 @@ class Selector:
             segment.close_file()
 
     def _matching_runs(self, segment: Segment, count: int) -> Runs | None:
-        chosen, predicate = np.arange(count), self._wanted.predicate
-        if predicate != EVERY_SERIES:
+        predicate, chosen = self._wanted.predicate, None
+        if count > _MAX_SERIES_FOR_ALL_TAGS and predicate != EVERY_SERIES:
             chosen = np.flatnonzero(matching(predicate, segment.read_some_tags(keys_of(predicate))[1], count))
             if not len(chosen):
                 return None
         table = segment.read_run_table()
-        if self._wanted.is_sample:
-            with_each_tag = np.array([column.codes.argmax() for column in table.tags.values()], np.int64)
-            chosen = np.union1d(chosen[:: 1 + len(chosen) // _SAMPLE_SERIES], with_each_tag)
-        tags = {key: one if len(chosen) == count else take_series(one, chosen) for key, one in table.tags.items()}
-        numbers = []
-        for step in self._found.index.steps_of_columns(segment.measurement, tags):
-            numbers.append(step())
-            self._reserve(_RUN_BYTES * count)
+        digest = digest_of_tags(table.tags) if len(self._snapshot.parts) > 1 else b""
+        if self._last is None or self._last[0] != digest:
+            chosen = np.flatnonzero(matching(predicate, table.tags, count)) if chosen is None else chosen
+            if self._wanted.is_sample:
+                with_each_tag = np.array([column.codes.argmax() for column in table.tags.values()], np.int64)
+                chosen = np.union1d(chosen[:: 1 + len(chosen) // _SAMPLE_SERIES], with_each_tag)
+            self._last = digest, chosen, self._numbers(segment.measurement, table.tags, chosen, count)
+        _, chosen, numbers = self._last
+        if not len(chosen):
+            return None
         lengths = table.lengths[chosen]
         starts = np.cumsum(table.lengths)[chosen] - lengths
-        return Runs(np.concatenate(numbers), starts, lengths, table.first_ns[chosen], table.last_ns[chosen])
+        return Runs(numbers, starts, lengths, table.first_ns[chosen], table.last_ns[chosen])
+
+    def _numbers(self, measurement: str, tags: Mapping[str, TagColumn], chosen: Int64s, count: int) -> Int64s:
+        """Add some of a file's ``count`` series to the index, and return their IDs."""
+        if len(chosen) <= _MAX_SERIES_BY_KEY:
+            return self._found.index.numbers([_key_of(measurement, tags, row) for row in chosen.tolist()])
+        if len(chosen) < count:
+            tags = {key: take_series(column, chosen) for key, column in tags.items()}
+        numbers = []
+        for step in self._found.index.steps_of_columns(measurement, tags):
+            numbers.append(step())
+            self._reserve(_RUN_BYTES * count)
+        return np.concatenate(numbers)
+
+
+def _key_of(measurement: str, tags: Mapping[str, TagColumn], row: int) -> bytes:
+    codes = {key: int(tags[key].codes[row]) for key in sorted(tags)}
+    return Series(measurement, tuple((key, tags[key].values[code]) for key, code in codes.items() if code >= 0)).key()

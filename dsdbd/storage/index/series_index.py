@@ -21,7 +21,7 @@ from dsdbd.model.memo import LimitedDict, MemoLimit
 from dsdbd.model.predicate import AllOf, TagPredicate, has_long_pattern
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
-from dsdbd.storage.blocks.tag_filter import used_values
+from dsdbd.storage.blocks.tag_filter import digest_of_tags, used_values
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
@@ -41,6 +41,7 @@ _EMPTY_BYTES = 2_500
 """Memory used by an empty index."""
 _MAX_SERIES_FOR_SCALAR_PATH = 16
 """The maximum number of series to process individually instead of with vectorised operations."""
+_NO_COLUMNS: tuple[tuple[str, bytes], Numbers] = ("", b""), np.empty(0, np.int64)
 
 
 class SeriesIndex:
@@ -68,6 +69,7 @@ class SeriesIndex:
         self._key_caches = key_caches or KeyCaches()
         self._hashes: UInt64s = np.empty(0, dtype=np.uint64)
         self._selections: tuple[int, LimitedDict[tuple[str, TagPredicate], SeriesSet] | None] = 0, None
+        self._last_columns = _NO_COLUMNS
         self._adding = threading.RLock()
         self.keys = Keys(self._columns)
 
@@ -224,8 +226,15 @@ class SeriesIndex:
         return self._columns.dictionaries[name].add_all(chosen)[places]
 
     def numbers_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Numbers:
-        """Return the IDs of the series described by equal-length tag columns, adding the series that are new."""
-        return np.concatenate([step() for step in self.steps_of_columns(measurement, tags)])
+        """Return the IDs of the series described by equal-length tag columns, adding the series that are new.
+
+        Consecutive files usually have the same series, and then share the result. Callers must not modify it.
+        """
+        key, (last_key, numbers) = (measurement, digest_of_tags(tags)), self._last_columns
+        if key != last_key:
+            numbers = np.concatenate([step() for step in self.steps_of_columns(measurement, tags)])
+            self._last_columns = key, numbers
+        return numbers
 
     def steps_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Iterator[Callable[[], Numbers]]:
         """Yield callables that each index the next batch of series and return their IDs.

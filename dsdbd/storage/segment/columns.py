@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import pyarrow as pa
 import pyarrow.parquet as pq
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s, concat_columns
+from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.row_ranges import gather_column, slice_column
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache
@@ -199,10 +199,11 @@ class ColumnReader:
 def _times(table: Any) -> Column:
     """Return the table's timestamps in nanoseconds, regardless of the stored unit."""
     stored = table.column(TIME)
-    times = Column.from_arrow(stored.cast(pa.int64()))
+    array = stored.chunk(0) if stored.num_chunks == 1 else stored.combine_chunks()
+    time_ns = np.frombuffer(array.buffers()[1], np.int64, len(array), 8 * array.offset)
     if stored.type.unit == "ns":
-        return times
-    time_ns = times.values * 1000
+        return Column(FieldType.INTEGER, time_ns)
+    time_ns = np.multiply(time_ns, 1000, out=time_ns if time_ns.flags.writeable else None)
     if NANOS in table.column_names:
         time_ns += table.column(NANOS).to_numpy()
-    return Column(times.type, time_ns)
+    return Column(FieldType.INTEGER, time_ns)

@@ -35,6 +35,7 @@ from tests.storage.storage_model import (
     KEY,
     MAX_NS,
     MIN_NS,
+    Model,
     as_points,
     files_held_open,
     make_points,
@@ -96,6 +97,7 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
     chance, plain = random.Random(seed), open_store(tmp_path / "plain")
     monkeypatch.setattr(selection, "_MAX_COPIED_ROWS", chance.choice([0, 10, 1_000]))
     monkeypatch.setattr(selection, "_SAMPLE_SERIES", 2)
+    monkeypatch.setattr(selection, "_MAX_SERIES_FOR_ALL_TAGS", 5)
     monkeypatch.setattr(shared_segment, "GROUP_ROWS", chance.choice([7, 1_000]))
     monkeypatch.setattr(residency, "_MAX_SMALL_SHARD_FILES", -1)
     monkeypatch.setattr(cold_shard, "_MANY_MEASUREMENTS", 1 if seed % 2 else 16)
@@ -184,6 +186,23 @@ def test_combined_read_leaves_a_missing_file_to_separate_reads(store: Store) -> 
     )
     chunks, left = cold(store).scan_many(request)
     assert chunks == scan(left["m"]) == [] and store.quarantine.may_lack(1, ["m"])
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=2, full=20)))
+def test_consecutive_files_with_equal_or_similar_series(tmp_path: Path, seed: int) -> None:
+    chance, model, store = random.Random(seed), Model(), open_store(tmp_path, shared_values=0, merge_files=99)
+    lists = [["a", "bc"], ["ab", "c"], ["", "a", "bc"], HOSTS, HOSTS[1:], ["a,zone=za", "b"], ["a", "b,zone=za"]]
+    for version, hosts in enumerate(chance.sample(lists, 7) + lists * 2, 1):
+        for repeat in range(chance.randrange(1, 3)):
+            rows = [(host, chance.randrange(9), {"f": chance.random()}) for host in hosts]
+            put(store, 2 * version + repeat, rows)
+            model.write(2 * version + repeat, rows)
+            store.flush()
+    store.close()
+    with closing(open_store(tmp_path, merge_files=99)) as store:
+        for predicate in (EVERY_SERIES, *(any_predicate(chance) for _ in range(3))):
+            assert scan(cold(store), predicate=predicate) == scan(store.shard(1), predicate=predicate)
+        assert scan(cold(store)) == model.rows()
 
 
 def write_weeks(store: Store, weeks: int, pods: int, width: int = 8) -> None:
