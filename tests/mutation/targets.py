@@ -112,7 +112,13 @@ TARGETS = {
         "storage/manifest/*.py",
         "storage/background/manifests.py",
     ),
+    "long-windows": (
+        "promql/reading/stretches.py",
+        "promql/reading/condensing.py",
+        "promql/evaluation/stretch_functions.py",
+    ),
     "lists": (
+        "promql/reading/listing.py _adds_nothing",
         "query/show/cached_lists.py",
         "storage/cold/cold_shard.py rows_token _is_within _inventories series_between",
         "storage/shard/schema.py live_series have_points _runs _among_values",

@@ -15,11 +15,10 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.rows import OnOverwrite, Rows, concat_rows
 from dsdbd.storage.compaction.policy import (
-    Coverage,
     choose_completion,
     choose_full_merge,
     choose_merge,
-    follow_each_other,
+    repeated_fraction,
     within_memory,
 )
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
@@ -58,7 +57,7 @@ def throttle_wait_s(size_bytes: int, bytes_per_s: int, spent_s: float) -> float:
 
 
 def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, full: bool) -> list[Segment]:
-    """Return the adjacent segments to compact next, oldest first, or an empty list. Raises CorruptFile or OSError."""
+    """Return the adjacent segments to compact next, oldest first, or an empty list if there are none."""
     plan = choose_full_merge if full else choose_merge
     sizes = [segment.memory_bytes for segment in segments]
     max_bytes = min(_bytes_per_period(segments, settings), settings.merge_max_bytes)
@@ -71,18 +70,22 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
     return list(segments[choice[0] : within_memory(held, *choice, max_bytes=settings.merge_memory_bytes)])
 
 
+def exceeds_period(segments: Sequence[Segment], settings: StoreSettings) -> bool:
+    """Return True if the segments may be too long for one file. ``choose_segments`` then needs their series IDs."""
+    return sum(segment.rows for segment in segments) > settings.period_rows
+
+
 def _bytes_per_period(segments: Sequence[Segment], settings: StoreSettings) -> int:
     """Return the decoded size that limits the time range of a file.
 
     A file is sorted by series, so a query for a short time range of many series decodes all of it. There is no such
-    limit for segments that cover the same times, because compacting them removes duplicates and lengthens no range.
+    limit for segments that repeat each other's rows, because only a compaction removes the duplicates.
     """
-    rows = sum(segment.rows for segment in segments)
-    if rows > settings.period_rows:
-        covered = [Coverage(segment.rows, *segment.typical_run()) for segment in segments]
-        most = max(settings.period_rows, settings.period_series_rows * max(one.series for one in covered))
-        if follow_each_other(covered, fan=settings.merge_files):
-            return most * sum(segment.memory_bytes for segment in segments) // rows
+    if exceeds_period(segments, settings):
+        runs = [segment.runs() for segment in segments]
+        if repeated_fraction(runs) * settings.merge_files < 1:
+            most = max(settings.period_rows, settings.period_series_rows * max(len(one.series) for one in runs))
+            return most * sum(one.memory_bytes for one in segments) // sum(one.rows for one in segments)
     return settings.merge_max_bytes
 
 

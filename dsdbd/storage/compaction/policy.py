@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+
+import numpy as np
+
+from dsdbd.storage.blocks.block import Runs
 
 _SMALLEST_TIER_BYTES = 64 << 10
-
-
-class Coverage(NamedTuple):
-    """The rows of a segment, its number of series, and the time range of its typical series."""
-
-    rows: int
-    series: int
-    first_ns: int
-    last_ns: int
+_SAMPLE_SERIES = 1_024
 
 
 def _tier(size: int, fan: int) -> int:
@@ -77,16 +72,23 @@ def choose_completion(sizes: Sequence[int], *, max_bytes: int) -> tuple[int, int
     return None
 
 
-def follow_each_other(segments: Sequence[Coverage], *, fan: int) -> bool:
-    """Return True if less than 1/``fan`` of the rows can have duplicates in other segments, judging by their times."""
-    ordered, repeated = sorted(segments, key=lambda one: one.first_ns), 0.0
-    for at, one in enumerate(ordered):
-        for other in ordered[at + 1 :]:
-            if other.first_ns > one.last_ns:
-                break
-            shared_ns = min(one.last_ns, other.last_ns) - other.first_ns + 1
-            repeated += shared_ns * min(each.rows / (each.last_ns - each.first_ns + 1) for each in (one, other))
-    return repeated * fan < sum(one.rows for one in segments)
+def repeated_fraction(segments: Sequence[Runs]) -> float:
+    """Estimate the fraction of the rows that repeat those of another segment, from the time range of each series."""
+    step = 1 + sum(len(runs.series) for runs in segments) // _SAMPLE_SERIES
+    sample = np.unique(np.concatenate([runs.series[at % step :: step] for at, runs in enumerate(segments)]))
+    origin_ns = float(segments[0].first_ns[0])
+    first, last = np.full(len(sample), np.inf), np.full(len(sample), -np.inf)
+    rows, repeated = np.zeros(len(sample)), 0.0
+    for runs in sorted(segments, key=lambda runs: int(runs.last_ns.max())):
+        at = np.flatnonzero(np.isin(runs.series, sample))
+        series, lengths = sample.searchsorted(runs.series[at]), runs.lengths[at]
+        start, end = runs.first_ns[at] - origin_ns, runs.last_ns[at] - origin_ns
+        end = np.maximum(end + 1, np.nextafter(end, np.inf))
+        shared = (np.minimum(end, last[series]) - np.maximum(start, first[series])).clip(0)
+        repeated += float(shared @ np.minimum(lengths / (end - start), rows[series] / abs(last - first)[series]))
+        first[series], last[series] = np.minimum(start, first[series]), np.maximum(end, last[series])
+        rows[series] += lengths
+    return repeated / float(rows.sum())
 
 
 def within_memory(group_bytes: Sequence[int], start: int, stop: int, *, max_bytes: int) -> int:

@@ -78,7 +78,6 @@ class Segment:
         self._id = next_file_id()
         self._run_table: RunTable | None = None
         self._newest: int | None = None
-        self._typical_run: tuple[int, int, int] | None = None
         self._starts: Int64s = np.empty(0, dtype=np.int64)
         try:
             self._reading(self._open)
@@ -200,15 +199,6 @@ class Segment:
     def read_run_table(self, keys: Collection[str] | None = None) -> RunTable:
         """Return the list of the segment's series with all or some tags, uncached. Raises CorruptData or OSError."""
         return self._reading(lambda: self._read_table(keys))
-
-    def typical_run(self) -> tuple[int, int, int]:
-        """Return the series count, and the medians of their first and last times. Raises CorruptData or OSError."""
-        if self._typical_run is None:
-            table = self._run_table or self.read_run_table(())
-            middle = len(table.lengths) // 2
-            first_ns, last_ns = (int(np.partition(times, middle)[middle]) for times in (table.first_ns, table.last_ns))
-            self._typical_run = len(table.lengths), first_ns, last_ns
-        return self._typical_run
 
     def _table(self, *, with_tags: bool = False) -> RunTable:
         """Return the list of the segment's series (the run table), reading it from the file if necessary.

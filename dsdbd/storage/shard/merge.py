@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import takewhile
 
 import numpy as np
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from dsdbd.storage.compaction.merge import (
     UNTHROTTLED,
     Throttle,
     choose_segments,
+    exceeds_period,
     has_disk_space,
     has_disk_space_to_purge,
     merge_segments,
@@ -148,21 +150,18 @@ class SegmentMerger:
         return Throttle(throttle.rest, lambda: self._state.dropped or throttle.is_stopped())
 
     def _merge_once(self, name: str, throttle: Throttle, full: bool) -> bool:
-        with self._state.lock:
-            segments = list(self._state.measurement(name).segments)
-            self._state.pin(segments)
-        try:
-            chosen = choose_segments(segments, self._state.settings, full=full)
-        except CorruptFile as error:
-            self._state.quarantine(error)
-            return True
-        except FileNotFoundError:
-            if self._state.dropped:
-                return False
-            raise
-        finally:
-            self._state.unpin(segments)
-        return len(chosen) > 1 and self._rewrite(name, chosen, throttle)
+        state = self._state
+        with state.lock:
+            measurement = state.measurement(name)
+            needs_series = exceeds_period(measurement.segments, state.settings)
+        if needs_series:
+            state.number_series(name, is_required=True)
+        with state.lock:
+            segments = list(measurement.segments)
+        if exceeds_period(segments, state.settings):  # A file that has arrived in the meantime waits for the next run.
+            segments = list(takewhile(lambda segment: segment.run_series is not None, segments))
+        segments = choose_segments(segments, state.settings, full=full)
+        return len(segments) > 1 and self._rewrite(name, segments, throttle)
 
     def _rewrite(self, name: str, segments: Sequence[Segment], throttle: Throttle) -> bool:
         """Compact adjacent segments into one. Return True on success, or if a corrupt input was quarantined."""

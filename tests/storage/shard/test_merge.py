@@ -45,10 +45,10 @@ def test_segments_of_consecutive_times_have_a_limited_number_of_rows_per_series(
 
 
 @pytest.mark.parametrize("is_repeated", [True, False])
-def test_segments_of_the_same_times_are_compacted_into_one(tmp_path: Path, is_repeated: bool) -> None:
+def test_only_segments_that_repeat_each_other_are_compacted_beyond_the_limit(tmp_path: Path, is_repeated: bool) -> None:
     metrics = short_periods(tmp_path)
     for number in range(3):
         metrics.write({"a": [("h" if is_repeated else f"h{number}", at, {"f": number + 0.5}) for at in range(50)]})
     metrics.shard.merge(full=True)
-    assert rows_per_file(metrics) == [50 if is_repeated else 150]
+    assert rows_per_file(metrics) == ([50] if is_repeated else [50] * 3)
     metrics.check()
