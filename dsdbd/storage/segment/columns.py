@@ -20,6 +20,8 @@ from dsdbd.storage.segment.format import NANOS, TIME
 
 SPAN_GROUPS = 16
 """Number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
+_MIN_VALUES_FOR_THREADS = 131_072
+"""Fewer values are decoded in the calling thread, because waking other threads would take about as long."""
 _MAX_RANGES_FOR_PYTHON_LOOP = 32
 """The maximum number of row ranges to process in a Python loop. More ranges use vectorised operations."""
 
@@ -175,9 +177,11 @@ class ColumnReader:
         """Decode columns from consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
         reader = open_reader(self._path, self._cache, self._id)
         stored = [*names, NANOS] if self._nanos and TIME in names else names
-        table = reader.read_row_groups(groups, columns=stored, use_threads=len(names) > 1)
+        rows = self.bounds[groups[-1] + 1] - self.bounds[groups[0]]
+        in_parallel = len(names) > 1 and rows * len(names) >= _MIN_VALUES_FOR_THREADS
+        table = reader.read_row_groups(groups, columns=stored, use_threads=in_parallel)
         self._cache.files.put_back(self._id, reader)
-        if table.num_rows != self.bounds[groups[-1] + 1] - self.bounds[groups[0]]:
+        if table.num_rows != rows:
             raise CorruptData("the row count of a row group does not match the footer")
         return {name: _times(table) if name == TIME else Column.from_arrow(table.column(name)) for name in names}
 
