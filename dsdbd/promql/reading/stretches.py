@@ -162,13 +162,13 @@ def of_samples(labels: list[Labels], series: Int64s, time_ns: Int64s, values: Fl
 
 def in_order(parts: Sequence[Stretches], is_selected: Callable[[Labels], bool] | None) -> Stretches | None:
     """Sort stretches by their labels and times. Return None if the stretches of a series overlap."""
-    distinct = {labels for part in parts for labels in part.labels}
-    ordered = sorted(distinct if is_selected is None else filter(is_selected, distinct))
-    rows = {labels: row for row, labels in enumerate(ordered)}
-    renumbered = [
-        part._replace(series=np.array([rows.get(labels, -1) for labels in part.labels], np.int64)[part.series])
-        for part in parts
-    ]
+    numbers: dict[Labels, int] = {}
+    of_parts = [np.array([numbers.setdefault(one, len(numbers)) for one in part.labels], np.int64) for part in parts]
+    distinct, rows = list(numbers), np.full(len(numbers), -1)
+    kept = [at for at, labels in enumerate(distinct) if is_selected is None or is_selected(labels)]
+    kept.sort(key=distinct.__getitem__)
+    ordered, rows[kept] = [distinct[at] for at in kept], np.arange(len(kept))
+    renumbered = [part._replace(series=rows[own[part.series]]) for part, own in zip(parts, of_parts, strict=True)]
     found = Stretches.joined(ordered, renumbered)
     order = np.lexsort((found.first_ms, found.series))
     found = found.take(order[np.count_nonzero(found.series < 0) :])

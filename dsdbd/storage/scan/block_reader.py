@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import pairwise
 
 import msgspec
 import numpy as np
@@ -169,21 +170,30 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             starts[long_runs], stops[long_runs] = np.array(
                 [self._row_groups_between(part.source, *run) for run in runs]
             ).T
-        ends = np.cumsum(stops - starts)
-        offsets = ends - (stops - starts)
-        times = self.times(part.source, starts, stops)
-        first = np.where(late[cut], first_at_least(times, offsets, ends, low[cut]), offsets)
-        first_after = first_at_least(times, first, ends, np.minimum(high[cut], MAX_NS - 1) + 1)
-        last = np.where(early[cut], first_after, ends)
-        all_starts, all_stops = part.starts.copy(), part.stops.copy()
-        all_starts[cut] = starts + (first - offsets)
-        all_stops[cut] = starts + (last - offsets)
+        all_starts, all_stops, places = part.starts.copy(), part.stops.copy(), np.flatnonzero(cut)
+        for runs in (groups := self._decoded_together(part.source, starts, stops)):
+            at, ends = places[runs], np.cumsum(lengths := stops[runs] - starts[runs])
+            times, offsets = self.times(part.source, starts[runs], stops[runs]), ends - lengths
+            first = first_at_least(times, offsets, ends, low[at]) if late.any() else offsets
+            last = ends
+            if early.any():
+                last = np.where(
+                    early[at], first_at_least(times, first, ends, np.minimum(high[at], MAX_NS - 1) + 1), ends
+                )
+            all_starts[at], all_stops[at] = starts[runs] + (first - offsets), starts[runs] + (last - offsets)
         bounds = np.maximum(part.first_ns, low), np.minimum(part.last_ns, high)
         narrowed = RunSelection(part.source, part.position, all_starts, all_stops, *bounds)
         kept = all_starts < all_stops
-        if len(starts) < len(part) or int((last - first).sum()) > self.limits.join_rows:
+        if len(starts) < len(part) or len(groups) > 1 or int((last - first).sum()) > self.limits.join_rows:
             return narrowed.where(kept)
         return replace(narrowed.where(kept), times=gather(times, first[kept], last[kept]))
+
+    def _decoded_together(self, source: int, starts: Int64s, stops: Int64s) -> list[slice]:
+        """Divide many rows into groups of ranges that lie in one decoded array, and so are read without a copy."""
+        if int((stops - starts).sum()) <= self.limits.piece_rows:
+            return [slice(None)]
+        cuts = np.unique([0, *starts.searchsorted(self.sources[source].block.portions), len(starts)]).tolist()
+        return [slice(*bounds) for bounds in pairwise(cuts)]
 
     def windows(self, parts: Sequence[RunSelection], limit: int) -> Iterator[Sequence[RunSelection]]:
         """Yield the selected row ranges, split into time windows if they contain many rows.
