@@ -70,6 +70,8 @@ class Balancer(LeaderJob):
         self._shortages: list[Check] = []
         self._full: Collection[int] = ()
         self._worth = EVERYTHING
+        self._was_interrupted = False
+        """Whether a plan was discarded halfway. Its successor must finish the work, however little remains."""
         node.health.register(self._checks)
         services.status.balancing = self.status
 
@@ -164,6 +166,7 @@ class Balancer(LeaderJob):
         return now_s >= self._check_s or bool(self._queue.waiting)
 
     def _discard_plan(self) -> None:
+        self._was_interrupted |= bool(self._queue.started and self._queue.waiting)
         self._planned, self._queue.waiting = None, []
 
     async def run_once(self) -> None:
@@ -211,6 +214,7 @@ class Balancer(LeaderJob):
             if self._queue.waiting and not filling:
                 await self._plan(full, flushes=True)
             self._planned = state, elapsed_s(), (crowded, filling, full, self._worth)
+            self._was_interrupted = False
             self._update_progress()
 
     async def _plan(self, full: Collection[int], *, flushes: bool) -> None:
@@ -221,7 +225,7 @@ class Balancer(LeaderJob):
         if state.data_nodes != nodes:
             raise Unavailable("the data nodes have just changed")
         sizes = largest_sizes(one.sizes for one in found.values())
-        now_ns, has_started = node.clock.now_ns(), bool(queue.unfinished(state))
+        now_ns, has_started = node.clock.now_ns(), self._was_interrupted or bool(queue.unfinished(state))
         plan = await asyncio.to_thread(
             plan_balancing, state, sizes, disks, full, now_ns, has_started=has_started, worth=self._worth
         )

@@ -4,9 +4,11 @@ import time
 
 import pytest
 
-from dsdbd.meta.placement.worth import MIN_PART_NS
+from dsdbd.meta.placement.worth import MIN_PART_NS, worth_of
+from dsdbd.services.placement import balancer, move_queue
 from tests.live.daemons import wait_until
 from tests.rules.balancing.growing import Growing, data_id
+from tests.rules.balancing.test_survey import ask
 
 
 def test_a_few_points_stay_where_they_are_until_an_operator_moves_them(cluster):
@@ -47,3 +49,22 @@ def test_real_writes_end_a_group_but_not_again_for_every_further_node(cluster):
     world.wait()
     assert world.replicas(world.current().shards) == [1, 1, 1]
     world.check_points()
+
+
+@pytest.mark.slow
+def test_an_interrupted_plan_is_completed_although_the_rest_is_a_trifle(cluster, monkeypatch):
+    monkeypatch.setattr(move_queue, "MAX_SMALL_MOVES", 1)
+    world = Growing(cluster, 1, "WITH REPLICATION 1", moves_trifles=False)
+    world.write_weeks(12)
+    shard_bytes = min(ask(world.first, measures=True, flushes=True).sizes.values())
+    monkeypatch.setattr(
+        balancer, "worth_of", lambda state, rates, now_ns, _: worth_of(state, rates, now_ns, int(5.5 * shard_bytes))
+    )
+    second = world.join()
+    wait_until(lambda: world.replicas()[1] >= 2, "some shards have moved", 60)
+    assert world.dsdb("node", "pause", data_id(second)).returncode == 0
+    cluster.advance(5)
+    assert world.replicas()[1] < 6
+    assert world.dsdb("node", "resume", data_id(second)).returncode == 0
+    world.wait()
+    assert world.replicas() == [6, 6]
