@@ -14,9 +14,10 @@ import psycopg
 import pyarrow as pa
 import pytest
 
+from dsdbd.http.api.influxql.response_stream import PARTIAL_HEADER
 from dsdbd.sql.execution import known_panels
 from tests.helpers.examples import by_profile
-from tests.live.daemons import free_port
+from tests.live.daemons import free_port, wait_until
 from tests.rules.privileges import roles
 
 START_S, SPAN_S = 1_577_836_800 - 86_400, 3 * 86_400
@@ -266,3 +267,25 @@ def test_a_panel_needs_the_privilege_on_every_refresh(cluster) -> None:
     assert [status(user) for user in ("reader", "reader", "writer")] == [200, 200, 403]
     roles.administer(node, "REVOKE READ ON d FROM reader")
     assert status("reader") == 403 and panels(node, **roles.login("admin")) == 1
+
+
+@pytest.mark.slow
+def test_a_panel_can_be_killed_and_reports_missing_shards(cluster) -> None:
+    first, second = cluster.grow(2)
+    first.rows("CREATE DATABASE d WITH REPLICATION 1")
+    first.write("\n".join(f"cpu,host=h{number} v=1 1577840400" for number in range(40)), **WRITE)
+    text = "SELECT count(v) FROM cpu WHERE time >= '2020-01-01'"
+    with client(first, "duckdb") as ask:
+        assert check(ask, text) == check(ask, text) == [(40,)] and panels(first) == 1
+        with cluster.network.block(first, second, route="/internal/read") as fault:
+            waiting = cluster.background(ask, text)
+            wait_until(lambda: fault.hits, "the panel waits for the other node")
+            (qid,) = (row[0] for row in first.rows("SHOW QUERIES") if row[1] == text)
+            first.rows(f"KILL QUERY {qid}")
+            assert waiting.result()[0] == "query interrupted"
+        assert check(ask, text) == [(40,)] and panels(first) == 2
+        with cluster.network.drop(first, second, route="/internal/read"):
+            assert first.get("/sql", q=text, db="d").status == 503
+            answer = first.get("/sql", q=text, db="d", partial="true")
+            assert 0 < answer.json["rows"][0][0] < 40 and answer.headers[PARTIAL_HEADER] == "true"
+            assert panels(first) == 3
