@@ -15,6 +15,7 @@ from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql.execution.worker_process import WorkerProcess
 from dsdbd.sql.execution.worker_setup import WORKER_BYTES, WorkerSetups, hidden_paths, slot_count
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
+from dsdbd.system.process.run_queue import are_cpus_busy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,6 +29,8 @@ _MEMORY_TIMEOUT_S = 20.0
 """How long a statement waits for the memory to start a worker while there is no worker that it could take over."""
 _START_S = 0.5
 """About the time, and the CPU time, that the start of a worker takes."""
+_BUSY_HOST_FACTOR = 10
+"""How much longer a queue of short statements must last while the CPUs are busy, when a start only adds load."""
 IDLE_TIMEOUT_S = 90.0
 """How long an idle worker is kept alive.
 
@@ -176,7 +179,10 @@ class WorkerPool:
         now_s, held = self._loop.time(), self.slots.held
         if self._queued_since_s is None:
             self._queued_since_s = now_s
-        if held.total > held.of(tenant)[1] or now_s - self._queued_since_s >= _START_S:
+        queued_s = now_s - self._queued_since_s
+        if held.total > held.of(tenant)[1] or queued_s >= _BUSY_HOST_FACTOR * _START_S:
+            return False
+        if queued_s >= _START_S and not are_cpus_busy():
             return False
         return any(worker.is_ready and now_s - since_s < _START_S for worker, since_s in self._leased_s.items())
 
