@@ -5,8 +5,9 @@
 Real daemons store two replicas of 240 hosts with 21 series each. Requests go to the nodes in turn, for the hosts in
 random order, and every response is verified. Queries read daily shard groups. In the skew workload, one host with 5,040
 series sends half of the requests and rows, as it did in the previous shard group. In new-skew, there is no previous
-group. "Few" and "many" are 2 and 16 concurrent requests per node; for SQL, fleet queries, bulk writes and remote
-writes, they are 2 and 16 in the whole cluster. There are three passes:
+group. "Few" and "many" are 2 and 16 concurrent requests per node; for SQL and fleet queries, they are 2 and 16 in
+total. Bulk writes and remote writes have 2 and 50 in total, which is the default limit of Prometheus. There are three
+passes:
 
 counts  Requests between nodes and bytecodes, for sequential requests. The daemons run in a tracing launcher, without
         heartbeats, self-monitoring and routine repair. Background work is not counted; "one idle second" shows what
@@ -18,6 +19,7 @@ cpu     CPU time with default settings, from the kernel's clocks of the daemons 
         --quota compares it with a real rate; all quotas together must leave CPU time for the client.
         Processes that share a core evict each other from the CPU caches, which makes larger clusters look slower.
         --processes 12 gives every size that handicap, by running twelve single nodes or four clusters of three nodes.
+        These clusters share the requests and the connections, so that each process has the same load at every size.
 
 With --one-service, a size is the number of processes of one service, which stores one replica and has one client port.
 The counts pass is skipped. The supervisor is not measured, because it does not take part in requests.

@@ -36,7 +36,7 @@ _TARGETS = (
     _Target("requests", ["agent-write"], 2),
     _Target("requests", ["week-panel"], 1),
     _Target("bytecodes", ["agent-write", "host-panel"], 1.4, (24, 3)),
-    _Target("capacity", _EVERYDAY, 2.6, (12, 3)),
+    _Target("capacity", (*_EVERYDAY, "remote-write, many", "bulk-write, many"), 2.6, (12, 3)),
     _Target("capacity", _EVERYDAY, 4, (12, 1)),
     _Target("capacity", _EVERYDAY, 1.2, (3, 1)),
     _Target("cpu_ms", _BULK, 2.5, (3, 1)),

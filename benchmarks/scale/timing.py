@@ -75,7 +75,9 @@ class Round:
         """Record the cost of a workload with few or many connections."""
         deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
         connections = workload.connections(len(deployment.pids))[level]
-        count = _HEAVY_REQUESTS if workload.is_heavy else max(workload.variants, 2 * connections)
+        count = _HEAVY_REQUESTS if workload.is_heavy else workload.variants
+        if not (workload.is_heavy and workload.rows):
+            count = max(count, 2 * connections)
         count = max(1, round(count * self.length))
         deployment.warm_up(workload, count, connections)
         nodes = deployment.nodes if workload.name == "skew" and deployment.nodes[0].processes == 1 else []

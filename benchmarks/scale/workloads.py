@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 HISTORY = "history"
 """The database of all queries. No workload writes to it, so every round reads the same data."""
 _BUCKETS = HOUR_MS // RECENT_INTERVAL_MS
+_PROMETHEUS_SENDERS = 50
+"""The default of ``max_shards``, which is the number of concurrent requests of a busy Prometheus."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +48,9 @@ class Workload:
 
     def connections(self, size: int) -> dict[str, int]:
         """Return the numbers of concurrent requests in a cluster of ``size`` nodes."""
-        return {"few": 2, "many": 16} if self.is_heavy else {"few": 2 * size, "many": 16 * size}
+        if self.is_heavy:
+            return {"few": 2, "many": 16 if self.rows else _PROMETHEUS_SENDERS}
+        return {"few": 2 * size, "many": 16 * size}
 
     def verify(self, response: Response) -> None:
         """Raise ServerFailed unless the response has the expected status and number of rows."""
