@@ -5,7 +5,8 @@ record per shard. If any line or point in the group is rejected, or the write fa
 so that each request gets its own result.
 
 The line protocol bodies of a group are parsed together. A remote write is parsed on arrival, while the previous group
-waits for the disk, and keeps its own parse errors.
+waits for the disk, and keeps its own parse errors. So is a large body of line protocol, which is combined only if it is
+divided among so many shards that each receives little.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from dsdbd.errors import DSDBError, OutcomeUnknown
 from dsdbd.http.api.writes.group_queue import GroupQueue
 from dsdbd.http.server.request_body import GZIP_MAGIC
 from dsdbd.inputs.intake import INLINE_COMPILED_BYTES
+from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.samples_codec import estimate_encoded_bytes
 from dsdbd.model.line_protocol.parsed import Parsed
 from dsdbd.model.line_protocol.parser import parse_bodies
@@ -46,24 +48,29 @@ if TYPE_CHECKING:
     """The points of a group and the row count of each request, or None if the requests cannot be combined."""
 
 try:
-    from dsdbd.model.compiled_samples import concat_samples
+    from dsdbd.model.compiled_samples import concat_samples, samples_of_tables
 except ImportError:
-    concat_samples = Samples.concat
+    concat_samples, samples_of_tables = Samples.concat, Samples.of_tables
 
 log = structlog.get_logger("http")
 _MAX_BODY_BYTES = 64 << 10
-"""The maximum size of a write request body that may be combined with concurrent writes.
+"""The maximum size of a write request body that may be parsed together with concurrent writes.
 
-Larger bodies are parsed in parallel instead. Their batches still share WAL syncs and requests to other shard owners.
+Larger bodies are parsed in parallel instead.
 """
 _MAX_GROUP_BYTES = 512 << 10
+"""The maximum size of a group, per shard."""
+_MAX_SHARE_BYTES = _MAX_GROUP_BYTES // 3
+"""The size per shard above which a large body is stored by itself, because its fixed costs are small."""
 _MIN_SERIES_BYTES = _MAX_GROUP_BYTES // 2_048
 """The minimum size that a remote write's series counts for, which limits a group to about 2,000 series.
 
 A larger group would take in the requests of all connections, and leave none to parse while it waits for the disk.
 """
+_MAX_SHARDS = 8
+"""The number of shards up to which groups grow. A larger group would block the event loop for too long."""
 _MAX_SAMPLES = 4_096
-"""The number of points above which ``store_samples`` does not coalesce a request, whose fixed costs are negligible."""
+"""The number of points per shard above which a remote write is stored by itself, because its fixed costs are small."""
 _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 """The first bytes that can indicate a JSON or gzip body, which only the regular write handler recognizes."""
 
@@ -83,14 +90,13 @@ class _Lines(msgspec.Struct):
         self.done(result if isinstance(result, Exception) else None)
 
 
-class _Samples(msgspec.Struct):
+class _Points(msgspec.Struct):
     parsed: Parsed
-    samples: Samples
     sender: str
     finish: Callable[[Result], None]
 
 
-_Request = TypeVar("_Request", bound=_Lines | _Samples)
+_Request = TypeVar("_Request", bound=_Lines | _Points)
 
 
 class WriteCoalescer:
@@ -112,13 +118,22 @@ class WriteCoalescer:
         ``store_lines(body, target, sender, now_ns)`` and ``store_parsed(parsed, target, sender)`` store a single
         request, count its points in ``stats``, and raise on failure.
         """
+        self._metadata = node.metadata
         self._now_ns = node.clock.now_ns
         self._intake = intake
         self._stats = stats
         self._store_lines = store_lines
         self._store_parsed = store_parsed
-        self._lines = GroupQueue[_Lines](partial(self._store_group, self._join_lines), _MAX_GROUP_BYTES)
-        self._samples = GroupQueue[_Samples](partial(self._store_group, _join_samples), _MAX_GROUP_BYTES)
+        store_texts = partial(self._store_group, self._join_lines)
+        store_points = partial(self._store_group, _join_points)
+        self._lines = GroupQueue[_Lines](store_texts, _MAX_GROUP_BYTES, self._shards_of)
+        self._samples = GroupQueue[_Points](store_points, _MAX_GROUP_BYTES, self._shards_of)
+        self._large = GroupQueue[_Points](store_points, _MAX_GROUP_BYTES, self._shards_of)
+
+    def _shards_of(self, target: Target) -> int:
+        """Return the number of shards in the target's newest shard group, up to ``_MAX_SHARDS``."""
+        policy = lookups.find_policy(self._metadata.state, target.database, target.policy or None)
+        return min(len(policy.shard_groups[-1].shards), _MAX_SHARDS) if policy and policy.shard_groups else 1
 
     @staticmethod
     def accepts(body: bytes) -> bool:
@@ -147,17 +162,21 @@ class WriteCoalescer:
             return
         assert type(samples) is Samples, "remote writes are parsed into samples"
         size_bytes = max(estimate_encoded_bytes(samples), _MIN_SERIES_BYTES * len(samples.keys))
-        self._samples.add(target, _Samples(parsed, samples, sender, finish), size_bytes)
+        self._samples.add(target, _Points(parsed, sender, finish), size_bytes)
 
     async def store_samples(self, parsed: Parsed, target: Target, sender: str) -> list[DroppedPoints]:
         """Store samples. The result and the errors are the same as for ``Intake.store``."""
-        if parsed.rows > _MAX_SAMPLES:
+        if parsed.rows > _MAX_SAMPLES * self._shards_of(target):
             return await self._store_parsed(parsed, target, sender)
-        future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
-        self.add_samples(parsed, target, sender, lambda result: None if future.done() else future.set_result(result))
-        if isinstance(result := await future, Exception):
-            raise result
-        return result
+        return await _result_of(partial(self.add_samples, parsed, target, sender))
+
+    async def store_large(self, parsed: Parsed, target: Target, sender: str, size_bytes: int) -> list[DroppedPoints]:
+        """Store the points of a line protocol body that is too large for ``add``, as ``Intake.store`` does."""
+        shards = self._shards_of(target)
+        is_divided = shards > 1 and size_bytes <= _MAX_SHARE_BYTES * shards
+        if not (is_divided and parsed.rows and parsed.is_complete) or target.declares_types:
+            return await self._store_parsed(parsed, target, sender)
+        return await _result_of(lambda finish: self._large.add(target, _Points(parsed, sender, finish), size_bytes))
 
     async def _store_group(
         self, join: Callable[[Target, list[_Request]], Awaitable[_Joined]], target: Target, group: list[_Request]
@@ -191,7 +210,7 @@ class WriteCoalescer:
         else:
             await asyncio.gather(*(self._store_separately(target, request, outcome) for request in group))
 
-    async def _store_separately(self, target: Target, request: _Lines | _Samples, before: CombinedWriteOutcome) -> None:
+    async def _store_separately(self, target: Target, request: _Lines | _Points, before: CombinedWriteOutcome) -> None:
         dropped: list[DroppedPoints] = []
         try:
             if isinstance(request, _Lines):
@@ -222,8 +241,25 @@ class WriteCoalescer:
         return parsed.points, rows
 
 
-async def _join_samples(_target: Target, group: list[_Samples]) -> _Joined:
-    return concat_samples([one.samples for one in group]), [one.parsed.rows for one in group]
+async def _result_of(add: Callable[[Callable[[Result], None]], None]) -> list[DroppedPoints]:
+    """Queue a request by calling ``add`` with a callback, and return the request's result or raise its error."""
+    future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+    add(lambda result: None if future.done() else future.set_result(result))
+    if isinstance(result := await future, Exception):
+        raise result
+    return result
+
+
+async def _join_points(_target: Target, group: list[_Points]) -> _Joined:
+    parts, rows = [one.parsed.points for one in group], [one.parsed.rows for one in group]
+    samples = [part for part in parts if type(part) is Samples]
+    if not samples:
+        return [table for part in parts for table in part], rows
+    if len(samples) < len(parts):
+        samples = await asyncio.to_thread(
+            lambda: [part if type(part) is Samples else samples_of_tables(part) for part in parts]
+        )
+    return concat_samples(samples), rows
 
 
 def _after_unknown_outcome(error: Exception) -> Exception:

@@ -214,6 +214,8 @@ class WriteHandler:
             self.descriptions.add(target.database, parsed.descriptions)
             if not parsed.rows:  # Samples never wait for descriptions.
                 await self.descriptions.settle()
+        if body_format.is_line_protocol and not is_packed and not self.coalescer.accepts(body):
+            return parsed, await self.coalescer.store_large(parsed, target, sender, len(body))
         store = self.coalescer.store_samples if body_format.has_fixed_types else self._store_parsed
         return parsed, await store(parsed, target, sender)
 
