@@ -145,6 +145,12 @@ TARGETS = {
             "_stop_waiting_for_slow"
         ),
     ),
+    "combined-writes": (
+        "http/api/writes/group_queue.py",
+        "http/api/writes/coalescer.py store_large _join_points",
+        "coordinator/writes/local_writer.py store _store_waiting",
+        "coordinator/writes/points_writer.py _wait_ms",
+    ),
     "relay": ("http/api/influxql/relay/*.py",),
     "prepared-plans": (
         "coordinator/reads/parsed_select.py",

@@ -12,7 +12,7 @@ import msgspec
 
 from dsdbd.cluster.rpc.outcomes import SHARD_CLOSED, ShardClosed
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
-from dsdbd.errors import OutcomeUnknown
+from dsdbd.errors import DSDBError, OutcomeUnknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -28,6 +28,9 @@ SLOW_STORE_S = 1.0
 
 This diverts queries to other replicas before the write is acknowledged to any client.
 """
+MAX_WAIT_MS = 50
+"""The longest time that a batch waits for others to share its WAL sync."""
+_MAX_WAITING_BYTES = 1 << 20
 Results = list[BaseException | None]
 """The result for each batch of points sent to a shard owner: None if it was stored durably, or the error."""
 
@@ -40,6 +43,8 @@ class LocalBatch(msgspec.Struct):
     encoded: bytes
     ignores_closing: bool = False
     """Whether the batch is a hint or is meant for retained raw points. A closed shard accepts only such batches."""
+    wait_ms: int = 0
+    """How long the batch may wait for others. Only a busy coordinator allows this."""
 
 
 class LocalWriter:
@@ -50,6 +55,10 @@ class LocalWriter:
         self._storage = storage
         self._repair = repair
         self._tasks: set[asyncio.Task[None]] = set()
+        self._waiting: list[tuple[Sequence[LocalBatch], Callable[[Results], None]]] = []
+        self._waiting_bytes = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._due_s = 0.0
         self.opened_shards: set[int] = set()
         """The local shards that have accepted a batch since startup."""
         self.written_s: dict[int, float] = {}
@@ -60,7 +69,45 @@ class LocalWriter:
 
         A batch fails with NotOwner if this node ceases to be an owner during the write, because a previous owner's
         replica can be removed before the new owner has copied the batch. Raises Unavailable if storage is not open.
+
+        In a large cluster, each coordinator sends only a few points. Batches that may wait are therefore collected, and
+        stored together when the first of them is due or a batch arrives that may not wait.
         """
+        self._storage.require()
+        wait_ms = min([one.wait_ms for one in batches])
+        if wait_ms <= 0 and not self._waiting:
+            self._store_now(batches, done)
+            return
+        self._waiting.append((batches, done))
+        self._waiting_bytes += sum([len(one.encoded) for one in batches])
+        if wait_ms <= 0 or self._waiting_bytes > _MAX_WAITING_BYTES:
+            self._store_waiting()
+            return
+        loop, wait_s = asyncio.get_running_loop(), min(wait_ms, MAX_WAIT_MS) / 1000
+        if self._timer is None or loop.time() + wait_s < self._due_s:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer, self._due_s = loop.call_later(wait_s, self._store_waiting), loop.time() + wait_s
+
+    def _store_waiting(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        waiting, self._waiting, self._waiting_bytes, self._timer = self._waiting, [], 0, None
+        batches = [one for own, _ in waiting for one in own]
+
+        def report(results: Results) -> None:
+            start = 0
+            for own, done in waiting:
+                done(results[start : start + len(own)])
+                start += len(own)
+
+        try:
+            self._store_now(batches, report)
+        except DSDBError as error:
+            failed: Results = [error.with_traceback(None)] * len(batches)
+            asyncio.get_running_loop().call_soon(report, failed)
+
+    def _store_now(self, batches: Sequence[LocalBatch], done: Callable[[Results], None]) -> None:
         store, loop = self._storage.require(), asyncio.get_running_loop()
         shard_ids = [one.key.shard_id for one in batches]
         slow = loop.call_later(SLOW_STORE_S, self._suspect, *shard_ids)

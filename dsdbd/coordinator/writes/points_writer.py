@@ -23,7 +23,7 @@ from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DropCause, DroppedPoints, has_mixed_types
 from dsdbd.coordinator.writes.late_points import Admitted, LatePoints, are_late, has_summaries
-from dsdbd.coordinator.writes.local_writer import LocalBatch
+from dsdbd.coordinator.writes.local_writer import MAX_WAIT_MS, LocalBatch
 from dsdbd.coordinator.writes.metadata_floor import MetadataFloor
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
@@ -76,6 +76,11 @@ _REFUSED_REASON = "nothing was stored, because other points of the request were 
 _SEPARATE_RETRY_DEADLINE_S = 1.0
 """The time limit for retrying client write requests one by one after storing them as one write has failed."""
 _MAX_INLINE_DECODE_BYTES = 32 << 10
+_MIN_BUSY_REQUESTS, _WAIT_LEVEL = 3, 11
+"""The number of requests in a combined write, and the feature level, from which owners may delay its batches."""
+_WAIT_PER_SHARD = 0.1
+"""That delay for each shard after the first, as a fraction of the time that the previous combined write took."""
+_MAX_WAIT_SHARDS = 6
 
 
 class CombinedWriteOutcome(enum.Enum):
@@ -111,6 +116,7 @@ class _Write(msgspec.Struct, frozen=True):
     keep_whole: KeepWhole | None = None
     mixed_types: MixedTypes | None = None
     can_retry: bool = False
+    requests: int = 1
 
 
 class _Admission(NamedTuple):
@@ -159,6 +165,8 @@ class PointsWriter:
         self._forward = forward
         self.stats = replicas.stats
         self._started_s = time.monotonic()
+        self._combined_s = 0.0
+        """The time that the latest combined write took."""
         self.recent = RecentPoints()
         self.in_flight: set[asyncio.Future[None]] = set()
         """One future for each write in progress, which completes when the write succeeds or fails."""
@@ -252,8 +260,9 @@ class PointsWriter:
         """
         began_s, error = time.monotonic(), None
         try:
-            if await self._write(_Write(_Kind.COMBINED, database, policy, points, consistency)):
+            if await self._write(_Write(_Kind.COMBINED, database, policy, points, consistency, requests=requests)):
                 return CombinedWriteOutcome.NOT_STORED
+            self._combined_s = time.monotonic() - began_s
         except DSDBError as raised:
             if time.monotonic() - began_s < _SEPARATE_RETRY_DEADLINE_S:
                 return (
@@ -309,7 +318,7 @@ class PointsWriter:
                 parts += await asyncio.to_thread(self._split_for_successor, database, policy, points, version)
             if late is not None and late.retained_points:
                 parts += await asyncio.to_thread(self._split_for_retained, database, late, version)
-            storing = self.replicas.store(parts, consistency, is_new=is_new)
+            storing = self.replicas.store(parts, consistency, is_new=is_new, wait_ms=self._wait_ms(write, len(parts)))
             if self._propagated.has_all(shard_ids):
                 await storing
             else:
@@ -322,6 +331,13 @@ class PointsWriter:
         if is_new and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)
         return dropped
+
+    def _wait_ms(self, write: _Write, shards: int) -> int:
+        """Return how long the owners may delay a write. Only the small batches of a busy coordinator are worth it."""
+        if write.requests < _MIN_BUSY_REQUESTS or self._node.metadata.state.feature_level < _WAIT_LEVEL:
+            return 0
+        share = _WAIT_PER_SHARD * (min(shards, _MAX_WAIT_SHARDS) - 1) if is_small(write.points) else 0
+        return min(int(self._combined_s * share * 1000), MAX_WAIT_MS)
 
     # --- preparing the metadata
 
@@ -616,7 +632,7 @@ class PointsWriter:
                         seen,
                     )
                 store.number_series(key, batch.points)
-                decoded.append(LocalBatch(key, batch, one.encoded, are_hints or one.is_retained))
+                decoded.append(LocalBatch(key, batch, one.encoded, are_hints or one.is_retained, one.wait_ms))
             except DSDBError as error:
                 decoded.append(error.with_traceback(None))
         return decoded

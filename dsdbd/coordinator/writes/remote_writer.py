@@ -50,12 +50,14 @@ class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True, omit_d
 
     If ``check_version`` is true, the owner must reject the batch if its write version is far below the newest version
     that the owner has seen. ``is_retained`` means that the coordinator knows that downsampling has replaced the shard.
+    For up to ``wait_ms``, the owner may wait for other batches to share the WAL sync.
     """
 
     shard_id: int
     encoded: bytes
     check_version: bool
     is_retained: bool = False
+    wait_ms: int = 0
 
     def digest(self) -> str:
         """Return the SHA-256 digest of the encoded batch, which is computed once and reused for all owners."""
@@ -170,7 +172,7 @@ class RemoteWriter:
         peer = lookups.data_node(state, owner)
         if peer is None:
             return [Unavailable(f"data node {owner} is not registered")] * len(batches)
-        if len(batches) == 1 and not batches[0].is_retained:
+        if len(batches) == 1 and not (batches[0].is_retained or batches[0].wait_ms):
             (only,) = batches
             path = f"/internal/shards/{only.shard_id}?index={state.index}{'&new=1' if only.check_version else ''}"
             body, digest = only.encoded, only.digest()

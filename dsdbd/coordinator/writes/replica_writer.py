@@ -121,7 +121,9 @@ class ReplicaWriter:
         self._slow_owners: dict[int, int] = {}
         """Maps each shard owner that was too slow to acknowledge a write to its number of overdue batches."""
 
-    async def store(self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool) -> None:
+    async def store(
+        self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool, wait_ms: int = 0
+    ) -> None:
         """Store each batch on every owner of its shard, and return as soon as enough owners have acknowledged.
 
         If ``waits_for_all_owners`` is true, this method also waits for the remaining owners, except slow ones, so that
@@ -130,6 +132,7 @@ class ReplicaWriter:
         counted.
 
         ``is_new`` means that the version was just assigned, and may be raised if an owner has seen much newer versions.
+        An owner may delay the first attempt by ``wait_ms``, to store it together with the batches of other writes.
         Raises Unavailable or RequestError if nothing was stored, and otherwise OutcomeUnknown.
         """
         loop = asyncio.get_running_loop()
@@ -146,7 +149,7 @@ class ReplicaWriter:
         writes = [self._start_write(part, consistency, on_decided, is_new=is_new) for part in owned]
         timeout_s = self._node.config.cluster.write_timeout_s
         if writes:
-            self._send_to_owners(writes)
+            self._send_to_owners(writes, wait_ms)
             await self._wait(ready, writes, timeout_s)
         if len(writes) < len(parts) or any(write.count.verdict() is not Verdict.STORED for write in writes):
             # Storing the error in a local variable would create a reference cycle that keeps the batches in memory.
@@ -188,11 +191,11 @@ class ReplicaWriter:
             if write.waiting_for:
                 write.waiting_for -= aside
 
-    def _send_to_owners(self, writes: Sequence[ReplicatedBatch]) -> None:
+    def _send_to_owners(self, writes: Sequence[ReplicatedBatch], wait_ms: int) -> None:
         """Send each batch of a write to every owner of its shard for the first time, grouping the batches by owner."""
         by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
         for write in writes:
-            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new, write.is_retained)
+            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new, write.is_retained, wait_ms)
             for owner in write.sent_to:
                 by_owner.setdefault(owner, []).append(pair)
         for owner, pairs in by_owner.items():
@@ -458,9 +461,10 @@ class ReplicaWriter:
         rows = sum([write.rows for write, _ in pairs if owner not in write.version_checked])
         try:
             if owner == self._node.data_id:
-                self._local.store(
-                    [LocalBatch(one.key, one.batch, one.encoded, one.is_retained) for one, _ in pairs], done
-                )
+                own = [
+                    LocalBatch(one.key, one.batch, one.encoded, one.is_retained, sent.wait_ms) for one, sent in pairs
+                ]
+                self._local.store(own, done)
                 self.stats.point_req_local += rows
             else:
                 can_wait = owner in self._detector.slowness.aside and all(owner in write.skipped for write, _ in pairs)

@@ -37,7 +37,7 @@ It also records expired time ranges, and the windows of continuous queries that 
 Level 9 adds hosts with several processes.
 Level 10 adds database options and metric descriptions, and guarantees support for histograms in a single field.
 Level 11 adds joins without a secret, and guarantees support for exact casts. It also records when a shard group ended
-early, and up to which time the sources of continuous queries were deleted.
+early, and up to which time the sources of continuous queries were deleted. A write can allow its owners a delay.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
