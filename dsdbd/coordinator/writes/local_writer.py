@@ -73,11 +73,11 @@ class LocalWriter:
         In a large cluster, each coordinator sends only a few points. Batches that may wait are therefore collected, and
         stored together when the first of them is due or a batch arrives that may not wait.
         """
-        self._storage.require()
-        wait_ms = min([one.wait_ms for one in batches])
-        if wait_ms <= 0 and not self._waiting:
+        if not (batches[0].wait_ms or self._waiting):
             self._store_now(batches, done)
             return
+        self._storage.require()
+        wait_ms = min([one.wait_ms for one in batches])
         self._waiting.append((batches, done))
         self._waiting_bytes += sum([len(one.encoded) for one in batches])
         if wait_ms <= 0 or self._waiting_bytes > _MAX_WAITING_BYTES:

@@ -37,8 +37,9 @@ class _Queue(Generic[_Write]):
 
     __slots__ = ("awaited", "current", "due_s", "is_scheduled", "shards", "size_bytes", "storing", "timer", "writes")
 
-    def __init__(self, shards: int) -> None:
-        self.shards = shards
+    def __init__(self) -> None:
+        self.shards = 1
+        """The target's number of shards, which is looked up only when requests overlap."""
         self.writes: deque[tuple[_Write, int]] = deque()
         """The requests, each with its size in bytes."""
         self.size_bytes = 0
@@ -83,7 +84,9 @@ class GroupQueue(Generic[_Write]):
         """Queue a write request. It is never stored before this method returns."""
         queue = self._queues.get(target)
         if queue is None:
-            queue = self._queues[target] = _Queue(1)
+            queue = self._queues[target] = _Queue()
+        elif len(queue.writes) <= 1:
+            queue.shards = self._shards_of(target)
         queue.writes.append((write, size_bytes))
         queue.size_bytes += size_bytes
         if queue.is_scheduled:
@@ -114,7 +117,6 @@ class GroupQueue(Generic[_Write]):
         self._tasks.add(task)
 
     async def _store_group(self, target: Target, queue: _Queue[_Write]) -> None:
-        queue.shards = self._shards_of(target)
         group: list[_Write] = []
         free_bytes = max_bytes = self._max_bytes * queue.shards
         while queue.writes and (not group or queue.writes[0][1] <= free_bytes):
@@ -140,8 +142,7 @@ class GroupQueue(Generic[_Write]):
     def _continue(self, target: Target, queue: _Queue[_Write], answered: int, took_s: float) -> None:
         """Start the next group, or pause until as many requests have arrived as were just answered."""
         queue.current, queue.awaited = None, answered + len(queue.writes)
-        is_busy = answered and queue.awaited + queue.storing >= _MIN_BUSY_WRITES
-        if is_busy and queue.shards > 1:
+        if queue.shards > 1 and answered and queue.awaited + queue.storing >= _MIN_BUSY_WRITES:
             pause_s = took_s * _PAUSE_PER_SHARD * (queue.shards - 1)
             self._start_within(target, queue, min(pause_s, _MAX_WAIT_S * queue.shards))
         elif queue.writes:
