@@ -95,15 +95,19 @@ def _folded(plan: SelectPlan, rows: ScannedRows, states: AggregateStates) -> Agg
     return states if is_folded else fold_states(plan.calls, states, plan.grid_ns)
 
 
+def _suits_compiled(plan: SelectPlan, rows: ScannedRows) -> bool:
+    if not IS_COMPILED or plan.refs or rows.derived or plan.months or (plan.timezone and plan.interval_ns):
+        return False
+    return bool(plan.interval_ns) or len(rows.time_ns) <= _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts)
+
+
 def _aggregate_compiled(
     plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
 ) -> tuple[AggregateStates | None, list[Table | None]] | None:
     """Compute ``aggregate_rows`` with the compiled kernel, or return None if the kernel does not support the plan."""
-    if not IS_COMPILED or plan.refs or rows.derived or plan.months or (plan.timezone and plan.interval_ns):
+    if not _suits_compiled(plan, rows):
         return None
     calls, is_point = plan.calls, returns_point(plan)
-    if not plan.interval_ns and len(rows.time_ns) > _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts):
-        return None
     if is_point and calls[0].function not in ("first", "last"):
         return None
     columns, functions, has_gaps = [], [], True
@@ -132,6 +136,10 @@ def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
 
     Every function in the plan must be computable from aggregate states.
     """
+    if plan.calls and _suits_compiled(plan, rows):
+        functions, inputs = [call.function for call in plan.calls], [rows.column(call.ref) for call in plan.calls]
+        if compiled := compiled_buckets.aggregate(rows, functions, inputs, plan.interval_ns, plan.offset_ns):
+            return AggregateStates(rows.groups, *compiled)
     segments = _segments(plan, rows)
     columns = {"n": Column(FieldType.INTEGER, run_lengths(segments.starts, len(rows)))}
     for position, call in enumerate(plan.calls):

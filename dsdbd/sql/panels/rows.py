@@ -53,7 +53,10 @@ def _column(states: AggregateStates, output: Output, kind: Any) -> Any:
     at = output.position
     match output.kind:
         case "tag":
-            texts, codes = states.groups.texts[at], states.groups.codes[at][states.group]
+            texts = states.groups.texts[at]
+            if len(texts) == 1:
+                return pa.repeat(texts[0] if texts[0].as_py() else pa.scalar(None, kind), len(states))
+            codes = states.groups.codes[at][states.group]
             return texts.take(pa.array(codes, mask=None if texts[0].as_py() else codes == 0))
         case "time":
             return pa.array(states.bucket // 1_000, kind)
