@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from functools import cached_property
 from itertools import pairwise
 
@@ -16,6 +17,7 @@ from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
 from dsdbd.storage.blocks.rows import Rows, concat_rows, held_types, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
+from dsdbd.storage.scan.read_ahead import read_ahead
 from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection, split_selection
 
 DEFAULT_BATCH_ROWS = 327_680
@@ -171,16 +173,19 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
                 [self._row_groups_between(part.source, *run) for run in runs]
             ).T
         all_starts, all_stops, places = part.starts.copy(), part.stops.copy(), np.flatnonzero(cut)
-        for runs in (groups := self._decoded_together(part.source, starts, stops)):
-            at, ends = places[runs], np.cumsum(lengths := stops[runs] - starts[runs])
-            times, offsets = self.times(part.source, starts[runs], stops[runs]), ends - lengths
-            first = first_at_least(times, offsets, ends, low[at]) if late.any() else offsets
-            last = ends
-            if early.any():
-                last = np.where(
-                    early[at], first_at_least(times, first, ends, np.minimum(high[at], MAX_NS - 1) + 1), ends
-                )
-            all_starts[at], all_stops[at] = starts[runs] + (first - offsets), starts[runs] + (last - offsets)
+        groups = self._decoded_together(part.source, starts, stops)
+        read = read_ahead(
+            lambda runs: self.times(part.source, starts[runs], stops[runs]), groups, self.rows_to_decode(part)
+        )
+        with closing(read):
+            for runs, times in zip(groups, read, strict=True):
+                at, ends = places[runs], np.cumsum(lengths := stops[runs] - starts[runs])
+                offsets, last = ends - lengths, ends
+                first = first_at_least(times, offsets, ends, low[at]) if late.any() else offsets
+                if early.any():
+                    first_after = first_at_least(times, first, ends, np.minimum(high[at], MAX_NS - 1) + 1)
+                    last = np.where(early[at], first_after, ends)
+                all_starts[at], all_stops[at] = starts[runs] + (first - offsets), starts[runs] + (last - offsets)
         bounds = np.maximum(part.first_ns, low), np.minimum(part.last_ns, high)
         narrowed = RunSelection(part.source, part.position, all_starts, all_stops, *bounds)
         kept = all_starts < all_stops
@@ -212,6 +217,12 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             if window:
                 yield window
             low = high + 1
+
+    def rows_to_decode(self, part: RunSelection) -> int:
+        """Estimate the rows that a selection decodes if they are not cached. Close ranges share their row groups."""
+        if self.sources[part.source].block.is_in_memory:
+            return 0
+        return min(int(part.stops[-1] - part.starts[0]), part.rows() + len(part) * _LONG_RUN_ROWS // 2)
 
     def portions(self, part: RunSelection) -> list[RunSelection]:
         """Split the row ranges selected from one block into batches that are small enough for a single read."""

@@ -7,6 +7,7 @@ blocks, or has several versions of a row within one block.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 
 import msgspec
 import numpy as np
@@ -18,6 +19,7 @@ from dsdbd.model.scan import Edge, ScanChunk, SeriesSet
 from dsdbd.storage.blocks.rows import concat_fields, held_types, merge_versions, series_starts
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.block_reader import DEFAULT_BATCH_ROWS, BlockReader
+from dsdbd.storage.scan.read_ahead import read_ahead
 from dsdbd.storage.scan.run_selection import (
     MAX_NS,
     MIN_NS,
@@ -188,8 +190,7 @@ class Scan(msgspec.Struct, frozen=True):
                 if joined and self.whole_runs:
                     yield from self._joined(joined)
                     joined, rows = [], 0
-                for portion in self.reader.portions(part):
-                    yield from self._read_part(portion)
+                yield from self._read_portions(part)
                 continue
             joined.append(part)
             rows += part.rows()
@@ -199,8 +200,16 @@ class Scan(msgspec.Struct, frozen=True):
         if joined:
             yield from self._joined(joined)
 
-    def _read_part(self, part: RunSelection) -> Iterator[ScanChunk]:
-        times, columns = self.reader.columns(part)
+    def _read_portions(self, part: RunSelection) -> Iterator[ScanChunk]:
+        portions = self.reader.portions(part)
+        with closing(read_ahead(self.reader.columns, portions, self.reader.rows_to_decode(part))) as results:
+            for portion, read in zip(portions, results, strict=True):
+                yield from self._read_part(portion, read)
+
+    def _read_part(
+        self, part: RunSelection, read: tuple[Int64s, dict[str, Column]] | None = None
+    ) -> Iterator[ScanChunk]:
+        times, columns = read or self.reader.columns(part)
         lengths = part.stops - part.starts
         yield from self._make_batch(part.position, np.cumsum(lengths) - lengths, times, columns)
 

@@ -16,10 +16,11 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.row_ranges import gather_column, slice_column
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache
-from dsdbd.storage.segment.format import NANOS, TIME
+from dsdbd.storage.segment.format import NANOS, ROW_GROUP_ROWS, TIME
 
 SPAN_GROUPS = 16
-"""Number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
+"""Maximum number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
+_MAX_SPAN_ROWS = 20 * ROW_GROUP_ROWS
 _MIN_VALUES_FOR_THREADS = 131_072
 """Fewer values are decoded in the calling thread, because waking other threads would take about as long."""
 _MAX_RANGES_FOR_PYTHON_LOOP = 32
@@ -29,7 +30,7 @@ _MAX_RANGES_FOR_PYTHON_LOOP = 32
 def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:
     """Return a Parquet reader for exclusive use. The caller should return it to ``cache.files`` afterwards."""
     if (reader := cache.files.take(file_id)) is None:
-        footer = cache.footers.get(file_id)
+        footer = cache.footers.get(file_id) or cache.footers.in_use(file_id)
         # With pre-buffering, an idle reader would hold the compressed pages of its last read.
         reader = pq.ParquetFile(path, metadata=footer, page_checksum_verification=True, pre_buffer=False)
         if footer is None:
@@ -63,6 +64,9 @@ class ColumnReader:
         fitting_rows = rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1)
         self.piece_rows: int = max(fitting_rows, rows // max(len(groups), 1), 1)
         """The number of rows per batch. This is at least one row group, which would otherwise be decoded repeatedly."""
+        group_rows = int((starts[1:] - starts[:-1]).max(initial=1))
+        self.span_groups = max(min(SPAN_GROUPS, min(self.piece_rows, _MAX_SPAN_ROWS) // group_rows), 1)
+        """The row groups per array. An array fits in a batch, so that a scan neither splits nor joins arrays."""
 
     def groups_of(self, starts: Int64s, stops: Int64s) -> list[int]:
         """Return the ascending indexes of the row groups that overlap the given row ranges."""
@@ -111,7 +115,7 @@ class ColumnReader:
         """
         if 1 < len(starts) <= _MAX_RANGES_FOR_PYTHON_LOOP:
             return self._gather_in_loop(parts, starts, stops)
-        if 1 < len(parts) <= SPAN_GROUPS and len(starts) == 1:
+        if 1 < len(parts) <= self.span_groups and len(starts) == 1:
             parts = self._join(parts, int(stops[0]) - int(starts[0]))
         if len(parts) == 1:
             base = self.bounds[parts[0].first]
@@ -133,7 +137,8 @@ class ColumnReader:
         would dominate its run time.
         """
         first, stop = parts[0].first, parts[-1].stop
-        if first // SPAN_GROUPS != (stop - 1) // SPAN_GROUPS or 2 * rows < self.bounds[stop] - self.bounds[first]:
+        size = self.span_groups
+        if first // size != (stop - 1) // size or 2 * rows < self.bounds[stop] - self.bounds[first]:
             return parts
         joined = CachedColumn(self._id, parts[0].name, first, stop, concat_columns([part.column for part in parts]))
         self._cache.put(joined)
@@ -191,8 +196,8 @@ class ColumnReader:
         size = 0
         for group in groups:
             size += int(self.sizes_bytes[group])
-            # Align spans to multiples of SPAN_GROUPS, so that different reads of the same rows share cache entries.
-            if spans and spans[-1][-1] == group - 1 and group % SPAN_GROUPS and size <= self._cache.piece_bytes:
+            # Align spans to multiples of their length, so that different reads of the same rows share cache entries.
+            if spans and spans[-1][-1] == group - 1 and group % self.span_groups and size <= self._cache.piece_bytes:
                 spans[-1].append(group)
             else:
                 spans.append([group])

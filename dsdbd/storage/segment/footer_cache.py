@@ -10,6 +10,7 @@ import random
 import threading
 from collections import Counter
 from typing import Any
+from weakref import WeakValueDictionary
 
 _MIN_ROW_GROUPS = 64
 _MIN_PARSES = 3
@@ -27,6 +28,8 @@ class FooterCache:
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._footers: dict[int, Any] = {}
+        self._in_use: WeakValueDictionary[int, Any] = WeakValueDictionary()
+        """The footers of open readers, which further readers of the same files share."""
         self._parses: Counter[int] = Counter()
         self._random = random.Random(0)  # noqa: S311
 
@@ -34,11 +37,17 @@ class FooterCache:
         """Return the footer of a file, or None."""
         return self._footers.get(file_id)
 
+    def in_use(self, file_id: int) -> Any | None:
+        """Return the footer of an open reader of a file, or None."""
+        with self._lock:
+            return self._in_use.get(file_id)
+
     def offer(self, file_id: int, footer: Any) -> None:
         """Record that a footer has been parsed, and keep it if that is worthwhile."""
         if footer.num_row_groups < _MIN_ROW_GROUPS or _size_bytes(footer) > self._max_bytes:
             return
         with self._lock:
+            self._in_use[file_id] = footer
             if len(self._parses) >= _MAX_COUNTED_FILES:
                 self._parses.clear()
             self._parses[file_id] += 1
@@ -51,6 +60,7 @@ class FooterCache:
     def drop(self, file_id: int) -> None:
         """Evict the footer of a file."""
         with self._lock:
+            self._in_use.pop(file_id, None)
             if file_id in self._footers:
                 self.size_bytes -= _size_bytes(self._footers.pop(file_id))
 

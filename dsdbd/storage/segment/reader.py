@@ -27,7 +27,7 @@ from dsdbd.storage.blocks.row_ranges import coalesce, expand
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
-from dsdbd.storage.segment.columns import SPAN_GROUPS, ColumnReader, open_reader
+from dsdbd.storage.segment.columns import ColumnReader, open_reader
 from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.format import (
     METADATA_KEY,
@@ -250,7 +250,7 @@ class Segment:
     @property
     def portions(self) -> Int64s:
         """The first row of each span of row groups that is decoded as one array."""
-        return self._columns.starts[:-1:SPAN_GROUPS]
+        return self._columns.starts[: -1 : self._columns.span_groups]
 
     @property
     def piece_rows(self) -> int:

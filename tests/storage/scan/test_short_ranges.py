@@ -1,9 +1,10 @@
 """Time ranges of files with many separately decoded arrays match a model, and ``whole_runs`` changes only the order."""
 
 import random
+import threading
 from contextlib import closing
 from functools import partial
-from itertools import pairwise
+from itertools import islice, pairwise
 
 import pytest
 
@@ -11,14 +12,31 @@ from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import ScanRequest
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.scan.block_reader import BlockReader, Limits
+from dsdbd.storage.scan.read_ahead import MIN_ROWS, read_ahead
 from tests.helpers.examples import by_profile
 from tests.storage.storage_model import KEY, Model, as_points, open_store, put, rows_of, scan, whole
+
+
+def test_read_ahead_keeps_the_order_and_leaves_no_thread_behind():
+    def read(number):
+        if number == 7:
+            raise OSError("unreadable")
+        return number
+
+    results = read_ahead(read, range(9), MIN_ROWS)
+    assert list(islice(results, 7)) == list(range(7))
+    with pytest.raises(OSError, match="unreadable"):
+        next(results)
+    with closing(read_ahead(read, range(9), MIN_ROWS)) as abandoned:
+        next(abandoned)
+    assert not [thread for thread in threading.enumerate() if thread.name.startswith("dsdb-decode")]
 
 
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=20)))
 def test_time_ranges_with_late_points_overwrites_and_deletes(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("dsdbd.storage.segment.format.ROW_GROUP_ROWS", 12)
-    monkeypatch.setattr("dsdbd.storage.segment.reader.SPAN_GROUPS", 2)
+    monkeypatch.setattr("dsdbd.storage.segment.columns.SPAN_GROUPS", 2)
+    monkeypatch.setattr("dsdbd.storage.scan.read_ahead.MIN_ROWS", 100)
     monkeypatch.setattr("dsdbd.storage.reading.shard_scan.IS_COMPILED", False)
     monkeypatch.setattr("dsdbd.storage.reading.shard_scan.BlockReader", partial(BlockReader, limits=Limits(40, 40, 20)))
     chance, model, hosts = random.Random(seed), Model(), [f"h{number}" for number in range(14)]
