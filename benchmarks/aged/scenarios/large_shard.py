@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from benchmarks.aged.results import Target
 from benchmarks.aged.samples import (
     ACTIVE_S,
     HOUR_S,
@@ -30,6 +31,7 @@ class LargeShard(Scenario):
 
     name = "large-shard"
     limits_memory = compacts = True
+    targets = (Target("All series, last hour (ms)", "VictoriaMetrics", at_most=2),)
 
     @property
     def _pods(self) -> int:
@@ -68,6 +70,9 @@ class LargeShard(Scenario):
             query = partial(server.instant, f"sum(sum_over_time(metric_0{selector}))", end_s)
             column.time(f"{what}, first request (ms)", query, [expected.sum()])
             column.time(f"{what} (ms)", query, [expected.sum()], 5)
+        middle = scrapes[len(scrapes) // 2 :][: len(hour)]
+        query = partial(server.instant, "sum(sum_over_time(metric_0[1h]))", _START_S + middle.stop * _INTERVAL_S - 1)
+        column.time("All series, an earlier hour (ms)", query, [values(range(self._pods), middle).sum()], 5)
         if isinstance(server, DsdbServer):
             column.time("InfluxQL count() of the whole shard (ms)", server.count, self._pods * len(scrapes))
         column.cells["Peak memory (MiB)"] = server.usage().peak_rss_bytes / MIB

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import TYPE_CHECKING
 
 from benchmarks.aged.results import Target, expect
 from benchmarks.aged.samples import (
     ACTIVE_S,
     DAY_S,
+    HOUR_S,
     bulk,
     pod_series,
     values,
@@ -29,7 +31,7 @@ class Window(Scenario):
 
     name = "window"
     limits_memory = compacts = True
-    targets = (Target(_INCREASE),)
+    targets = (Target(_INCREASE, "VictoriaMetrics", at_most=1.5), Target(_INCREASE, "1x", at_most=11))
 
     @property
     def _pods(self) -> int:
@@ -46,7 +48,7 @@ class Window(Scenario):
         server.write(bulk(pod_series(1, self._pods), scrapes, ACTIVE_S - span_s, _INTERVAL_S), retry=True)
 
     def measure(self, server: Server, age: int, column: Column) -> None:
-        """Run the query once. The servers extrapolate differently, so the result may differ by two scrapes."""
+        """Run each query once. The servers extrapolate differently, so the increase may differ by two scrapes."""
         scrapes = age * _DAYS * DAY_S // _INTERVAL_S
         first, last = values(range(self._pods), [0, scrapes - 1]).sum(axis=0)
         server.wait_idle()
@@ -57,4 +59,9 @@ class Window(Scenario):
             if not math.isclose(found, last - first, rel_tol=2 / scrapes):
                 expect(found, last - first)
             column.cells |= {_INCREASE: elapsed_s * 1000, "CPU per sample (ns)": cpu_s / scrapes / self._pods * 1e9}
+        steps_s = range(ACTIVE_S - scrapes * _INTERVAL_S + HOUR_S, ACTIVE_S, HOUR_S)
+        for row, pod in (("Chart of one series (ms)", 0), ("Chart of another series (ms)", self._pods - 1)):
+            chart = partial(server.chart, f'last_over_time(metric_0{{pod="p{pod}"}}[5m])', steps_s)
+            per_hour = HOUR_S // _INTERVAL_S
+            column.time(row, chart, values([pod], range(per_hour, scrapes, per_hour)).tolist())
         column.cells["Peak memory (MiB)"] = server.usage().peak_rss_bytes / MIB
