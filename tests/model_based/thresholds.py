@@ -94,7 +94,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_RESORTED_PART_VALUES": 64,
     },
     "measurement.head": {"_MAX_BACKLOG_VALUES": 64},
-    "measurement.shard_series": {"_MAX_SERIES_IN_SET": 2},
+    "measurement.shard_series": {"_MAX_SERIES_IN_SET": 2, "_MAX_SERIES_IN_LIST": 4},
     "reading.shard_scan": {
         "_MIN_SHARDS_FOR_COMBINED_SORT": 2,
         "_MAX_COMPILED_SCAN_VALUES": 96,
@@ -297,6 +297,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "recovery._LARGE_RECORD_BYTES",
     ),
     "a ratio, which small data crosses as well": (
+        "cold.selection._TABLE_SETS_PER_CACHE",
         "blocks.predicate_index._MATCH_COST",
         "blocks.tombstone._PREDICATE_COST",
         "blocks.tombstone._SERIES_PER_PREDICATE",

@@ -13,6 +13,7 @@ from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import Series
 from dsdbd.model.sized_cache import SizedCache
+from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.block import Runs
 from dsdbd.storage.blocks.rows import Rows, column_bytes, join_fields
 from dsdbd.storage.blocks.tag_filter import digest_of_tags, keys_of, matching, take_series
@@ -25,6 +26,7 @@ from dsdbd.storage.measurement.head_table import in_portions
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import RunLookup
+from dsdbd.storage.segment.format import RunTable
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
 from dsdbd.system.memory import query_memory
@@ -36,6 +38,8 @@ _MAX_SERIES_FOR_ALL_TAGS = 32_768
 """In a larger file, the other tags are decoded only if the tags of the predicate match a series."""
 _MAX_SERIES_BY_KEY = 8
 """Up to this many series are indexed one at a time, which avoids the fixed cost of Arrow's kernels."""
+_TABLE_SETS_PER_CACHE = 8
+"""The series of a measurement's files are cached only if the cache has room for those of this many shards."""
 _SOURCE_BYTES, _RUN_BYTES, _ROW_GROUP_BYTES = 4_000, 56, 80
 """The memory used per file, per selected series in a file, and per row group of an open file."""
 
@@ -134,7 +138,7 @@ class Selector:
         try:
             self._cache.put(key, segment, _SOURCE_BYTES + _ROW_GROUP_BYTES * segment.row_groups)
             self._reserve(_RUN_BYTES * part.series)
-            runs = self._matching_runs(segment, part.series)
+            runs = self._matching_runs(segment, part)
             if runs is None:
                 return
             fields = [key for key in segment.fields if key in self._wanted.fields]
@@ -147,14 +151,28 @@ class Selector:
         finally:
             segment.close_file()
 
-    def _matching_runs(self, segment: Segment, count: int) -> Runs | None:
-        predicate, chosen = self._wanted.predicate, None
+    def _run_table(self, segment: Segment, part: Part) -> tuple[RunTable, bytes]:
+        """Return a file's series and the digest of their tags, which each batch of a large query needs again."""
+        key, parts = (self._snapshot.version, part.file, RunTable), self._snapshot.parts
+        if len(parts) == 1:
+            return segment.read_run_table(), b""
+        found: tuple[RunTable, bytes] | None = self._cache.get(key)
+        if found is None:
+            table = segment.read_run_table()
+            found = table, digest_of_tags(table.tags)
+            tags = sum(one.codes.nbytes + StringDictionary.of(one.values).array.nbytes for one in table.tags.values())
+            size_bytes = _SOURCE_BYTES + 3 * table.lengths.nbytes + tags
+            if size_bytes * len(parts) * _TABLE_SETS_PER_CACHE <= self._cache.max_bytes:
+                self._cache.put(key, found, size_bytes)
+        return found
+
+    def _matching_runs(self, segment: Segment, part: Part) -> Runs | None:
+        predicate, count, chosen = self._wanted.predicate, part.series, None
         if count > _MAX_SERIES_FOR_ALL_TAGS and predicate != EVERY_SERIES:
             chosen = np.flatnonzero(matching(predicate, segment.read_some_tags(keys_of(predicate))[1], count))
             if not len(chosen):
                 return None
-        table = segment.read_run_table()
-        digest = digest_of_tags(table.tags) if len(self._snapshot.parts) > 1 else b""
+        table, digest = self._run_table(segment, part)
         if self._last is None or self._last[0] != digest:
             chosen = np.flatnonzero(matching(predicate, table.tags, count)) if chosen is None else chosen
             if self._wanted.is_sample:
@@ -183,4 +201,5 @@ class Selector:
 
 def _key_of(measurement: str, tags: Mapping[str, TagColumn], row: int) -> bytes:
     codes = {key: int(tags[key].codes[row]) for key in sorted(tags)}
-    return Series(measurement, tuple((key, tags[key].values[code]) for key, code in codes.items() if code >= 0)).key()
+    arrays = {key: StringDictionary.of(tags[key].values).array for key, code in codes.items() if code >= 0}
+    return Series(measurement, tuple((key, array[codes[key]].as_py()) for key, array in arrays.items())).key()
