@@ -76,7 +76,9 @@ class Round:
         deployment, size, row = self.deployment, self.deployment.size, f"{workload.name}, {level}"
         connections = workload.connections(len(deployment.pids))[level]
         count = _HEAVY_REQUESTS if workload.is_heavy else workload.variants
-        if not (workload.is_heavy and workload.rows):
+        if workload.name == "bulk-write":
+            count = max(count, connections)  # With more rows, all nodes would flush at once, and overload the host.
+        elif not (workload.is_heavy and workload.rows):
             count = max(count, 2 * connections)
         count = max(1, round(count * self.length))
         deployment.warm_up(workload, count, connections)
