@@ -123,11 +123,11 @@ def _promql(host: int, time_ms: int, *, all_hosts: bool = False) -> bytes:
     return _get(f"/prometheus/{HISTORY}/api/v1/query_range", query=query, start=start_s, end=end_s, step=step_s)
 
 
-def _sql(host: int, time_ms: int, *, all_hosts: bool = False) -> bytes:
+def _sql(host: int, time_ms: int, *, all_hosts: bool = False, function: str = "avg") -> bytes:
     start, end = (datetime.fromtimestamp(at / 1000, UTC).isoformat() for at in (END_MS - HOUR_MS, _end_ms(time_ms)))
     condition = "" if all_hosts else f"host = '{host_name(host)}' AND "
     statement = (
-        "SELECT host, date_trunc('minute', time) AS bucket, avg(usage) FROM cpu "
+        f"SELECT host, date_trunc('minute', time) AS bucket, {function}(usage) FROM cpu "
         f"WHERE {condition}time >= '{start}' AND time <= '{end}' GROUP BY 1, 2 ORDER BY 1, 2"
     )
     return _post(f"/sql?db={HISTORY}", statement.encode())
@@ -142,6 +142,7 @@ def workloads(factor: int = 1) -> dict[str, Workload]:
         Workload("host-show", HISTORY, _show, fleet.CPUS),
         Workload("host-promql", HISTORY, _promql, _BUCKETS),
         Workload("host-sql", HISTORY, _sql, _BUCKETS, is_heavy=True),
+        Workload("worker-sql", HISTORY, partial(_sql, function="median"), _BUCKETS, is_heavy=True),
         Workload("fleet-panel", HISTORY, partial(_influxql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),
         Workload("fleet-promql", HISTORY, partial(_promql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),
         Workload("fleet-sql", HISTORY, partial(_sql, all_hosts=True), hosts * _BUCKETS, is_heavy=True),

@@ -19,7 +19,7 @@ from tests.benchmarks.programs import run_main
 @pytest.mark.slow
 def test_a_small_run_reports_every_pass(tmp_path: Path) -> None:
     size = ["--sizes", "2", "--rounds", "1", "--length", "0.2", "--idle-s", "0.6", "--connections", "few"]
-    done = run_main(main, "--out", tmp_path, "--workloads", "host-sql,skew", "--top", "1000", *size)
+    done = run_main(main, "--out", tmp_path, "--workloads", "worker-sql,skew", "--top", "1000", *size)
     assert done.returncode == 0, done.stdout + done.stderr
     samples = json.loads((tmp_path / "scale.json").read_text())["samples"]
     assert samples.keys() == {"requests", "bytecodes", "idle", "cpu_ms", "capacity", "imbalance"}
