@@ -21,13 +21,12 @@ def as_stretches(found: FoundSamples, selection: Selection, max_cost: int) -> Fo
         return None
     check_may_scan(cost)
     query_memory.reserve(cost * SAMPLE_BYTES // 2)
-    on_bounds = selection.on(BOUND_LABEL)
 
     def is_selected(labels: Labels) -> bool:  # Owners always add le="+Inf".
-        return all(one.matches(label_value(labels, BOUND_LABEL)) for one in on_bounds)
+        return selection.accepts(BOUND_LABEL, label_value(labels, BOUND_LABEL))
 
     parts = [*found.stretches, *(_of_runs(runs, selection.function) for runs in found.runs)]
-    ordered = in_order(parts, is_selected if on_bounds else None)
+    ordered = in_order(parts, is_selected if selection.on(BOUND_LABEL) else None)
     if ordered is None or any(DELTA in labels for labels in ordered.labels):
         return None
     return FoundSamples(native_histograms=found.native_histograms, stretches=[ordered])

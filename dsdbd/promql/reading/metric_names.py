@@ -108,20 +108,16 @@ def native_metric(name: str, fields: Container[str]) -> Metric:
     return Metric(name if "count" in fields else name.removesuffix(BUCKETS), NATIVE, (BOUND_LABEL, ""))
 
 
-def _matches(selection: Selection, label: str, value: str) -> bool:
-    return all(one.matches(value) for one in selection.on(label))
-
-
 def matches_native(selection: Selection, name: str) -> bool:
     """Return True if the matchers on the name and on ``le`` allow a native histogram."""
-    return _matches(selection, NAME_LABEL, name) and _matches(selection, BOUND_LABEL, "")
+    return selection.accepts(NAME_LABEL, name) and selection.accepts(BOUND_LABEL, "")
 
 
 def returns_native(selection: Selection, name: str) -> bool:
     """Return True if a query gets a histogram as such. A pattern that also matches its buckets gets only those."""
     if not matches_native(selection, name):
         return False
-    return selection.exact_names() is not None or not _matches(selection, NAME_LABEL, name + BUCKETS)
+    return selection.exact_names() is not None or not selection.accepts(NAME_LABEL, name + BUCKETS)
 
 
 def _may_end_histograms(measurement: str, fields: Mapping[str, FieldType]) -> bool:

@@ -55,6 +55,10 @@ class Selection(NamedTuple):
         """Return the matchers on one label."""
         return [one for one in self.matchers if one.name == name]
 
+    def accepts(self, name: str, value: str) -> bool:
+        """Return True if a value satisfies the matchers on one label."""
+        return all(one.matches(value) for one in self.on(name))
+
     def without(self, name: str) -> Selection:
         """Return the selection without the matchers on one label."""
         return self._replace(matchers=tuple([one for one in self.matchers if one.name != name]))

@@ -299,7 +299,7 @@ def _selected(selection: Selection, series: Iterable[_Series]) -> SeriesRuns:
     runs = [
         Runs([labels], np.array([0]), np.array([len(values)]), time_ms, values)
         for labels, time_ms, values in series
-        if _selects(selection, label_value(labels, BOUND_LABEL))
+        if selection.accepts(BOUND_LABEL, label_value(labels, BOUND_LABEL))
     ]
     return SeriesRuns(runs, allows_conflicts=True, are_ms=True)
 
@@ -342,11 +342,6 @@ def _separated(
     ]
 
 
-def _selects(selection: Selection, text: str) -> bool:
-    """Return True if a value of ``le`` satisfies the matchers of a selection."""
-    return all(one.matches(text) for one in selection.on(BOUND_LABEL))
-
-
 def _classic_layouts(
     histograms: Sequence[_Histogram], samples: Mapping[Selection, SeriesRuns]
 ) -> dict[str, set[frozenset[str]]]:
@@ -373,7 +368,7 @@ def _check_layouts(
     """Add a warning if the completed bounds of a histogram differ from a classic layout of its metric."""
 
     def selected(layout: Iterable[str]) -> set[float]:
-        return {bound_of(text) for text in layout if _selects(histogram.selection, text)}
+        return {bound_of(text) for text in layout if histogram.selection.accepts(BOUND_LABEL, text)}
 
     name = label_value(histogram.labels, NAME_LABEL)
     if any(selected(layout) != selected(texts) for layout in layouts.get(name, ())):
@@ -409,14 +404,14 @@ def _named_bounds(selection: Selection) -> list[str]:
         for matcher in selection.on(BOUND_LABEL)
         if not matcher.is_negated
         for text in matcher.literals() or _NUMBER.findall(matcher.value.replace("\\", ""))
-        if not math.isnan(bound_of(text)) and _selects(selection, text)
+        if not math.isnan(bound_of(text)) and selection.accepts(BOUND_LABEL, text)
     ]
 
 
 def _candidate_bounds(selection: Selection, texts: set[str]) -> list[str]:
     """Return one value of ``le`` for each bound that is among the stored ``texts`` or that the selector names."""
     if named := _named_bounds(selection):
-        texts = {*named, *(text for text in texts if _selects(selection, text))}
+        texts = {*named, *(text for text in texts if selection.accepts(BOUND_LABEL, text))}
     return list({bound_of(text): text for text in sorted(texts, reverse=True)}.values())
 
 
