@@ -21,12 +21,19 @@ HEADERS = {
         "tables.hpp",
         "text.hpp",
     ],
-    "dsdbd/promql/compiled": ["kernels.hpp", "histograms/kernels.hpp", "../query/output/row_writer.hpp"],
+    "dsdbd/promql/compiled": [
+        "kernels.hpp",
+        "histograms/kernels.hpp",
+        "reading/stretches.hpp",
+        "../query/output/row_writer.hpp",
+    ],
     "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
     "dsdbd/query/histograms/compiled_layouts": [],
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],
+    "dsdbd/storage/blocks/compiled_ranges": [],
     "dsdbd/storage/scan/compiled_scan": ["small_scan.hpp"],
+    "dsdbd/storage/segment/parquet/compiled": ["encodings.hpp", "footer.hpp", "pages.hpp", "thrift.hpp"],
 }
 # Debian's standard switch for a build without optimization. The packaging tests set it to compile faster.
 OPTIMIZATION = "-O0" if "noopt" in os.environ.get("DEB_BUILD_OPTIONS", "").split() else "-O3"

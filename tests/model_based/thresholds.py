@@ -119,6 +119,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "SPAN_GROUPS": 2,
         "_MAX_SPAN_ROWS": 24,
         "_MIN_VALUES_FOR_THREADS": 32,
+        "_MIN_THREADS": 2,
         "_MAX_RANGES_FOR_PYTHON_LOOP": 2,
     },
     "segment.encodings": {
@@ -354,6 +355,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "index_release._RECOUNT_DELAY_FACTOR_LOW_MEMORY",
         "background.flusher.SHUTDOWN_FLUSH_THREADS",
         "background.flusher._BACKGROUND_THREADS",
+        "scan.read_ahead._AHEAD",
         "scan.read_ahead._THREADS",
         "background.flusher._MAX_FLUSH_AGE_FACTOR",
         "background.flusher._MIN_MEASUREMENTS_FOR_ESTIMATE",

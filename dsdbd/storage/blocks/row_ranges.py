@@ -11,6 +11,13 @@ import pyarrow as pa
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 
+try:
+    from dsdbd.storage.blocks import compiled_ranges
+
+    IS_COMPILED = True
+except ImportError:
+    IS_COMPILED = False
+
 _MIN_MEAN_ROWS_TO_SLICE = 256
 """The minimum mean length of row ranges that are copied as slices. Shorter ranges use fancy indexing.
 
@@ -72,6 +79,8 @@ def gather(values: Any, starts: Int64s, stops: Int64s) -> Any:
     """Return the concatenated values of the row ranges. A single range is returned as a view."""
     if len(starts) == 1:
         return values[int(starts[0]) : int(stops[0])]
+    if IS_COMPILED and values.itemsize == 8 and values.dtype.kind in "fi" and values.flags.c_contiguous:
+        return compiled_ranges.gather(values, starts, stops)
     if len(starts) and int((stops - starts).sum()) >= _MIN_MEAN_ROWS_TO_SLICE * len(starts):
         return np.concatenate([values[a:b] for a, b in zip(starts.tolist(), stops.tolist(), strict=True)])
     return values[_expand_cached(starts, stops)]
@@ -100,6 +109,8 @@ def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s)
 
     If a range has no such row, its stop is returned. Timestamps must be ascending within each range.
     """
+    if IS_COMPILED and times.flags.c_contiguous:
+        return compiled_ranges.first_at_least(times, starts, stops, bounds)
     if len(starts) <= _MAX_SCALAR_SEARCHES:
         found = [
             start + int(times[start:stop].searchsorted(bound))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import bisect
 import itertools
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -11,18 +12,22 @@ import numpy as np
 import pyarrow.parquet as pq
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.columns import Column, Int64s, concat_columns
+from dsdbd.model.columns import ARROW_TYPES, Column, Int64s, concat_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.row_ranges import gather_column, slice_column
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache
-from dsdbd.storage.segment.format import NANOS, ROW_GROUP_ROWS, TIME
+from dsdbd.storage.segment.format import METADATA_KEY, NANOS, ROW_GROUP_ROWS, TIME
+from dsdbd.storage.segment.parquet.numeric_file import NumericFile, Outline
+from dsdbd.system.process.control_group import cpu_count
 
 SPAN_GROUPS = 16
 """Maximum number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
 _MAX_SPAN_ROWS = 20 * ROW_GROUP_ROWS
 _MIN_VALUES_FOR_THREADS = 131_072
 """Fewer values are decoded in the calling thread, because waking other threads would take about as long."""
+_MIN_THREADS = 4
+"""With fewer threads, pyarrow is no faster than the compiled decoder in the calling thread."""
 _MAX_RANGES_FOR_PYTHON_LOOP = 32
 """The maximum number of row ranges to process in a Python loop. More ranges use vectorised operations."""
 
@@ -38,6 +43,16 @@ def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:
     return reader
 
 
+def read_outline(path: Path, cache: ColumnCache, file_id: int) -> Outline:
+    """Read the footer of a file with pyarrow."""
+    reader = open_reader(path, cache, file_id)
+    cache.files.put_back(file_id, reader)
+    metadata, types = reader.metadata, {arrow_type: kind for kind, arrow_type in ARROW_TYPES.items()}
+    columns = {one.name: (types[one.type], one.nullable) for one in reader.schema_arrow if one.type in types}
+    rows = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
+    return Outline(metadata.metadata[METADATA_KEY], rows, columns)
+
+
 class ColumnReader:
     """Reads the columns of one segment file. Corruption raises CorruptData or an Arrow error.
 
@@ -47,7 +62,12 @@ class ColumnReader:
         starts: The first row of each row group, followed by the total row count, as an int64 array.
         bounds: ``starts`` as a Python list.
         sizes_bytes: The decoded size of each row group, as an int64 array.
+        numeric: The compiled decoder of the file, if there is one.
+        unit_ns: The unit of the time column, which only the compiled decoder needs.
     """
+
+    numeric: NumericFile | None = None
+    unit_ns = 1
 
     def __init__(
         self, path: Path, cache: ColumnCache, file_id: int, starts: Int64s, groups: Int64s, *, nanos: bool
@@ -180,9 +200,29 @@ class ColumnReader:
 
     def decode(self, names: list[str], groups: list[int]) -> dict[str, Column]:
         """Decode columns from consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
+        rows, found = self.bounds[groups[-1] + 1] - self.bounds[groups[0]], {}
+        is_wide = len(names) >= _MIN_THREADS and rows * len(names) >= _MIN_VALUES_FOR_THREADS
+        if self.numeric is not None and not (is_wide and _has_threads()):
+            for name in names:
+                if (column := self._decode_compiled(self.numeric, name, groups[0], groups[-1] + 1)) is not None:
+                    found[name] = column
+        if len(found) < len(names):
+            found |= self._decode_with_pyarrow([name for name in names if name not in found], groups, rows)
+        return found
+
+    def _decode_compiled(self, file: NumericFile, name: str, first: int, stop: int) -> Column | None:
+        if (found := file.read(name, first, stop, self.unit_ns if name == TIME else 1)) is None:
+            return None
+        values, valid = found
+        if name == TIME and self._nanos:
+            if (nanos := file.read(NANOS, first, stop)) is None:
+                return None
+            values += nanos[0]
+        return Column(FieldType.FLOAT if values.dtype.kind == "f" else FieldType.INTEGER, values, valid)
+
+    def _decode_with_pyarrow(self, names: list[str], groups: list[int], rows: int) -> dict[str, Column]:
         reader = open_reader(self._path, self._cache, self._id)
         stored = [*names, NANOS] if self._nanos and TIME in names else names
-        rows = self.bounds[groups[-1] + 1] - self.bounds[groups[0]]
         in_parallel = len(names) > 1 and rows * len(names) >= _MIN_VALUES_FOR_THREADS
         table = reader.read_row_groups(groups, columns=stored, use_threads=in_parallel)
         self._cache.files.put_back(self._id, reader)
@@ -203,6 +243,11 @@ class ColumnReader:
                 spans.append([group])
                 size = int(self.sizes_bytes[group])
         return spans
+
+
+@cache
+def _has_threads() -> bool:
+    return cpu_count() >= _MIN_THREADS
 
 
 def _times(table: Any) -> Column:

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import TypeVar
 
 import numpy as np
-import pyarrow as pa
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Column, Int64s
@@ -27,9 +26,10 @@ from dsdbd.storage.blocks.row_ranges import coalesce, expand
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
-from dsdbd.storage.segment.columns import ColumnReader, open_reader
+from dsdbd.storage.segment.columns import ColumnReader, open_reader, read_outline
 from dsdbd.storage.segment.corruption import READ_ERRORS, raise_read_error
 from dsdbd.storage.segment.format import (
+    FIRST_FORMAT,
     METADATA_KEY,
     TIME,
     VERSION,
@@ -38,6 +38,7 @@ from dsdbd.storage.segment.format import (
     decode_runs,
     decode_some_tags,
 )
+from dsdbd.storage.segment.parquet.numeric_file import open_file
 
 _ALLOCATION_SIZE_PATTERN = re.compile(r"\bsize (\d+)")
 """Extracts the requested allocation size from Arrow's out-of-memory message."""
@@ -105,11 +106,8 @@ class Segment:
             raise_read_error(error, "segment", self.path)
 
     def _open(self) -> None:
-        reader = open_reader(self.path, self._cache, self._id)
-        metadata, schema = reader.metadata, reader.schema_arrow
-        about = decode_footer(metadata.metadata[METADATA_KEY])
-        sizes = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
-        self._cache.files.put_back(self._id, reader)
+        outline, numeric = open_file(self.path, METADATA_KEY) or (read_outline(self.path, self._cache, self._id), None)
+        about, sizes = decode_footer(outline.entry), outline.rows
         stat = self.path.stat()
         self.size_bytes, self.modified_s = stat.st_size, stat.st_mtime
         self.measurement = about.measurement
@@ -120,6 +118,7 @@ class Segment:
             raise CorruptData("corrupt footer: the number of row groups does not match the segment metadata")
         starts = np.concatenate([np.zeros(1, dtype=np.int64), np.cumsum(sizes, dtype=np.int64)])
         self._columns = ColumnReader(self.path, self._cache, self._id, starts, groups, nanos=about.nanos)
+        self._columns.numeric, self._columns.unit_ns = numeric, 1 if about.format == FIRST_FORMAT else 1000
         self.rows = self._columns.bounds[-1]
         self.min_ns, self.max_ns = int(groups[:, 0].min()), int(groups[:, 1].max())
         self.tags: dict[str, str] = {}
@@ -130,13 +129,13 @@ class Segment:
             if role == "tag":
                 self.tags[key] = name
             elif role == "field":
-                column = schema.field(name)
+                field_type, is_nullable = outline.columns[name]
                 # Version 0.2.0 listed fields whose values were all deleted. Such a field must not hide a tag.
-                if column.nullable and key in self.tags and self._is_all_null(name):
+                if is_nullable and key in self.tags and self._is_all_null(name):
                     continue
                 self._field_columns[key] = name
-                self.fields[key] = Column.from_arrow(pa.array([], column.type)).type
-                if column.nullable:
+                self.fields[key] = field_type
+                if is_nullable:
                     nullable.add(key)
         self.nullable_fields = frozenset(nullable)
 

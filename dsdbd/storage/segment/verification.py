@@ -18,6 +18,7 @@ def verify_segment(path: Path) -> Iterator[int]:
     """Decode each row group of a segment, yielding its share of the file's bytes. Raises CorruptData or OSError."""
     with contextlib.closing(Segment(path, 0, 0)) as segment:
         segment.read_tags()
+        segment.newest_version()  # pyarrow checks the parts of the footer that the compiled decoder skips.
         yield from (segment.size_bytes * len(rows) // segment.rows for rows in segment.read_groups())
 
 

@@ -13,6 +13,8 @@ _COMPILED = {
     "holt_winters": "dsdbd.query.functions.compiled_search",
     "JSON answers": "dsdbd.query.output.compiled_rows",
     "small scans": "dsdbd.storage.scan.compiled_scan",
+    "row selection": "dsdbd.storage.blocks.compiled_ranges",
+    "segment decoder": "dsdbd.storage.segment.parquet.compiled",
     "aggregates": "dsdbd.query.execution.compiled_buckets",
     "PromQL": "dsdbd.promql.compiled",
 }

@@ -1,0 +1,6 @@
+from typing import Any
+
+from dsdbd.model.columns import Int64s
+
+def gather(values: Any, starts: Int64s, stops: Int64s) -> Any: ...
+def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s) -> Int64s: ...
