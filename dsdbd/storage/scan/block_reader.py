@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
 from functools import cached_property
 from itertools import pairwise
 
@@ -17,7 +16,6 @@ from dsdbd.storage.blocks.block import Block
 from dsdbd.storage.blocks.row_ranges import coalesce, first_at_least, gather
 from dsdbd.storage.blocks.rows import Rows, concat_rows, held_types, sort_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
-from dsdbd.storage.scan.read_ahead import read_ahead
 from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection, split_selection
 
 DEFAULT_BATCH_ROWS = 327_680
@@ -91,6 +89,12 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         """Return True if any selected block has rows outside the scan's time range."""
         lookups = [self.sources[part.source].lookup for part in parts]
         return any(lookup.min_ns < self.min_ns or lookup.max_ns > self.max_ns for lookup in lookups)
+
+    def is_slow_to_trim(self, part: RunSelection) -> bool:
+        """Return True if trimming a selection reads all of its timestamps, and they fill many batches."""
+        if len(part) == 1 or part.rows() <= self.piece_rows * self.limits.trim_pieces:
+            return False
+        return int((part.stops - part.starts).max()) <= _LONG_RUN_ROWS
 
     def trimmed(self, parts: list[RunSelection]) -> Iterator[list[RunSelection]]:
         """Yield the row ranges within the scan's time range, in groups of series if that takes many timestamps."""
@@ -174,18 +178,15 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             ).T
         all_starts, all_stops, places = part.starts.copy(), part.stops.copy(), np.flatnonzero(cut)
         groups = self._decoded_together(part.source, starts, stops)
-        read = read_ahead(
-            lambda runs: self.times(part.source, starts[runs], stops[runs]), groups, self.rows_to_decode(part)
-        )
-        with closing(read):
-            for runs, times in zip(groups, read, strict=True):
-                at, ends = places[runs], np.cumsum(lengths := stops[runs] - starts[runs])
-                offsets, last = ends - lengths, ends
-                first = first_at_least(times, offsets, ends, low[at]) if late.any() else offsets
-                if early.any():
-                    first_after = first_at_least(times, first, ends, np.minimum(high[at], MAX_NS - 1) + 1)
-                    last = np.where(early[at], first_after, ends)
-                all_starts[at], all_stops[at] = starts[runs] + (first - offsets), starts[runs] + (last - offsets)
+        for runs in groups:
+            times = self.times(part.source, starts[runs], stops[runs])
+            at, ends = places[runs], np.cumsum(lengths := stops[runs] - starts[runs])
+            offsets, last = ends - lengths, ends
+            first = first_at_least(times, offsets, ends, low[at]) if late.any() else offsets
+            if early.any():
+                first_after = first_at_least(times, first, ends, np.minimum(high[at], MAX_NS - 1) + 1)
+                last = np.where(early[at], first_after, ends)
+            all_starts[at], all_stops[at] = starts[runs] + (first - offsets), starts[runs] + (last - offsets)
         bounds = np.maximum(part.first_ns, low), np.minimum(part.last_ns, high)
         narrowed = RunSelection(part.source, part.position, all_starts, all_stops, *bounds)
         kept = all_starts < all_stops
@@ -256,6 +257,14 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             return part.times, {names[0]: block.column(names[0], starts, stops)}
         block.prepare(starts, stops, names)
         return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
+
+    def trimmed_columns(self, part: RunSelection) -> tuple[RunSelection, Int64s, dict[str, Column]] | None:
+        """Trim a selection to the scan's time range and read it, or return None if no row is left."""
+        if self.exceeds_times([part]):
+            if not (parts := self.narrow([part], self.min_ns, self.max_ns)):
+                return None
+            (part,) = parts
+        return part, *self.columns(part)
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
         """Read the timestamps of the given row ranges from one segment or in-memory block."""

@@ -15,6 +15,8 @@ _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 _THREADS = 2
 """The batches that are decoded at once. More would take the cores and the memory of other queries."""
+_AHEAD = 3
+"""The batches that may be decoded or waiting. The spare one keeps the threads busy while the query waits for a core."""
 MIN_ROWS = 1 << 20
 """The number of rows in one file from which the threads pay."""
 
@@ -31,8 +33,8 @@ def read_ahead(read: Callable[[_Item], _Result], items: Sequence[_Item], rows: i
         return
     check_may_wait()
     with ThreadPoolExecutor(_THREADS, "dsdb-decode") as pool:
-        pending: deque[Future[_Result]] = deque(pool.submit(read, item) for item in items[:_THREADS])
-        for item in items[_THREADS:]:
+        pending: deque[Future[_Result]] = deque(pool.submit(read, item) for item in items[:_AHEAD])
+        for item in items[_AHEAD:]:
             pending.append(pool.submit(read, item))
             yield pending.popleft().result()
         while pending:

@@ -83,9 +83,27 @@ class Scan(msgspec.Struct, frozen=True):
         # Charge the read budget for the timestamp search that trims the runs. Column reads are charged below.
         check_may_scan(sum(part.rows() for part in parts) // _TIMESTAMPS_PER_VALUE_COST)
         strings = list(reader.types.values()).count(FieldType.STRING)
-        for group in reader.trimmed(parts) if reader.exceeds_times(parts) else [parts]:
-            check_may_scan(sum(part.rows() for part in group) * (1 + len(reader.types) + strings * _STRING_COST))
+        row_cost, exceeds_times = 1 + len(reader.types) + strings * _STRING_COST, reader.exceeds_times(parts)
+        if exceeds_times and self._may_trim_later(parts):
+            check_may_scan(sum(part.rows() for part in parts) * row_cost)
+            yield from self._read_unmerged(self._with_small_parts_trimmed(parts), apart=False)
+            return
+        for group in reader.trimmed(parts) if exceeds_times else [parts]:
+            check_may_scan(sum(part.rows() for part in group) * row_cost)
             yield from self._read_all(group) if self.edge is None else self._read_edge(group, self.edge)
+
+    def _may_trim_later(self, parts: Sequence[RunSelection]) -> bool:
+        """Return True if a large part can be trimmed batch by batch as it is read, because no series needs a merge."""
+        if self.edge is not None or not any(map(self.reader.is_slow_to_trim, parts)):
+            return False
+        sources = [self.reader.sources[part.source] for part in parts]
+        return all(one.block.unique and not one.deletions for one in sources) and self._overlapping(parts) is None
+
+    def _with_small_parts_trimmed(self, parts: Sequence[RunSelection]) -> list[RunSelection]:
+        reader, found = self.reader, []
+        for part in parts:
+            found += [part] if reader.is_slow_to_trim(part) else reader.narrow([part], reader.min_ns, reader.max_ns)
+        return found
 
     def _series_to_merge(self, parts: Sequence[RunSelection], found: Bools | None) -> Bools | None:
         """Return a mask of the scan's series that need row-by-row deduplication, or None if there are none.
@@ -183,8 +201,12 @@ class Scan(msgspec.Struct, frozen=True):
             max_rows = max(1, limit // 2) if FieldType.STRING in self.reader.types.values() else limit
             for group in series_groups([part for part in chosen if len(part)], len(self.series), max_rows):
                 yield from self._merged(group, max_rows)
+        yield from self._read_unmerged(parts, apart=apart)
+
+    def _read_unmerged(self, parts: Sequence[RunSelection], *, apart: bool) -> Iterator[ScanChunk]:
+        """Yield the rows of parts without duplicates. Unless ``apart`` is set, small parts are joined."""
         joined: list[RunSelection] = []
-        rows = 0
+        rows, limit = 0, self.reader.piece_rows
         for part in _by_last_time(parts) if self.whole_runs else parts:
             if apart or len(parts) == 1 or part.rows() >= min(self.reader.limits.join_rows, limit):
                 if joined and self.whole_runs:
@@ -202,14 +224,17 @@ class Scan(msgspec.Struct, frozen=True):
 
     def _read_portions(self, part: RunSelection) -> Iterator[ScanChunk]:
         portions = self.reader.portions(part)
-        with closing(read_ahead(self.reader.columns, portions, self.reader.rows_to_decode(part))) as results:
-            for portion, read in zip(portions, results, strict=True):
-                yield from self._read_part(portion, read)
+        if len(portions) == 1:
+            yield from self._read_part(portions[0])
+            return
+        with closing(read_ahead(self.reader.trimmed_columns, portions, self.reader.rows_to_decode(part))) as results:
+            for read in filter(None, results):
+                yield from self._batch_of(*read)
 
-    def _read_part(
-        self, part: RunSelection, read: tuple[Int64s, dict[str, Column]] | None = None
-    ) -> Iterator[ScanChunk]:
-        times, columns = read or self.reader.columns(part)
+    def _read_part(self, part: RunSelection) -> Iterator[ScanChunk]:
+        return self._batch_of(part, *self.reader.columns(part))
+
+    def _batch_of(self, part: RunSelection, times: Int64s, columns: Mapping[str, Column]) -> Iterator[ScanChunk]:
         lengths = part.stops - part.starts
         yield from self._make_batch(part.position, np.cumsum(lengths) - lengths, times, columns)
 

@@ -167,8 +167,15 @@ def test_small_selections_from_many_blocks_form_one_chunk() -> None:
 
 
 def test_large_selection_is_trimmed_in_groups_of_series() -> None:
-    scan = scan_of(far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), limits=Limits(1_900, trim_pieces=1))
+    scan = scan_of(
+        far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), Edge(500, True), limits=Limits(1_900, trim_pieces=1)
+    )
     assert [len(piece.run_series) for piece in scan.pieces()] == [2, 2]
+
+
+def test_large_selection_without_merges_is_trimmed_batch_by_batch() -> None:
+    scan = scan_of(far_apart(4, 500, 1), set(HOSTS), 100, MAX_NS, (), limits=Limits(1_900, trim_pieces=1))
+    assert [len(piece) for piece in scan.pieces()] == [1_200, 400]
 
 
 def test_only_series_with_duplicate_timestamps_are_copied() -> None:

@@ -32,18 +32,21 @@ def test_read_ahead_keeps_the_order_and_leaves_no_thread_behind():
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("dsdb-decode")]
 
 
+@pytest.mark.parametrize("late", [0, 4])
 @pytest.mark.parametrize("seed", range(by_profile(quick=2, full=20)))
-def test_time_ranges_with_late_points_overwrites_and_deletes(tmp_path, monkeypatch, seed):
+def test_time_ranges_with_late_points_overwrites_and_deletes(tmp_path, monkeypatch, seed, late):
     monkeypatch.setattr("dsdbd.storage.segment.format.ROW_GROUP_ROWS", 12)
     monkeypatch.setattr("dsdbd.storage.segment.columns.SPAN_GROUPS", 2)
     monkeypatch.setattr("dsdbd.storage.scan.read_ahead.MIN_ROWS", 100)
     monkeypatch.setattr("dsdbd.storage.reading.shard_scan.IS_COMPILED", False)
-    monkeypatch.setattr("dsdbd.storage.reading.shard_scan.BlockReader", partial(BlockReader, limits=Limits(40, 40, 20)))
+    monkeypatch.setattr(
+        "dsdbd.storage.reading.shard_scan.BlockReader", partial(BlockReader, limits=Limits(40, 40, 20, 2))
+    )
     chance, model, hosts = random.Random(seed), Model(), [f"h{number}" for number in range(14)]
     with closing(open_store(tmp_path, shared_values=0, merge_files=99)) as store:
         for version in range(1, 5):
             points = [(host, at) for host in hosts for at in range(20 * version, 20 * version + 20)]
-            points = chance.sample(points, 200) + [(chance.choice(hosts), chance.randrange(100)) for _ in range(4)]
+            points = chance.sample(points, 200) + [(chance.choice(hosts), chance.randrange(100)) for _ in range(late)]
             put(store, version, rows := [(*point, {"f": chance.random()}) for point in points])
             model.write(version, rows)
             store.flush()
