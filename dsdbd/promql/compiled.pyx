@@ -1,11 +1,12 @@
 # cython: language_level=3
-"""Python bindings for ``kernels.hpp`` and ``histograms/kernels.hpp``. All arrays must be contiguous."""
+"""Python bindings for the C++ kernels of PromQL. All arrays must be contiguous."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint8_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
+from libcpp cimport bool as cpp_bool
 from libcpp.vector cimport vector
 
 import numpy as np
@@ -45,6 +46,11 @@ cdef extern from "histograms/kernels.hpp" namespace "histograms" nogil:
         bint decode(const int32_t*, int64_t, const uint8_t*, int64_t, Block) except +
     int64_t c_add "histograms::add"(Block, const int64_t*, const double*, const int64_t*, int64_t, Block) except +
     bint c_decreases "histograms::decreases"(Block, int64_t, int64_t)
+
+cdef extern from "reading/stretches.hpp" namespace "stretches" nogil:
+    bint check_gaps(const int64_t*, const int64_t*, int64_t, int64_t, int64_t, int64_t, cpp_bool*)
+    void c_before_resets "stretches::before_resets"(const double*, const int64_t*, int64_t, int64_t, double*)
+    bint c_sums "stretches::sums"(const double*, const int64_t*, int64_t, int64_t, double, double*, double*)
 
 cdef struct Piece:
     const int64_t* times
@@ -168,6 +174,53 @@ def group_sums(values, present, group_of, int64_t groups):
         <double*> address(sums, 0), <uint8_t*> address(found, 0),
     )
     return sums, found
+
+
+def has_long_gap(time_ns, run_starts, int64_t min_ns, int64_t max_ns):
+    """Examine the gaps within runs like ``_has_long_gap`` in ``reading/stretches.py``. The starts must be in range."""
+    cdef int64_t count = len(time_ns), runs = len(run_starts)
+    cdef const int64_t* times = <int64_t*> address(time_ns, 8 * count)
+    cdef const int64_t* starts = <int64_t*> address(run_starts, 8 * runs)
+    cdef cpp_bool found = False
+    cdef bint are_apart
+    if count <= VALUES_WITH_GIL:
+        are_apart = check_gaps(times, starts, runs, count, min_ns, max_ns, &found)
+    else:
+        with nogil:
+            are_apart = check_gaps(times, starts, runs, count, min_ns, max_ns, &found)
+    return found if are_apart else None
+
+
+def before_resets(values, starts):
+    """Add up the values before resets like ``_before_resets`` in ``reading/stretches.py``."""
+    cdef int64_t count = len(values), stretches = len(starts)
+    sums = empty(stretches)
+    cdef const double* numbers = <double*> address(values, 8 * count)
+    cdef const int64_t* firsts = <int64_t*> address(starts, 8 * stretches)
+    cdef double* out = <double*> address(sums, 0)
+    if count <= VALUES_WITH_GIL:
+        c_before_resets(numbers, firsts, stretches, count, out)
+    else:
+        with nogil:
+            c_before_resets(numbers, firsts, stretches, count, out)
+    return sums
+
+
+def stretch_sums(values, starts, double max_magnitude):
+    """Add up stretches like ``_sums`` in ``reading/stretches.py``. The starts must be in range."""
+    cdef int64_t count = len(values), stretches = len(starts)
+    high, low = empty(stretches), empty(stretches)
+    cdef const double* numbers = <double*> address(values, 8 * count)
+    cdef const int64_t* firsts = <int64_t*> address(starts, 8 * stretches)
+    cdef double* highs = <double*> address(high, 0)
+    cdef double* lows = <double*> address(low, 0)
+    cdef bint is_exact
+    if count <= VALUES_WITH_GIL:
+        is_exact = c_sums(numbers, firsts, stretches, count, max_magnitude, highs, lows)
+    else:
+        with nogil:
+            is_exact = c_sums(numbers, firsts, stretches, count, max_magnitude, highs, lows)
+    return (high, low) if is_exact else None
 
 
 def points(time_ms, values, int64_t start, int64_t stop):

@@ -117,6 +117,12 @@ TARGETS = {
         "promql/reading/condensing.py",
         "promql/evaluation/stretch_functions.py",
     ),
+    "decoding": (
+        "storage/segment/parquet/numeric_file.py",
+        "storage/segment/columns.py decode _decode_compiled",
+        "storage/scan/scan.py _may_trim_later _with_small_parts_trimmed _read_portions",
+        "storage/scan/block_reader.py is_slow_to_trim trimmed_columns",
+    ),
     "lists": (
         "promql/reading/listing.py _adds_nothing",
         "query/show/cached_lists.py",

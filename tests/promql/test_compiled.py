@@ -17,6 +17,8 @@ from dsdbd.promql.evaluation.windows import over_windows
 from dsdbd.promql.execution import evaluate
 from dsdbd.promql.reading.runs import Runs
 from dsdbd.promql.reading.samples import SeriesRuns
+from dsdbd.promql.reading.selection import Grid
+from dsdbd.promql.reading.stretches import condensed
 from dsdbd.promql.syntax.tree import Grouping
 from dsdbd.query.cancel import never_cancelled
 from tests.helpers.tools import NOT_COMPILED
@@ -105,3 +107,20 @@ def test_long_windows_with_many_counter_resets():
     query = instant_query({"query": "max_over_time(rate(vector(time() % 2)[20d:1s])[20d:1s])"}, 10**12)
     result = evaluate(query, query.steps(), {}, Limits(), never_cancelled)
     assert result.value.values.tolist() == [[pytest.approx(0.5, rel=1e-5)]]
+
+
+@pytest.mark.parametrize("function", ["increase", "sum_over_time"])
+@pytest.mark.parametrize("seed", range(40))
+def test_stretches(seed, function):
+    chance, count = np.random.default_rng(seed), 70_000 if seed == 1 else 600
+    time_ns = chance.choice([10**6, 15 * 10**9, 600 * 10**9], count, p=[0.05, 0.9, 0.05])
+    time_ns[chance.integers(count)] = (10**6, 10**6, 600 * 10**9 + 1, 10**6 - 1)[seed % 4]
+    values = chance.normal(size=count) * 10.0 ** chance.integers(-3, 12, count)
+    values[chance.integers(count, size=3)] = chance.choice([*SPECIAL, 2.0**64, 2.0**65 if seed % 7 == 6 else 1], 3)
+    starts = np.unique([0, *chance.integers(count, size=9)])
+    grid = Grid(step_ms=3_600_000 * (seed % 3), start_phase_ms=5, end_phase_ms=70)
+    compiled, plain = both(lambda: condensed(starts * 2, starts, time_ns.cumsum(), values, function, grid))
+    assert (compiled is None) == (plain is None) and (plain is not None or seed % 4 == 3 or seed % 7 == 6)
+    if plain is not None:
+        np.testing.assert_array_equal(compiled[1:-1], plain[1:-1])
+        np.testing.assert_allclose(compiled.rest, plain.rest, rtol=1e-9, atol=1e-12)

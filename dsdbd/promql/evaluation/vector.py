@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import chain
+from operator import itemgetter
 from typing import NamedTuple
 
 import numpy as np
@@ -59,6 +60,10 @@ class Vector(NamedTuple):
 
     def unnamed(self) -> Vector:
         """Return the series without their metric names. Raises EvaluationError like ``merged``."""
+        labels = self.labels
+        is_named = len(labels) > 1 and all(labels) and labels[0][0][0] == NAME_LABEL
+        if is_named and list(map(itemgetter(0), labels)).count(labels[0][0]) == len(labels):
+            return self._replace(labels=list(map(itemgetter(slice(1, None)), labels)))  # One metric stays distinct.
         return merged(list(map(without_name, self.labels)), self.values, self.present)
 
     def samples(self, times_ms: Int64s) -> Samples:

@@ -181,9 +181,9 @@ class SampleScan:
 
     def _add_series(self, source: Source, read: _Read, interval_ns: int) -> None:
         chunks, rows = read.chunks, {row for chunk in read.chunks for row in chunk.run_series.tolist()}
-        if reduced := [one.series for by_metric in read.stretches for one in by_metric.values()]:
-            rows.update(np.unique(np.concatenate(reduced)).tolist())
         ordered = sorted(rows)
+        if reduced := [one.series for by_metric in read.stretches for one in by_metric.values()]:
+            ordered = np.flatnonzero(np.bincount(np.concatenate([np.array(ordered, np.int64), *reduced]))).tolist()
         self._check_series(len(ordered))
         for number, metric in enumerate(source.metrics):
             if number:

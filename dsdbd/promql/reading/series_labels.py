@@ -72,7 +72,7 @@ def _from_columns(series: SeriesSet, rows: list[int], metric: Metric) -> list[La
             if ESCAPE in "".join([name, *texts]):
                 return None
             pairs = [*repeat(None, gaps), *zip(repeat(name), texts)]
-            columns[name] = [pairs[position] for position in positions.tolist()]
+            columns[name] = list(map(pairs.__getitem__, positions.tolist()))
             is_complete = is_complete and not gaps
     if metric.has_name_tag is not None and named != len(rows) * metric.has_name_tag:
         return None

@@ -6,13 +6,16 @@ query. A shard owner reduces the rows in the order of its files, so a long windo
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable, Sequence
+from itertools import accumulate, chain, compress
 from typing import Any, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.promql import kernel
 from dsdbd.promql.labels import Labels
 from dsdbd.promql.reading.selection import NS_PER_MS, Grid
 from dsdbd.system.memory.large_buffers import copied
@@ -81,6 +84,8 @@ def _pairs(holds: Bools, starts: Int64s) -> tuple[Int64s, Int64s]:
 
 
 def _before_resets(values: Floats, starts: Int64s) -> Floats:
+    if kernel.IS_COMPILED:
+        return kernel.compiled.before_resets(np.ascontiguousarray(values), starts)
     at, stretch = _pairs(values[1:] < values[:-1], starts)
     return np.bincount(stretch, values[at], len(starts)).astype(np.float64)
 
@@ -111,6 +116,8 @@ INNER: dict[str, Callable[[Floats, Int64s], Floats] | None] = {
 
 def _sums(values: Floats, starts: Int64s, lengths: Int64s) -> tuple[Floats, Floats] | None:
     """Return each stretch's sum in two parts, so that small values survive if large ones cancel each other."""
+    if kernel.IS_COMPILED:
+        return kernel.compiled.stretch_sums(np.ascontiguousarray(values), starts, _MAX_MAGNITUDE)
     peaks = np.maximum(np.maximum.reduceat(values, starts), -np.minimum.reduceat(values, starts))
     is_finite = np.isfinite(peaks)
     if (peaks[is_finite] > _MAX_MAGNITUDE).any():
@@ -123,17 +130,24 @@ def _sums(values: Floats, starts: Int64s, lengths: Int64s) -> tuple[Floats, Floa
     return np.add.reduceat(high, starts), np.where(is_finite, np.add.reduceat(low, starts), 0)
 
 
+def _has_long_gap(time_ns: Int64s, run_starts: Int64s) -> bool | None:
+    """Return whether a gap divides a run, or None if two samples are so close that only one of them may count."""
+    if kernel.IS_COMPILED:
+        return kernel.compiled.has_long_gap(np.ascontiguousarray(time_ns), run_starts, NS_PER_MS, _MAX_GAP_NS)
+    gaps_ns = time_ns[1:] - time_ns[:-1]
+    gaps_ns[run_starts[1:] - 1] = NS_PER_MS
+    return None if gaps_ns.min(initial=NS_PER_MS) < NS_PER_MS else bool(gaps_ns.max(initial=0) > _MAX_GAP_NS)
+
+
 def condensed(
     run_series: Int64s, run_starts: Int64s, time_ns: Int64s, values: Floats, function: str, grid: Grid
 ) -> Stretches | None:
     """Reduce runs without stale markers. Return None if that saves little, or if only the samples give the result."""
-    gaps_ns = time_ns[1:] - time_ns[:-1]
-    gaps_ns[run_starts[1:] - 1] = NS_PER_MS
-    if gaps_ns.min(initial=NS_PER_MS) < NS_PER_MS:  # Only one sample per millisecond counts.
+    starts = run_starts = np.ascontiguousarray(run_starts, np.int64)
+    if (has_long_gap := _has_long_gap(time_ns, run_starts)) is None:
         return None
-    starts = run_starts
-    if grid.step_ms or gaps_ns.max(initial=0) > _MAX_GAP_NS:
-        begins = np.append(True, gaps_ns > _MAX_GAP_NS)
+    if grid.step_ms or has_long_gap:
+        begins = np.append(True, np.diff(time_ns) > _MAX_GAP_NS) if has_long_gap else np.zeros(len(time_ns), np.bool_)
         begins[run_starts] = True
         time_ms = time_ns // NS_PER_MS
         for phase_ms in {grid.start_phase_ms, grid.end_phase_ms} if grid.step_ms else ():
@@ -162,13 +176,14 @@ def of_samples(labels: list[Labels], series: Int64s, time_ns: Int64s, values: Fl
 
 def in_order(parts: Sequence[Stretches], is_selected: Callable[[Labels], bool] | None) -> Stretches | None:
     """Sort stretches by their labels and times. Return None if the stretches of a series overlap."""
-    numbers: dict[Labels, int] = {}
-    of_parts = [np.array([numbers.setdefault(one, len(numbers)) for one in part.labels], np.int64) for part in parts]
-    distinct, rows = list(numbers), np.full(len(numbers), -1)
-    kept = [at for at, labels in enumerate(distinct) if is_selected is None or is_selected(labels)]
-    kept.sort(key=distinct.__getitem__)
-    ordered, rows[kept] = [distinct[at] for at in kept], np.arange(len(kept))
-    renumbered = [part._replace(series=rows[own[part.series]]) for part, own in zip(parts, of_parts, strict=True)]
+    every = list(chain.from_iterable(part.labels for part in parts))
+    kept = [at for at, labels in enumerate(every) if is_selected(labels)] if is_selected else list(range(len(every)))
+    kept.sort(key=every.__getitem__)
+    ordered, rows = list(map(every.__getitem__, kept)), np.full(len(every), -1)
+    is_new = list(map(operator.ne, ordered, [None, *ordered]))
+    ordered, rows[kept] = list(compress(ordered, is_new)), np.cumsum(np.array(is_new, np.bool_)) - 1
+    offsets = accumulate((len(part.labels) for part in parts), initial=0)
+    renumbered = [part._replace(series=rows[part.series + at]) for part, at in zip(parts, offsets, strict=False)]
     found = Stretches.joined(ordered, renumbered)
     order = np.lexsort((found.first_ms, found.series))
     found = found.take(order[np.count_nonzero(found.series < 0) :])
