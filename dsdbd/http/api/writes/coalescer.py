@@ -62,6 +62,8 @@ _MAX_GROUP_BYTES = 512 << 10
 """The maximum size of a group, per shard."""
 _MAX_SHARE_BYTES = _MAX_GROUP_BYTES // 3
 """The size per shard above which a large body is stored by itself, because its fixed costs are small."""
+_LARGE_PATIENCE = 4
+"""The factor by which large bodies may wait longer for their group, because the previous group also takes longer."""
 _MIN_SERIES_BYTES = _MAX_GROUP_BYTES // 2_048
 """The minimum size that a remote write's series counts for, which limits a group to about 2,000 series.
 
@@ -128,7 +130,7 @@ class WriteCoalescer:
         store_points = partial(self._store_group, _join_points)
         self._lines = GroupQueue[_Lines](store_texts, _MAX_GROUP_BYTES, self._shards_of)
         self._samples = GroupQueue[_Points](store_points, _MAX_GROUP_BYTES, self._shards_of)
-        self._large = GroupQueue[_Points](store_points, _MAX_GROUP_BYTES, self._shards_of)
+        self._large = GroupQueue[_Points](store_points, _MAX_GROUP_BYTES, self._shards_of, _LARGE_PATIENCE)
 
     def _shards_of(self, target: Target) -> int:
         """Return the number of shards in the target's newest shard group, up to ``_MAX_SHARDS``."""

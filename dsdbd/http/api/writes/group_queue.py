@@ -66,6 +66,7 @@ class GroupQueue(Generic[_Write]):
         store: Stores a non-empty group of requests, and reports the result to each of them.
         max_bytes: The size, per shard, that a group of several requests does not exceed.
         shards_of: Returns the number of shards among which a group is divided.
+        patience: The factor by which requests may wait longer than small writes.
     """
 
     def __init__(
@@ -73,10 +74,12 @@ class GroupQueue(Generic[_Write]):
         store: Callable[[Target, list[_Write]], Awaitable[None]],
         max_bytes: int,
         shards_of: Callable[[Target], int] = lambda _: 1,
+        patience: int = 1,
     ) -> None:
         self._store = store
         self._max_bytes = max_bytes
         self._shards_of = shards_of
+        self._patience = patience
         self._queues: dict[Target, _Queue[_Write]] = {}
         self._tasks: set[asyncio.Task[None] | None] = set()
 
@@ -96,7 +99,7 @@ class GroupQueue(Generic[_Write]):
         if is_full or (queue.current is None and len(queue.writes) >= queue.awaited):
             self._start(target, queue)
         elif queue.timer is None:
-            self._start_within(target, queue, _MAX_WAIT_S * queue.shards)
+            self._start_within(target, queue, _MAX_WAIT_S * self._patience * queue.shards)
 
     def _start_within(self, target: Target, queue: _Queue[_Write], delay_s: float) -> None:
         loop = asyncio.get_running_loop()
@@ -144,7 +147,7 @@ class GroupQueue(Generic[_Write]):
         queue.current, queue.awaited = None, answered + len(queue.writes)
         if queue.shards > 1 and answered and queue.awaited + queue.storing >= _MIN_BUSY_WRITES:
             pause_s = took_s * _PAUSE_PER_SHARD * (queue.shards - 1)
-            self._start_within(target, queue, min(pause_s, _MAX_WAIT_S * queue.shards))
+            self._start_within(target, queue, min(pause_s, _MAX_WAIT_S * self._patience * queue.shards))
         elif queue.writes:
             self._start(target, queue)
         else:

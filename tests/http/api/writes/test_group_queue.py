@@ -68,7 +68,7 @@ def test_only_a_full_group_starts_without_waiting(monkeypatch: pytest.MonkeyPatc
     assert asyncio.run(run()) == [[0], [1, 2, 3], [4, 5, 6]]
 
 
-def starts(arrivals_ms: list[int], shards: int, *, took_ms: int = 100) -> dict[int, list[int]]:
+def starts(arrivals_ms: list[int], shards: int, *, took_ms: int = 100, patience: int = 1) -> dict[int, list[int]]:
     """Return the groups of requests that arrive at the given times, by the simulated time of their start."""
 
     async def run() -> dict[int, list[int]]:
@@ -79,7 +79,7 @@ def starts(arrivals_ms: list[int], shards: int, *, took_ms: int = 100) -> dict[i
             groups.setdefault(round((loop.time() - began_s) * 100) * 10, []).extend(writes)
             await asyncio.sleep(took_ms / 1000)
 
-        queue: GroupQueue[int] = GroupQueue(store, 10, lambda _: shards)
+        queue: GroupQueue[int] = GroupQueue(store, 10, lambda _: shards, patience)
         for at_ms in arrivals_ms:
             loop.call_later(at_ms / 1000, queue.add, A, at_ms, 1)
         await asyncio.sleep(60)
@@ -107,6 +107,11 @@ def test_pause_is_limited_by_the_previous_group_and_the_shards() -> None:
 def test_pause_does_not_extend_the_longest_wait() -> None:
     assert starts([0, 10, 20], 6, took_ms=250) == {0: [0], 310: [10, 20]}
     assert starts([0, 10, 20], 6, took_ms=5_000) == {0: [0], 310: [10, 20]}
+
+
+def test_patience_multiplies_the_longest_wait() -> None:
+    assert starts([0, 10, 20], 6, took_ms=250, patience=4) == {0: [0], 500: [10, 20]}
+    assert starts([0, 10, 20], 6, took_ms=5_000, patience=4) == {0: [0], 1_210: [10, 20]}
 
 
 def test_queue_is_idle_again_after_an_unused_pause() -> None:
