@@ -16,6 +16,7 @@ idle    CPU time, requests and memory per node with default settings, once, afte
 cpu     CPU time with default settings, from the kernel's clocks of the daemons and their SQL workers. Each node's idle
         usage is measured in every round and subtracted. The sizes take turns while the other clusters are suspended,
         and the report shows medians. Capacity is a projection: it assumes one core per node, and no other limit.
+        Bulk writes are measured until the nodes are idle again, so that every size pays for its flushes.
         --quota compares it with a real rate; all quotas together must leave CPU time for the client.
         Processes that share a core evict each other from the CPU caches, which makes larger clusters look slower.
         --processes 12 gives every size that handicap, by running twelve single nodes or four clusters of three nodes.

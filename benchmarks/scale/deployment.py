@@ -71,6 +71,10 @@ class Deployment:
             workload.verify(response)
         return len(responses)
 
+    def is_warm(self, workload: Workload) -> bool:
+        """Return whether ``warm_up`` has been called for a workload."""
+        return workload in self._warm
+
     def warm_up(self, workload: Workload, count: int, connections: int) -> None:
         """Open connections and start SQL workers. The first call also fills the caches for ``count`` requests."""
         self.run(workload, connections if workload in self._warm else count, connections)

@@ -24,6 +24,8 @@ _DRAIN_S = 0.03
 _BASELINE_WINDOW_S = 0.5
 _QUIET_CORES, _QUIET_WINDOWS, _MAX_BASELINE_WINDOWS = 0.1, 5, 40
 _QUOTA_S = 4.0
+_IDLE_FLUSH_S = 7.0
+"""The time after the last write by which a node has started to flush a large amount of rows."""
 
 
 def measure_idle(deployment: Deployment, seconds: float, results: Results) -> None:
@@ -81,10 +83,15 @@ class Round:
         elif not (workload.is_heavy and workload.rows):
             count = max(count, 2 * connections)
         count = max(1, round(count * self.length))
-        deployment.warm_up(workload, count, connections)
+        # The flushes of bulk writes cost as much as the requests, and a fast cluster would leave them for later.
+        settles = workload.name == "bulk-write" and self.length >= 1
+        if not (settles and deployment.is_warm(workload)):
+            deployment.warm_up(workload, count, connections)
+            if settles:
+                self._settle()
         nodes = deployment.nodes if workload.name == "skew" and deployment.nodes[0].processes == 1 else []
         before = [stored_rows(node, workload.database) for node in nodes]
-        _, costs_s = self._send(workload, count, connections)
+        _, costs_s = self._send(workload, count, connections, settles=settles)
         busiest_s = sum(max(costs_s[at : at + size]) for at in range(0, len(costs_s), size))
         self.results.add(row, size, cpu_ms=sum(costs_s) * 1000, capacity=1 / busiest_s)
         self.results.add(row, size, imbalance=busiest_s * size / sum(costs_s))
@@ -97,7 +104,14 @@ class Round:
                 rate, _ = self._send(workload, max(2 * connections, round(projected * _QUOTA_S)), connections)
             self.results.add(row, size, quota_rate=rate * size / len(costs_s), quota_ratio=rate / projected)
 
-    def _send(self, workload: Workload, count: int, connections: int) -> tuple[float, list[float]]:
+    def _settle(self) -> None:
+        """Wait until the nodes have flushed and hashed the written rows."""
+        time.sleep(_IDLE_FLUSH_S)
+        idle_cores(self.deployment)
+
+    def _send(
+        self, workload: Workload, count: int, connections: int, *, settles: bool = False
+    ) -> tuple[float, list[float]]:
         """Return the requests per second, and each node's CPU seconds per request without its idle cost."""
         requests = self.deployment.next_requests(workload, count)
         time.sleep(_DRAIN_S)
@@ -105,10 +119,14 @@ class Round:
         responses = self.deployment.balancer.send(requests, connections)
         time.sleep(_DRAIN_S)  # A write is acknowledged before its second replica has stored it.
         elapsed_s, used_s = meter.read()
+        rate = len(requests) / (elapsed_s - _DRAIN_S)
+        if settles:
+            self._settle()
+            elapsed_s, used_s = meter.read()
         for response in responses:
             workload.verify(response)
         nodes = zip(used_s, self.idle_cores, strict=True)
         costs_s = [(cpu_s - idle * elapsed_s) / len(requests) for cpu_s, idle in nodes]
         if sum(costs_s) <= 0:
             raise ServerFailed(f"{workload.name}: the idle cost hides the cost of the requests; the host is overloaded")
-        return len(requests) / (elapsed_s - _DRAIN_S), costs_s
+        return rate, costs_s
