@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger("partition")
 _WRITE_TIMEOUT_S = 1.0
 _BACKGROUND_TIMEOUT_S = 30.0
+_SALT_LEVEL = 6
+_FLEET_VALUES_PER_SHARD = 8
 
 
 class PartitionAdvisor:
@@ -63,7 +65,10 @@ class PartitionAdvisor:
         history = [] if neighbour is None else await self._shared_survey(command, neighbour, timeout_s)
         if history is None and previous is not None:
             return replace(command, partition=previous)
-        partition = await asyncio.to_thread(_choose, policy, shard_count, previous, history or [], points, reshuffles)
+        # The first group of a policy has no history to keep together, but a few senders say little about the rest.
+        is_new = neighbour is None and state.feature_level >= _SALT_LEVEL
+        salted_from = 0 if reshuffles else _FLEET_VALUES_PER_SHARD * shard_count if is_new else None
+        partition = await asyncio.to_thread(_choose, policy, shard_count, previous, history or [], points, salted_from)
         start_ns, _ = shard_group_bounds(time_ns, policy.shard_group_duration_ns)
         is_first = not lookups.groups_overlapping(policy, start_ns - 1, time_ns)
         until_ns = _end_of_first_group(policy, self._node.clock.now_ns()) if is_first else None
@@ -99,15 +104,18 @@ def _choose(
     previous: Partition | None,
     history: list[TagLoads],
     points: Sequence[Points],
-    reshuffles: bool,
+    salted_from: int | None,
 ) -> Partition | None:
+    """Return a partition, which gets a new salt if its tag has at least ``salted_from`` values."""
     counter = LoadCounter()
     for loads in (*history, loads_of_points(points)):
         counter.add(loads)
     named = policy.partition_by if isinstance(policy.partition_by, str) else ""
     total = counter.result()
     partition = choose_partition(total, shard_count, previous, named)
-    return with_even_salt(partition, total, shard_count) if reshuffles and partition is not None else partition
+    if partition is None or salted_from is None or (tag := total.tags.get(partition.tag)) is None:
+        return partition
+    return with_even_salt(partition, total, shard_count) if len(tag.values) >= salted_from else partition
 
 
 def _end_of_first_group(policy: RetentionPolicy, now_ns: int) -> int:

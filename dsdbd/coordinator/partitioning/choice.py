@@ -26,6 +26,8 @@ _VALUES_PER_SHARD = 4
 """A value with less than the inverse of this share of a shard's fair load is never spread."""
 _MAX_IMBALANCE = 1.25
 _MAX_SALTS, _GOOD_DEVIATION = 2000, 0.1
+_MAX_PLACEMENTS = 1_000_000
+"""Limits the salts times the values that are tried, because the first write of a retention policy waits for them."""
 _OUTLIER_FACTOR, _MANY_SERIES, _MANY_VALUES = 4, 200, 100_000
 
 
@@ -59,7 +61,7 @@ def with_even_salt(partition: Partition, loads: TagLoads, shard_count: int) -> P
         return partition
     placed = [(value_hash(value), load) for value, load in tag.values.items() if value not in partition.spread]
     mean, best = sum(load for _, load in placed) / shard_count, (loads.total, partition.salt)
-    for salt in (partition.salt, *range(_MAX_SALTS)):
+    for salt in (partition.salt, *range(min(_MAX_SALTS, _MAX_PLACEMENTS // max(len(placed), 1)))):
         shards = [-mean] * shard_count
         for plain_hash, load in placed:
             shards[salted(plain_hash, salt) % shard_count] += load

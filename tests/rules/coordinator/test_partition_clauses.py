@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
+from dsdbd.meta.state.partitions import value_hash
 from tests.inprocess.programs import run_cli
 from tests.live.daemons import request, wait_until
 
@@ -53,6 +56,20 @@ def test_clauses_apply_to_new_groups_only(node):
     assert layouts(node, "d") == [("rack", 2), ("rack", 5), (None, 5), ("host", 2)]
     widths = [len(node.rows(f"SHOW {what}")[0]) for what in ("RETENTION POLICIES ON d", "SHARD GROUPS", "SHARDS")]
     assert widths == [5, 6, 8], "automatic partitioning must not add to InfluxDB's columns"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hosts", [20, 120])
+def test_first_write_of_a_fleet_is_distributed_evenly(node, hosts):
+    node.rows(f"CREATE DATABASE fleet{hosts} WITH REPLICATION 1 SHARDS 6")
+    for week, count in enumerate((hosts, 300)):
+        lines = [f"m,host=h{n} v=1 {week * WEEK_S}" for n in range(count)]
+        assert node.write("\n".join(lines), db=f"fleet{hosts}", precision="s").status == 204
+    state = node.call(lambda services: services.node.metadata.state)
+    first, second = (one.partition.salt for one in state.databases[f"fleet{hosts}"].policies["autogen"].shard_groups)
+    assert first == second and bool(first) == (hosts == 120)
+    assert hosts == 20 or max(Counter(value_hash(f"h{n}", first) % 6 for n in range(hosts)).values()) <= 22
+    assert all(len(node.rows(f"SELECT v FROM m WHERE host = 'h{n}'", db=f"fleet{hosts}")) == 2 for n in range(20))
 
 
 @pytest.mark.slow
