@@ -124,7 +124,7 @@ TARGETS = {
         "storage/scan/block_reader.py is_slow_to_trim trimmed_columns",
     ),
     "lists": (
-        "promql/reading/listing.py _adds_nothing",
+        "promql/reading/listing.py adds_nothing _has_only_metrics",
         "query/show/cached_lists.py",
         "storage/cold/cold_shard.py rows_token _is_within _inventories series_between",
         "storage/shard/schema.py live_series have_points _runs _among_values",

@@ -22,6 +22,7 @@ from dsdbd.promql.errors import TooLarge
 from dsdbd.promql.labels import BOUND_LABEL, Labels
 from dsdbd.promql.reading.inventory_search import InventorySearch
 from dsdbd.promql.reading.metric_names import Metric, Source, candidate_measurements, has_one_metric, sources
+from dsdbd.promql.reading.metric_table import metric_table
 from dsdbd.promql.reading.runs import SAMPLE_BYTES, SERIES_COST, sample_values
 from dsdbd.promql.reading.scan import source_predicate, stored_fields
 from dsdbd.promql.reading.selection import Selection, inexact
@@ -33,6 +34,7 @@ from dsdbd.query.show.conditions import take_series
 from dsdbd.query.show.series_in_time import series_in_time
 from dsdbd.query.summaries.stored_rows import scan_overlapping
 from dsdbd.storage import Inventory, InventoryRequest, StoredReader
+from dsdbd.storage.inventory.table import InventoryOutline
 from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 from dsdbd.system.memory import query_memory
 
@@ -132,7 +134,9 @@ def _add_shards(
         lister = _Lister(listed, request, reader, selection, cancelled)
         if lister.is_full():
             return
-        if (inventories := reader.inventories(InventoryRequest(names, cancelled))) is None:
+        if (
+            inventories := reader.inventories(InventoryRequest(names, cancelled, is_needless=lister.adds_nothing))
+        ) is None:
             lister.add_measurements(None)
         for inventory in inventories or ():
             lister.add_inventory(inventory)
@@ -164,8 +168,11 @@ class _Lister(NamedTuple):
     def add_measurements(self, names: Sequence[str] | None) -> None:
         """Read the given measurements, or all of them, one at a time."""
         check_may_wait()
+        lists_metrics = self.request.kind == "values" and self.request.label == NAME_LABEL
         for source in sources(self.reader, self.selection, with_infinite_bound=False, among=names):
             self.check_cancelled()
+            if lists_metrics and self.listed.texts.issuperset(metric.name for metric in source.metrics):
+                continue
             for metric, series in _series_by_metric(self.reader, source, self.selection):
                 self._add_metric(metric, series)
 
@@ -192,8 +199,6 @@ class _Lister(NamedTuple):
     def add_inventory(self, inventory: Inventory) -> None:
         """Add what the inventory proves, and then read the measurements that may have further entries."""
         check_may_scan(_LOOKUP_COST + inventory.tags.count // _SERIES_PER_VALUE)
-        if inventory.derived is None and self._adds_nothing(inventory):
-            return
         certain, doubtful = inventory.between(*self.selection.times_ns())
         if inventory.derived is None or self.request.kind == "series":
             self._search(inventory, certain, doubtful)
@@ -211,16 +216,18 @@ class _Lister(NamedTuple):
             self.listed.texts.update(own.texts)
         self.listed.check_size()
 
-    def _adds_nothing(self, inventory: Inventory) -> bool:
+    def adds_nothing(self, inventory: InventoryOutline) -> bool:
         """Return True if the result already has every name or value in an inventory, as it does for most old shards."""
         kind, label, known = self.request.kind, self.request.label, self.listed.texts
-        if kind == "series" or inventory.unlisted or not known:
+        if kind == "series" or not known:
             return False
         if kind == "names":
             keys = {key for fields in set(inventory.fields) for key, _ in fields}
             adds_labels = "count" in keys or NATIVE in keys or has_changed_types(keys)
             return not adds_labels and known.issuperset(map(original_label, inventory.tags.names()))
-        if label in (NAME_LABEL, BOUND_LABEL, "quantile"):  # These values also come from the names of fields.
+        if label == NAME_LABEL:
+            return _has_only_metrics(inventory, self.selection, known)
+        if label in (BOUND_LABEL, "quantile"):  # These values also come from the names of fields.
             return False
         values = inventory.tags.values(stored_name(label))
         return len(values) <= len(known) and known.issuperset(map(original_label, values.to_pylist()))
@@ -275,6 +282,18 @@ class _Lister(NamedTuple):
         for _, with_name in search.names(rows, self.listed.texts):
             found |= with_name
         return found
+
+
+def _has_only_metrics(inventory: InventoryOutline, selection: Selection, known: set[str]) -> bool:
+    """Return True if every metric that a selection can find in an inventory has one of the known names."""
+    table = metric_table(inventory.names, inventory.fields, selection.exact_names())
+    are_all_named = bool(inventory.tags.with_key(NAME_LABEL).all())
+    # As in ``InventorySearch``, the fields that deletes have left can have other metrics.
+    is_unsure = table.has_only_markers | (table.has_several_fields & inventory.may_have_deletes)
+    if (table.has_changed_types | (is_unsure & ~(table.is_remote_write & are_all_named))).any():
+        return False
+    names = (one.names[one.families % 2 == 1] if are_all_named else one.names for one in table.groups)
+    return all(known.issuperset(some.tolist()) for some in names)
 
 
 def _add_series(listed: Listed, series: SeriesSet, metric: Metric, limit: int) -> None:

@@ -151,7 +151,7 @@ class ColdShard:
                 with contextlib.suppress(CorruptData, FileNotFoundError):  # The stored inventory handles these errors.
                     yield from (inventory_of_part(self.shard.directory, part, keys) for part in parts)
                     return
-        if (inventory := stored_inventory(self.shard, request.is_stopped)) is not None:
+        if (inventory := stored_inventory(self.shard, request.is_stopped, request.is_needless)) is not None:
             yield inventory
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:

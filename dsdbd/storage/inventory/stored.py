@@ -18,7 +18,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.inventory.files import CombinedFiles
 from dsdbd.storage.inventory.note import InventoryNote, NoteTags
 from dsdbd.storage.inventory.parts import FileReader
-from dsdbd.storage.inventory.table import Inventory
+from dsdbd.storage.inventory.table import Inventory, InventoryOutline
 from dsdbd.storage.inventory.times import Deletes, RunBounds, SeriesTimes
 from dsdbd.storage.manifest.contents import Manifest, Part
 from dsdbd.storage.manifest.listing import fingerprint_of
@@ -34,8 +34,12 @@ _MIN_PREPARED_FILES, _MIN_PREPARED_SERIES = 32, 8_192
 _PREPARATION_BYTES_PER_SERIES = 100
 
 
-def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inventory | None:
-    """Return the inventory of a shard without loading the shard, or None if ``is_stopped`` interrupts the work.
+def stored_inventory(
+    shard: Shard,
+    is_stopped: Callable[[], bool] = bool,
+    is_needless: Callable[[InventoryOutline], bool] | None = None,
+) -> Inventory | None:
+    """Return the inventory of a shard without loading the shard, or None if one of the functions returns True.
 
     Raises OSError, WouldBlock or a query memory error.
     """
@@ -50,7 +54,11 @@ def stored_inventory(shard: Shard, is_stopped: Callable[[], bool] = bool) -> Inv
                     cleanup.enter_context(view.state.generations.keeping(paths))
             note = note or _build(shard, manifest, files, is_stopped)
         if note is not None:
-            return _unpack(note, manifest.names, view.tombstones)._replace(unlisted=view.unflushed_measurements())
+            fields, unlisted = tuple(map(note.schemas.__getitem__, note.schema_of)), view.unflushed_measurements()
+            outline = InventoryOutline(tuple(manifest.names), fields, NoteTags(note), bool(view.tombstones))
+            if is_needless is not None and not unlisted and is_needless(outline):
+                return None
+            return _unpack(note, outline, view.tombstones)._replace(unlisted=unlisted)
     return None
 
 
@@ -109,9 +117,10 @@ def _build(shard: Shard, manifest: Manifest, files: bytes, is_stopped: Callable[
     return note
 
 
-def _unpack(note: InventoryNote, names: Sequence[str], tombstones: Sequence[Tombstone]) -> Inventory:
+def _unpack(note: InventoryNote, outline: InventoryOutline, tombstones: Sequence[Tombstone]) -> Inventory:
     query_memory.reserve(_ROW_BYTES * note.count)
-    measurements, tags, bounds = note.measurements.array(), NoteTags(note), note.times.array().reshape(2, note.count)
+    names, fields, tags, _ = outline
+    measurements, bounds = note.measurements.array(), note.times.array().reshape(2, note.count)
     deletes, times = Deletes(tombstones, names), SeriesTimes(bounds)
     is_affected = np.zeros(len(names), np.bool_)
     for rows, *_ in deletes.selecting(measurements, lambda predicate, at: tags.matches(predicate)[at]):
@@ -120,5 +129,4 @@ def _unpack(note: InventoryNote, names: Sequence[str], tombstones: Sequence[Tomb
         runs = RunBounds(np.arange(note.count), bounds[0], bounds[1], note.newest.array())
         times = SeriesTimes.empty(note.count)
         times.add(runs, deletes.apply(runs, measurements, tags))
-    fields = tuple(map(note.schemas.__getitem__, note.schema_of))
-    return Inventory(tuple(names), fields, deleted_from, measurements, tags, times)
+    return Inventory(names, fields, deleted_from, measurements, tags, times)

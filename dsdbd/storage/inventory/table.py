@@ -20,6 +20,15 @@ StoredFields = frozenset[tuple[str, FieldType]]
 """The storage keys and types of a measurement's fields."""
 
 
+class InventoryOutline(NamedTuple):
+    """The parts of an inventory that are known without decoding its rows. They may include deleted series."""
+
+    names: tuple[str, ...]
+    fields: tuple[StoredFields, ...]
+    tags: TagTable
+    may_have_deletes: bool
+
+
 class Inventory(NamedTuple):
     """A table with at least one row for each series that has points. Other rows have no time bounds.
 

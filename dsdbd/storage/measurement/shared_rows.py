@@ -66,7 +66,7 @@ class SharedRows:
     def series(self) -> Int64s:
         """Return the distinct IDs of the series that have rows."""
         found = np.concatenate([series_of(self.file.columns[places]) for _, places in self._columns])
-        return np.sort(found) if len(self._columns) == 1 else np.unique(found)
+        return np.sort(found) if len(self._columns) == 1 else _distinct(found)
 
     def rows_of(self, fields: Container[str] | None = None, series: Int64s | None = None) -> list[Rows]:
         """Return one batch of rows per field, sorted by series and time. Raises CorruptData or OSError.
@@ -99,6 +99,12 @@ class SharedRows:
         found = [MemoryBlock.from_unsorted(rows) for rows in in_portions(self.rows_of())]
         self._blocks = [weakref.ref(block) for block in found]
         return found
+
+
+def _distinct(series: Int64s) -> Int64s:
+    """Return the sorted distinct IDs. Sorting is several times faster than the hash table of ``np.unique``."""
+    ordered = np.sort(series)
+    return ordered[series_starts(ordered)]
 
 
 def sorted_blocks(parts: Sequence[Rows]) -> list[MemoryBlock]:
@@ -147,5 +153,5 @@ def summary_of_shared(
                 add_type(types, key, kind)
     if not types:
         return EMPTY_SUMMARY
-    known = np.unique(np.concatenate(series)) if series else _ONLY_SERIES
+    known = _distinct(np.concatenate(series)) if series else _ONLY_SERIES
     return MeasurementSummary(types, frozenset(entry.tag_keys(known)), tuple(extents))

@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import MeasurementSummary, MultiScanRequest, ScanChunk, ScanRequest, SeriesSet
-from dsdbd.storage.inventory.table import Inventory
+from dsdbd.storage.inventory.table import Inventory, InventoryOutline
 
 
 class Token(NamedTuple):
@@ -30,12 +30,15 @@ class InventoryRequest(NamedTuple):
         measurements: The measurements, or None for all.
         tag_keys: If given, the caller lists only tag values, and needs no tag that this function rejects.
         prefers_index: Whether the caller is better served by ``series`` if the measurements are large and indexed.
+        is_needless: Tells from an outline that the caller has no use for the rows of an inventory, which may then be
+            omitted.
     """
 
     measurements: Collection[str] | None
     is_stopped: Callable[[], bool]
     tag_keys: Callable[[str], bool] | None = None
     prefers_index: bool = False
+    is_needless: Callable[[InventoryOutline], bool] | None = None
 
 
 class StoredReader(Protocol):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -31,6 +33,7 @@ from dsdbd.storage import Shard, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.cold.cold_shard import ColdShard
 from dsdbd.storage.cold.shared_parts import SharedParts
+from dsdbd.storage.inventory import stored
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
@@ -262,6 +265,46 @@ def test_lists_do_not_visit_every_measurement(store: Store, flushes: bool) -> No
         request = values_of(NAME_LABEL, Matcher("pod", "=", "a"), times_ms=times_ms)
         assert len(listed(resident_readers(store), request)) == count
     assert len(state.made) <= 5
+
+
+@pytest.mark.parametrize("deletes", [False, True])
+def test_old_shards_that_add_nothing_are_not_decoded(store: Store, deletes: bool) -> None:
+    for time_ms, metrics in ((110, 30), (210, 30), (310, 31), (410, 30)):
+        scrape(store, time_ms, "ab", metrics)
+    store.flush()
+    if deletes:
+        tombstones = [Tombstone(name, None, MIN_NS, MAX_NS, 500) for name in ("r3", "r30")]
+        store.delete_all([(key_of(1), tombstones), (key_of(3), tombstones)])
+    names = ListRequest("names", (Selection((), 0, 1_000),), "")
+    for request, decoded in ((values_of(NAME_LABEL), 2 + deletes), (values_of("pod"), 1), (names, 1)):
+        with mock.patch.object(stored, "_unpack", wraps=stored._unpack) as unpack:
+            assert listed(cold_readers(store), request) == listed(plain_readers(store), request)
+        assert unpack.call_count == decoded
+
+
+@pytest.mark.parametrize("seed", range(by_profile(quick=3, full=60)))
+def test_metric_names_of_similar_old_shards(store: Store, seed: int) -> None:
+    """Most shards repeat the first one, and differ in a field, a ``__name__`` tag or a delete."""
+    choose, names = random.Random(seed), ["r1", "m", "single", "histogram", "summary"]
+    common = [(name, has_tag, key) for name in names for has_tag in (False, True) for key in set(FIELDS[name])]
+    common = choose.sample(sorted(common), choose.choice([2, 6]))
+    for number in (1, 2, 3):
+        own = [
+            *choose.sample(common, len(common) - choose.randrange(2)),
+            *[choose.choice(common)] * choose.randrange(2),
+        ]
+        if choose.random() < 0.4:
+            own.append((name := choose.choice(common)[0], choose.random() < 0.5, choose.choice(FIELDS[name])))
+        values = [
+            (name, {NAME_LABEL: name} if tag else {}, key, number * WIDTH_MS + at)
+            for at, (name, tag, key) in enumerate(own)
+        ]
+        store.submit(key_of(number), samples(number, values)).result(20)
+        store.flush()
+        if choose.random() < 0.5:
+            name, *_, time_ms = choose.choice(values)
+            store.delete_all([(key_of(number), [Tombstone(name, None, MIN_NS, time_ms * NS_PER_MS, 9)])])
+    assert listed(cold_readers(store), values_of(NAME_LABEL)) == listed(plain_readers(store), values_of(NAME_LABEL))
 
 
 def test_repeated_lists_do_not_block(store: Store) -> None:
