@@ -38,6 +38,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MAX_COPIED_ROWS": 8,
         "_SAMPLE_SERIES": 2,
         "_MAX_SERIES_FOR_ALL_TAGS": 4,
+        "_MIN_SERIES_PER_MATCH": 2,
         "_MAX_SERIES_BY_KEY": 2,
     },
     "cold.shared_parts": {"_MAX_KEPT_BYTES": 1024},

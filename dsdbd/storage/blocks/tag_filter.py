@@ -92,7 +92,8 @@ def used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:
 
 
 def _is_among(column: TagColumn, values: set[str]) -> Bools:
-    by_value = pc.is_in(StringDictionary.of(column.values).array, pa.array(list(values), pa.large_string()))
+    array, wanted = StringDictionary.of(column.values).array, pa.array(list(values), pa.large_string())
+    by_value = pc.equal(array, wanted[0]) if len(wanted) == 1 else pc.is_in(array, wanted)  # Hashing is slower.
     return _by_series(column, by_value, if_absent="" in values)
 
 

@@ -36,6 +36,8 @@ _MAX_COPIED_ROWS = 2_048
 _SAMPLE_SERIES = 256
 _MAX_SERIES_FOR_ALL_TAGS = 32_768
 """In a larger file, the other tags are decoded only if the tags of the predicate match a series."""
+_MIN_SERIES_PER_MATCH = 32
+"""If so few series of such a file match, indexing them again is faster than recognizing the previous file's series."""
 _MAX_SERIES_BY_KEY = 8
 """Up to this many series are indexed one at a time, which avoids the fixed cost of Arrow's kernels."""
 _TABLE_SETS_PER_CACHE = 8
@@ -169,10 +171,14 @@ class Selector:
     def _matching_runs(self, segment: Segment, part: Part) -> Runs | None:
         predicate, count, chosen = self._wanted.predicate, part.series, None
         if count > _MAX_SERIES_FOR_ALL_TAGS and predicate != EVERY_SERIES:
-            chosen = np.flatnonzero(matching(predicate, segment.read_some_tags(keys_of(predicate))[1], count))
-            if not len(chosen):
+            _, tested = segment.read_some_tags(keys_of(predicate))
+            if not len(chosen := np.flatnonzero(matching(predicate, tested, count))):
                 return None
-        table, digest = self._run_table(segment, part)
+        if chosen is not None and len(chosen) * _MIN_SERIES_PER_MATCH <= count:
+            table = segment.read_run_table(segment.tags.keys() - tested.keys())
+            table, digest, self._last = replace(table, tags={**table.tags, **tested}), b"", None
+        else:
+            table, digest = self._run_table(segment, part)
         if self._last is None or self._last[0] != digest:
             chosen = np.flatnonzero(matching(predicate, table.tags, count)) if chosen is None else chosen
             if self._wanted.is_sample:

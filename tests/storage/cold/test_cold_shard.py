@@ -98,6 +98,7 @@ def test_cold_reads_equal_indexed_reads(store: Store, tmp_path: Path, monkeypatc
     monkeypatch.setattr(selection, "_MAX_COPIED_ROWS", chance.choice([0, 10, 1_000]))
     monkeypatch.setattr(selection, "_SAMPLE_SERIES", 2)
     monkeypatch.setattr(selection, "_MAX_SERIES_FOR_ALL_TAGS", 5)
+    monkeypatch.setattr(selection, "_MIN_SERIES_PER_MATCH", 3)
     monkeypatch.setattr(shared_segment, "GROUP_ROWS", chance.choice([7, 1_000]))
     monkeypatch.setattr(residency, "_MAX_SMALL_SHARD_FILES", -1)
     monkeypatch.setattr(cold_shard, "_MANY_MEASUREMENTS", 1 if seed % 2 else 16)
