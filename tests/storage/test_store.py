@@ -238,7 +238,7 @@ def test_names_cannot_escape_the_data_directory(tmp_path: Path) -> None:
 def test_removed_shards_do_not_reappear(tmp_path: Path) -> None:
     store = open_store(tmp_path)
     for key in (KEY, OTHER):
-        put(store, 1, [("a", 1, {"i": 1})], key=key)
+        put(store, 1, [("a", 1, {"i": 1, "s": "text"})], key=key)  # A file stays open only after pyarrow has read it.
     store.flush(1)
     put(store, 2, [("a", 2, {"i": 2})])
     gone = store.shard(1)
