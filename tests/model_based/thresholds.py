@@ -135,6 +135,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "segment.file_digest": {"FILE_CHUNK_BYTES": 2048},
     "segment.footer_cache": {"_MIN_ROW_GROUPS": 2, "_MIN_PARSES": 2, "_MAX_COUNTED_FILES": 8},
     "segment.format": {"ROW_GROUP_ROWS": 8},
+    "segment.parquet.numeric_file": {"_MAX_VALUES_TOGETHER": 32},
     "segment.shared_segment": {
         "GROUP_ROWS": 16,
         "_GROUP_COLUMNS": 6,
@@ -247,6 +248,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "catalog.series_catalog._KEY_BYTES",
         "background.warmup._FOOTER_BYTES",
         "cold.cold_shard._KEY_BYTES",
+        "cold.selection._CHUNK_BYTES",
         "cold.selection._ROW_GROUP_BYTES",
         "cold.selection._RUN_BYTES",
         "cold.selection._SOURCE_BYTES",

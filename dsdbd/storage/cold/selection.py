@@ -42,8 +42,8 @@ _MAX_SERIES_BY_KEY = 8
 """Up to this many series are indexed one at a time, which avoids the fixed cost of Arrow's kernels."""
 _TABLE_SETS_PER_CACHE = 8
 """The series of a measurement's files are cached only if the cache has room for those of this many shards."""
-_SOURCE_BYTES, _RUN_BYTES, _ROW_GROUP_BYTES = 4_000, 56, 80
-"""The memory used per file, per selected series in a file, and per row group of an open file."""
+_SOURCE_BYTES, _RUN_BYTES, _ROW_GROUP_BYTES, _CHUNK_BYTES = 4_000, 56, 150, 24
+"""The memory used per file, per selected series in a file, per row group of an open file, and per field of a group."""
 
 
 class Wanted(NamedTuple):
@@ -138,7 +138,8 @@ class Selector:
         key = self._snapshot.version, part.file
         segment = self._cache.get(key) or self._directory.open(self._directory.path / part.file.path, 0, 0)
         try:
-            self._cache.put(key, segment, _SOURCE_BYTES + _ROW_GROUP_BYTES * segment.row_groups)
+            group_bytes = _ROW_GROUP_BYTES + _CHUNK_BYTES * len(segment.fields)
+            self._cache.put(key, segment, _SOURCE_BYTES + group_bytes * segment.row_groups)
             self._reserve(_RUN_BYTES * part.series)
             runs = self._matching_runs(segment, part)
             if runs is None:

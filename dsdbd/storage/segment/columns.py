@@ -203,22 +203,24 @@ class ColumnReader:
         rows, found = self.bounds[groups[-1] + 1] - self.bounds[groups[0]], {}
         is_wide = len(names) >= _MIN_THREADS and rows * len(names) >= _MIN_VALUES_FOR_THREADS
         if self.numeric is not None and not (is_wide and _has_threads()):
-            for name in names:
-                if (column := self._decode_compiled(self.numeric, name, groups[0], groups[-1] + 1)) is not None:
-                    found[name] = column
+            found = self._decode_compiled(self.numeric, names, groups)
         if len(found) < len(names):
             found |= self._decode_with_pyarrow([name for name in names if name not in found], groups, rows)
         return found
 
-    def _decode_compiled(self, file: NumericFile, name: str, first: int, stop: int) -> Column | None:
-        if (found := file.read(name, first, stop, self.unit_ns if name == TIME else 1)) is None:
-            return None
-        values, valid = found
-        if name == TIME and self._nanos:
-            if (nanos := file.read(NANOS, first, stop)) is None:
-                return None
-            values += nanos[0]
-        return Column(FieldType.FLOAT if values.dtype.kind == "f" else FieldType.INTEGER, values, valid)
+    def _decode_compiled(self, file: NumericFile, names: list[str], groups: list[int]) -> dict[str, Column]:
+        factors = dict.fromkeys(names, 1)
+        if TIME in factors:
+            factors |= {TIME: self.unit_ns, NANOS: 1} if self._nanos else {TIME: self.unit_ns}
+        found = file.read(factors, groups[0], groups[-1] + 1)
+        if NANOS in factors:
+            times, nanos = found.pop(TIME, None), found.pop(NANOS, None)
+            if times is not None and nanos is not None:
+                found[TIME] = np.add(times[0], nanos[0], out=times[0]), None
+        return {
+            name: Column(FieldType.FLOAT if values.dtype.kind == "f" else FieldType.INTEGER, values, valid)
+            for name, (values, valid) in found.items()
+        }
 
     def _decode_with_pyarrow(self, names: list[str], groups: list[int], rows: int) -> dict[str, Column]:
         reader = open_reader(self._path, self._cache, self._id)

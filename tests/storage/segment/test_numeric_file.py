@@ -69,9 +69,11 @@ def test_all_encodings_widths_and_page_sizes_match_pyarrow(tmp_path, seed):
     stop = int(chance.integers(first, len(outline.rows))) + 1
     with pq.ParquetFile(path) as reference:
         table = reference.read_row_groups(range(first, stop))
-    for name in table.column_names:
-        factor = 1_000 if name.startswith("int64") and seed % 2 else 1
-        assert_equal(file.read(name, first, stop, factor), table[name], factor)
+    factors = {name: 1_000 if name.startswith("int64") and seed % 2 else 1 for name in table.column_names}
+    found = file.read(factors | {"unknown": 1}, first, stop)
+    assert found.keys() == factors.keys()
+    for name, factor in factors.items():
+        assert_equal(found[name], table[name], factor)
 
 
 def everything(path):
@@ -109,10 +111,10 @@ def test_a_replaced_or_foreign_file_is_declined(tmp_path):
     _, file = open_file(path, b"dsdb")
     (tmp_path / "copy").write_bytes(path.read_bytes())
     (tmp_path / "copy").replace(path)
-    assert file.read(name, 0, 1) is None
+    assert file.read({name: 1}, 0, 1) == {}
     for options in ({"write_page_checksum": False}, {"data_page_version": "2.0"}):
         write_random(path, chance, 50, **options)
-        assert open_file(path, b"dsdb")[1].read(name, 0, 1) is None
+        assert open_file(path, b"dsdb")[1].read({name: 1}, 0, 1) == {}
     write_random(path, chance, 50, compression="snappy")
     assert open_file(path, b"dsdb") is None
 
@@ -130,7 +132,7 @@ def test_a_flipped_bit_never_changes_a_value(tmp_path, seed):
         path.write_bytes(damaged)
         _, file = open_file(path, b"dsdb")
         for name in table.column_names:
-            if (found := file.read(name, 0, 2)) is None:
+            if (found := file.read({name: 1}, 0, 2).get(name)) is None:
                 declined += 1
             else:
                 assert_equal(found, table[name])
@@ -156,7 +158,8 @@ def test_arbitrary_footers_and_decompressed_pages_stay_in_bounds(tmp_path, monke
         monkeypatch.setattr(numeric_file, "_decompress", lambda frames, size: damage(decompress(frames, size), 0, size))
         with contextlib.suppress(UnicodeDecodeError):
             if opened := open_file(path, b"dsdb"):
-                found = [opened[1].read(name, 0, 2) for name in table.column_names]
+                found = [opened[1].read({name: 1}, 0, 2).get(name) for name in table.column_names]
+                opened[1].read(dict.fromkeys(table.column_names, 1), 0, 2)
                 outcomes.update(one and len(one[0]) for one in found)
     assert outcomes == {None, 300}
 

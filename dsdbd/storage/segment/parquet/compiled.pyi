@@ -4,13 +4,10 @@ from typing import Any
 from dsdbd.model.columns import Bools, Int64s
 
 def parse_footer(data: bytes, key: bytes) -> tuple[bytes, list[tuple[bytes, int, bool]], list[int], bytes] | None: ...
-def read_column(
+def read_columns(
     path: bytes,
     inode: int,
     size: int,
-    chunks: Int64s,
+    columns: list[tuple[Int64s, Any, int, bool]],
     decompress: Callable[[memoryview, int], Any],
-    dtype: Any,
-    factor: int,
-    nullable: bool,
-) -> tuple[Any, Bools | None] | None: ...
+) -> list[tuple[Any, Bools | None]] | None: ...

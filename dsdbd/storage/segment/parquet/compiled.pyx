@@ -22,10 +22,17 @@ cdef extern from "footer.hpp" namespace "dsdb_parquet" nogil:
 
 cdef extern from "pages.hpp" namespace "dsdb_parquet" nogil:
     cdef cppclass Pages:
-        int64_t frames_size, decompressed_size, rows
-        uint8_t* frames "frames.get"()
-        bint read(const char*, uint64_t, int64_t, const int64_t*, int64_t) except +
+        int64_t decompressed_size, rows
+        bint read(const char*, uint64_t, int64_t, const int64_t*, int64_t, vector[uint8_t]&) except +
         bint decode(const uint8_t*, int, uint64_t, void*, uint8_t*) except +
+
+cdef struct Job:
+    const int64_t* chunks
+    int64_t count
+    int width
+    uint64_t factor
+    uint8_t* values
+    uint8_t* valid
 
 cdef int64_t VALUES_WITH_GIL = 60_000
 """Reacquiring the GIL can take longer than decoding this many values."""
@@ -52,27 +59,48 @@ def parse_footer(bytes data, bytes key):
     return footer.value, columns, footer.rows, chunks
 
 
-def read_column(bytes path, uint64_t inode, int64_t size, chunks, decompress, dtype, uint64_t factor, bint nullable):
-    """Return the values and the validity mask of the chunks, given as rows of offset, size and row count, or None."""
-    cdef Pages pages
-    cdef int64_t count = len(chunks)
-    cdef const int64_t* places = <int64_t*> address(chunks, 24 * count)
+def read_columns(bytes path, uint64_t inode, int64_t size, list columns, decompress):
+    """Return the values and the validity mask of each column, or None.
+
+    A column is its chunks as rows of offset, size and row count, its dtype, its factor, and whether it is nullable. All
+    columns take each step together, because reacquiring the GIL can take longer than a step.
+    """
+    cdef vector[Pages] pages = vector[Pages](len(columns))
+    cdef vector[Job] jobs
+    cdef vector[uint8_t] frames
     cdef const char* name = path
-    cdef int width = 8 if dtype.itemsize == 8 else 4
-    cdef bint is_intact
+    cdef int64_t total = 0, values = 0
+    cdef size_t at
+    cdef bint is_intact = True
+    for chunks, dtype, factor, _ in columns:
+        width = 8 if dtype.itemsize == 8 else 4
+        jobs.push_back(Job(<int64_t*> address(chunks, 24 * len(chunks)), len(chunks), width, factor, NULL, NULL))
     with nogil:
-        is_intact = pages.read(name, inode, size, places, count)
-    if not is_intact or not pages.decompressed_size:
+        for at in range(jobs.size()):
+            is_intact = is_intact and pages[at].read(name, inode, size, jobs[at].chunks, jobs[at].count, frames)
+            total, values = total + pages[at].decompressed_size, values + pages[at].rows
+    if not is_intact or not total:
         return None
-    frames = PyMemoryView_FromMemory(<char*> pages.frames(), pages.frames_size, PyBUF_READ)
-    decompressed = decompress(frames, pages.decompressed_size)
-    values, valid = empty(pages.rows, dtype), empty(pages.rows, BOOL) if nullable else None
-    cdef const uint8_t* data = address(decompressed, pages.decompressed_size)
-    cdef uint8_t* out = address(values, width * pages.rows)
-    cdef uint8_t* mask = address(valid, pages.rows) if nullable else NULL
-    if pages.rows <= VALUES_WITH_GIL:
-        is_intact = pages.decode(data, width, factor, out, mask)
+    decompressed = decompress(PyMemoryView_FromMemory(<char*> frames.data(), frames.size(), PyBUF_READ), total)
+    cdef const uint8_t* data = address(decompressed, total)
+    found = []
+    for at, (_, dtype, _, nullable) in enumerate(columns):
+        array, valid = empty(pages[at].rows, dtype), empty(pages[at].rows, BOOL) if nullable else None
+        jobs[at].values = address(array, jobs[at].width * pages[at].rows)
+        jobs[at].valid = address(valid, pages[at].rows) if nullable else NULL
+        found.append((array, valid))
+    if values <= VALUES_WITH_GIL:
+        is_intact = decode(pages, jobs, data)
     else:
         with nogil:
-            is_intact = pages.decode(data, width, factor, out, mask)
-    return (values, valid) if is_intact else None
+            is_intact = decode(pages, jobs, data)
+    return found if is_intact else None
+
+
+cdef bint decode(vector[Pages]& pages, vector[Job]& jobs, const uint8_t* data) except -1 nogil:
+    cdef size_t at
+    for at in range(jobs.size()):
+        if not pages[at].decode(data, jobs[at].width, jobs[at].factor, jobs[at].values, jobs[at].valid):
+            return False
+        data += pages[at].decompressed_size
+    return True

@@ -6,6 +6,7 @@ uses pyarrow, which therefore remains the only judge of corruption.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 from collections.abc import Mapping
@@ -17,6 +18,7 @@ import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.storage.segment.format import ROW_GROUP_ROWS
 
 try:
     from dsdbd.storage.segment.parquet import compiled
@@ -34,6 +36,8 @@ _FIELD_TYPES = {
     _BYTE_ARRAY: FieldType.STRING,
 }
 _DTYPES = {_INT32: np.dtype(np.int32), _INT64: np.dtype(np.int64), _DOUBLE: np.dtype(np.float64)}
+_MAX_VALUES_TOGETHER = 1 << 19
+"""Columns are decoded together up to about this many values, which limits the size of the decompressed pages."""
 _decompress = pa.Codec("zstd").decompress
 
 
@@ -58,17 +62,23 @@ class NumericFile:
         self._chunks = chunks
         """The offset, the size and the rows, by column and row group."""
 
-    def read(self, name: str, first: int, stop: int, factor: int = 1) -> tuple[Any, Bools | None] | None:
-        """Return a column's integers times ``factor``, or its floats, and a mask if any is null. Raises MemoryError."""
-        if (column := self._columns.get(name)) is None:
-            return None
-        at, kind, nullable = column
-        chunks = self._chunks[at, first:stop]
-        try:
-            found = compiled.read_column(*self._file, chunks, _decompress, _DTYPES[kind], factor, nullable)
-        except OSError:  # The frames do not have the sizes in their headers.
-            return None
-        return (found[0], None) if found is not None and found[1] is not None and found[1].all() else found
+    def read(self, factors: Mapping[str, int], first: int, stop: int) -> dict[str, tuple[Any, Bools | None]]:
+        """Decode columns of some row groups, and omit those that cannot be decoded. Raises MemoryError.
+
+        Each column has its floats or its integers times its factor, and a mask if any value is null.
+        """
+        names, found = [name for name in factors if name in self._columns], {}
+        together = max(_MAX_VALUES_TOGETHER // ((stop - first) * ROW_GROUP_ROWS), 1)
+        for start in range(0, len(names), together):
+            some, columns = names[start : start + together], []
+            for name in some:
+                at, kind, nullable = self._columns[name]
+                columns.append((self._chunks[at, first:stop], _DTYPES[kind], factors[name], nullable))
+            with contextlib.suppress(OSError):  # The frames do not have the sizes in their headers.
+                decoded = compiled.read_columns(*self._file, columns, _decompress)
+                for name, (values, valid) in zip(some, decoded or (), strict=False):
+                    found[name] = values, None if valid is None or valid.all() else valid
+        return found
 
 
 def open_file(path: Path, key: bytes) -> tuple[Outline, NumericFile] | None:

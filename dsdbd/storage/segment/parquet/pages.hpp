@@ -9,8 +9,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <memory>
-
 #include "encodings.hpp"
 
 namespace dsdb_parquet {
@@ -45,26 +43,28 @@ public:
 
 class Pages {
 public:
-    std::unique_ptr<uint8_t[]> frames;
-    int64_t frames_size = 0, decompressed_size = 0, rows = 0;
+    int64_t decompressed_size = 0, rows = 0;
 
-    // `chunks` has the offset, the size and the rows of each chunk. The file must have the given inode and size.
-    bool read(const char* path, uint64_t inode, int64_t size, const int64_t* chunks, int64_t count) {
+    // Appends to `frames`. `chunks` has the offset, the size and the rows of each chunk. The file must have the given
+    // inode and size.
+    bool read(const char* path, uint64_t inode, int64_t size, const int64_t* chunks, int64_t count,
+              std::vector<uint8_t>& frames) {
         const File file{open(path, O_RDONLY | O_CLOEXEC)};
         struct stat about;
-        if (file.number < 0 || fstat(file.number, &about) || about.st_ino != inode || about.st_size != size) return false;
         try {
+            require(file.number >= 0 && !fstat(file.number, &about) && about.st_ino == inode && about.st_size == size);
             int64_t total = 0;
             for (const int64_t* chunk = chunks; chunk < chunks + 3 * count; chunk += 3) {
                 require(chunk[0] > 0 && chunk[1] > 0 && chunk[1] <= size - total);
                 total += chunk[1];
             }
-            frames.reset(new uint8_t[total]);
+            frames.resize(frames.size() + total);
+            uint8_t* to = frames.data() + frames.size() - total;
             for (const int64_t* chunk = chunks; chunk < chunks + 3 * count; chunk += 3) {
-                uint8_t* const to = frames.get() + frames_size;
                 require(pread(file.number, to, chunk[1], chunk[0]) == chunk[1]);
-                add_chunk({to, to + chunk[1]}, chunk[2]);
+                to = add_chunk(to, chunk[1], chunk[2]);
             }
+            frames.resize(to - frames.data());
             return true;
         } catch (const Unsupported&) {
             return false;
@@ -101,8 +101,10 @@ private:
 
     std::vector<Page> pages;
 
-    void add_chunk(Cursor in, int64_t expected_rows) {
+    // Verifies a chunk, removes its page headers, and returns the end of the remaining frames.
+    uint8_t* add_chunk(uint8_t* to, int64_t size, int64_t expected_rows) {
         static const Checksum checksum;
+        Cursor in{to, to + size};
         const int64_t end = rows + expected_rows;
         for (bool is_first = true; in.left(); is_first = false) {
             Page& page = pages.emplace_back();
@@ -125,10 +127,11 @@ private:
             page.is_first = is_first;
             rows += page.type == DATA_PAGE ? page.values : 0;
             decompressed_size += page.size;
-            std::memmove(frames.get() + frames_size, frame.at, frame.left());
-            frames_size += stored_size;
+            std::memmove(to, frame.at, frame.left());
+            to += frame.left();
         }
         require(rows == end);
+        return to;
     }
 
     static void read_details(Cursor& in, int details, bool is_data, Page& page) {
