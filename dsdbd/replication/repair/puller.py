@@ -38,6 +38,7 @@ from dsdbd.replication.repair.messages import (
     Range,
 )
 from dsdbd.storage.blocks.tombstone import NO_TOMBSTONES, by_measurement, decode_tombstones
+from dsdbd.storage.quarantine import GapState
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Sequence
@@ -248,6 +249,9 @@ class Puller:
         """Fetch one measurement's rows in the buckets of time and series whose digests differ between replicas."""
         pair = place.shard.id, from_node
         theirs = _grid(wire.places, wire.sums)
+        if any(gap.state is GapState.OPEN for gap in self._storage.require().quarantine.gaps(place.shard.id)):
+            # If the file was lost during an earlier pull, its cells would count as pulled although they still differ.
+            self._pulled_cells.forget(pair, wire.measurement)
         cells = self._pulled_cells.cells_to_pull(pair, wire.measurement, own.grids.get(wire.measurement), theirs)
         if not len(cells):
             return

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from dsdbd.coordinator.backup.snapshot import BackupSource
-from dsdbd.errors import DSDBError
+from dsdbd.errors import CorruptData, DSDBError
 from dsdbd.meta.commands import RemoveShardOwner
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import request, wait_until
@@ -91,3 +91,22 @@ def test_a_decayed_replica_is_not_downsampled(cluster):
     downsampling.step(node, "summarize", attempt)
     with pytest.raises(DSDBError, match="quarantined"):
         downsampling.step(node, "verify", attempt)
+
+
+@pytest.mark.slow
+def test_a_second_file_decays_while_the_first_is_repaired(cluster):
+    """The repair of the first file reads the second, whose rows in other digest cells it has not requested."""
+    replicas, later = Replicas(cluster, 2), [2 * 86_400 * 10**9 + at for at in TIMES]
+    for times in (TIMES[::2] + TIMES[1::4], TIMES[3::4] + later):
+        replicas.plant(replicas.owners, *times)
+        for node in replicas.owners:
+            flush(node)
+    cluster.advance(5)
+    decay_unnoticed(node := replicas.owners[0], replicas.shard)
+    first, second = sorted(files(node))
+    for path in (first, second):
+        decay(path)
+    store = node.call(lambda services: services.storage.require())
+    store.shard(replicas.shard).disk_files.quarantine(first, CorruptData("a checksum differs"))
+    wait_until(lambda: len(store.quarantine.files) == 2 and not store.quarantine.unrepaired, "the repairs", 60)
+    assert replicas.stored(node) == TIMES + later
