@@ -230,6 +230,8 @@ class ColumnReader:
         self._cache.files.put_back(self._id, reader)
         if table.num_rows != rows:
             raise CorruptData("the row count of a row group does not match the footer")
+        if table.num_columns < len(stored):  # pyarrow skips unknown names, which would drop the nanoseconds.
+            raise CorruptData("a column is missing from the schema in the footer")
         return {name: _times(table) if name == TIME else Column.from_arrow(table.column(name)) for name in names}
 
     def _spans(self, groups: list[int]) -> list[list[int]]:

@@ -25,6 +25,7 @@ from dsdbd.storage.segment import columns as segment_columns
 from dsdbd.storage.segment import format as segment_format
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT, ROW_GROUP_ROWS, SegmentLayout, column_names, group_end
+from dsdbd.storage.segment.parquet import numeric_file
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.writer import SegmentWriter, write_segment
 
@@ -232,6 +233,8 @@ def test_whole_row_groups_are_views_and_reads_are_shared(tmp_path: Path) -> None
     one, other = (segment.column("hits", *everything).values for _ in range(2))
     assert np.shares_memory(one, other) and np.shares_memory(one, segment.column("hits", *ranges((7, 9))).values)
     assert cache.stats()["cache_misses"] == misses and cache.stats()["cache_bytes"] == 2 * 8 * 150_000
+    assert len(cache.files) == (0 if numeric_file.IS_COMPILED else 1)
+    segment.newest_version()
     assert len(cache.files) == 1
     segment.close()
     assert cache.stats()["cache_bytes"] == 0 and len(cache.files) == 0
@@ -336,19 +339,16 @@ def test_flipped_byte_is_never_read_as_valid_data(tmp_path: Path) -> None:
     data = path.read_bytes()
     everything = ranges((0, 120))
     caught = 0
-    for at in range(0, len(data), 7):
+    for at in (*range(0, len(data), 7), data.index(b"\x03_ns") + 1):
         damaged = bytearray(data)
         damaged[at] ^= 0x10
         path.write_bytes(damaged)
         try:
             segment = open_sample(path)
             assert series_of_runs(segment) == sample_series(3).parsed()
-            footer_bytes = pq.read_metadata(path).serialized_size
             for key in segment.fields:
-                read = segment.column(key, *everything)
-                if at < len(data) - footer_bytes - 8:
-                    assert read.to_arrow().equals(rows.fields[key].to_arrow())
-            assert at > len(data) - footer_bytes - 8 or segment.times(*everything).tolist() == rows.time_ns.tolist()
+                assert segment.column(key, *everything).to_arrow().equals(rows.fields[key].to_arrow())
+            assert segment.times(*everything).tolist() == rows.time_ns.tolist()
         except CorruptData as error:
             assert str(path) in error.message
             caught += 1
