@@ -211,6 +211,7 @@ EXTREME: dict[str, dict[str, int]] = {
 NOT_LOWERED: dict[str, tuple[str, ...]] = {
     "a default for indexes outside a store": ("index.accounting._DEFAULT_CACHE_BYTES",),
     "part of a file format or an encoding": (
+        *(f"segment.parquet.numeric_file._{name}" for name in ("BOOLEAN", "BYTE_ARRAY", "DOUBLE", "INT32", "INT64")),
         "digest.value_hasher._STRING_TYPE_CODE",
         "blocks.tombstone.NOT_DELETED",
         "blocks.tombstone._FORMAT",
