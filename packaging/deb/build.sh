@@ -68,6 +68,7 @@ prune_libraries() (
         pyarrow/_flight.* pyarrow/flight.py pyarrow/_gcsfs.* \
         pyarrow/_azurefs.* pyarrow/_hdfs.* pyarrow/_pyarrow_cpp_tests.* numpy/f2py numpy/_core/include \
         numpy/_core/_simd.*
+    strip --strip-debug uvloop/*.so pgparse*.so
     # These files refer to paths on the build host, or to files that were removed.
     rm -f ./*.dist-info/{RECORD,INSTALLER,REQUESTED,direct_url.json}
     find . -depth -type d -empty -delete
