@@ -119,7 +119,7 @@ TARGETS = {
     ),
     "decoding": (
         "storage/segment/parquet/numeric_file.py",
-        "storage/segment/columns.py decode _decode_compiled",
+        "storage/segment/columns.py decode _decode_compiled _decode_with_pyarrow",
         "storage/scan/scan.py _may_trim_later _with_small_parts_trimmed _read_portions",
         "storage/scan/block_reader.py is_slow_to_trim trimmed_columns",
     ),
