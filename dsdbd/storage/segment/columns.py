@@ -209,11 +209,10 @@ class ColumnReader:
         return found
 
     def _decode_compiled(self, file: NumericFile, names: list[str], groups: list[int]) -> dict[str, Column]:
-        factors = dict.fromkeys(names, 1)
-        if TIME in factors:
-            factors |= {TIME: self.unit_ns, NANOS: 1} if self._nanos else {TIME: self.unit_ns}
+        adds_nanos = self._nanos and TIME in names
+        factors = {name: self.unit_ns if name == TIME else 1 for name in ([*names, NANOS] if adds_nanos else names)}
         found = file.read(factors, groups[0], groups[-1] + 1)
-        if NANOS in factors:
+        if adds_nanos:
             times, nanos = found.pop(TIME, None), found.pop(NANOS, None)
             if times is not None and nanos is not None:
                 found[TIME] = np.add(times[0], nanos[0], out=times[0]), None

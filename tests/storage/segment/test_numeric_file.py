@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from msgspec.structs import replace
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.scan import SeriesSet
@@ -103,6 +104,16 @@ def test_numeric_segments_of_both_formats_need_no_pyarrow_reader(tmp_path, monke
         expected = list(map(everything, paths))
     monkeypatch.delattr(pq, "ParquetFile")
     assert list(map(everything, paths)) == expected
+
+
+def test_a_field_of_the_first_format_may_have_the_name_of_the_nanosecond_column(tmp_path, monkeypatch):
+    rows = replace(ROWS, fields={"_ns": ROWS.fields["i"]})
+    monkeypatch.setattr("dsdbd.storage.segment.format.NANOS", "unreserved")
+    write_segment(path := tmp_path / "file", SeriesSet.of("m", [Series("m", ())]), rows, SegmentLayout(FIRST_FORMAT))
+    assert "_ns" in pq.read_schema(path).names
+    (found,) = Segment(path, 0, 0).read_groups()
+    assert np.array_equal(found.time_ns, rows.time_ns)
+    assert np.array_equal(found.fields["_ns"].values, rows.fields["_ns"].values)
 
 
 def test_a_replaced_or_foreign_file_is_declined(tmp_path):
