@@ -205,7 +205,7 @@ class Evaluator:
             vector = Vector(vector.labels, vector.values.repeat(steps.size, 1), vector.present.repeat(steps.size, 1))
         if node.name == "absent_over_time":
             return label_functions.absent(vector, source.matchers if isinstance(source, tree.RangeSelector) else ())
-        return vector if node.name in KEEP_NAME else vector.unnamed()
+        return vector if node.name in KEEP_NAME else vector.distinct_unnamed()
 
     # --- functions and aggregations
 

@@ -60,11 +60,15 @@ class Vector(NamedTuple):
 
     def unnamed(self) -> Vector:
         """Return the series without their metric names. Raises EvaluationError like ``merged``."""
+        return merged(list(map(without_name, self.labels)), self.values, self.present)
+
+    def distinct_unnamed(self) -> Vector:
+        """Return ``unnamed`` for rows that need no merge, which is faster if they belong to one metric."""
         labels = self.labels
         is_named = len(labels) > 1 and all(labels) and labels[0][0][0] == NAME_LABEL
         if is_named and list(map(itemgetter(0), labels)).count(labels[0][0]) == len(labels):
-            return self._replace(labels=list(map(itemgetter(slice(1, None)), labels)))  # One metric stays distinct.
-        return merged(list(map(without_name, self.labels)), self.values, self.present)
+            return self._replace(labels=list(map(itemgetter(slice(1, None)), labels)))
+        return self.unnamed()
 
     def samples(self, times_ms: Int64s) -> Samples:
         """Return the values as samples with the timestamps of the steps."""
