@@ -26,7 +26,7 @@ ARROW_TYPES: dict[FieldType, Any] = {
     FieldType.STRING: pa.string(),
     FieldType.BOOLEAN: pa.bool_(),
 }
-_FIELD_TYPES = {arrow_type: field_type for field_type, arrow_type in ARROW_TYPES.items()}
+FIELD_TYPES = {arrow_type: field_type for field_type, arrow_type in ARROW_TYPES.items()}
 
 
 class Column(msgspec.Struct, frozen=True):
@@ -72,7 +72,7 @@ class Column(msgspec.Struct, frozen=True):
         """Build a column from an Arrow array or chunked array of type int64, float64, bool or string."""
         if isinstance(array, pa.ChunkedArray):
             array = array.combine_chunks() if array.num_chunks != 1 else array.chunk(0)
-        field_type = _FIELD_TYPES[array.type]
+        field_type = FIELD_TYPES[array.type]
         valid = None if array.null_count == 0 else np.asarray(array.is_valid())
         if field_type is FieldType.STRING:
             return Column(field_type, array, valid)

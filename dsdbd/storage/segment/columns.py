@@ -12,7 +12,7 @@ import numpy as np
 import pyarrow.parquet as pq
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.columns import ARROW_TYPES, Column, Int64s, concat_columns
+from dsdbd.model.columns import FIELD_TYPES, Column, Int64s, concat_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.storage.blocks.row_ranges import gather_column, slice_column
 from dsdbd.storage.nonblocking import check_may_read
@@ -47,8 +47,8 @@ def read_outline(path: Path, cache: ColumnCache, file_id: int) -> Outline:
     """Read the footer of a file with pyarrow."""
     reader = open_reader(path, cache, file_id)
     cache.files.put_back(file_id, reader)
-    metadata, types = reader.metadata, {arrow_type: kind for kind, arrow_type in ARROW_TYPES.items()}
-    columns = {one.name: (types[one.type], one.nullable) for one in reader.schema_arrow if one.type in types}
+    metadata, schema = reader.metadata, reader.schema_arrow
+    columns = {one.name: (FIELD_TYPES[one.type], one.nullable) for one in schema if one.type in FIELD_TYPES}
     rows = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
     return Outline(metadata.metadata[METADATA_KEY], rows, columns)
 
@@ -57,20 +57,25 @@ class ColumnReader:
     """Reads the columns of one segment file. Corruption raises CorruptData or an Arrow error.
 
     The ``groups`` and ``nanos`` arguments are ``SegmentFooter.row_groups`` and ``SegmentFooter.nanos``.
+    ``numeric`` is the file's compiled decoder, if it has one, which needs the unit of the time column (``unit_ns``).
 
     Attributes:
         starts: The first row of each row group, followed by the total row count, as an int64 array.
         bounds: ``starts`` as a Python list.
         sizes_bytes: The decoded size of each row group, as an int64 array.
-        numeric: The compiled decoder of the file, if there is one.
-        unit_ns: The unit of the time column, which only the compiled decoder needs.
     """
 
-    numeric: NumericFile | None = None
-    unit_ns = 1
-
     def __init__(
-        self, path: Path, cache: ColumnCache, file_id: int, starts: Int64s, groups: Int64s, *, nanos: bool
+        self,
+        path: Path,
+        cache: ColumnCache,
+        file_id: int,
+        starts: Int64s,
+        groups: Int64s,
+        *,
+        nanos: bool,
+        numeric: NumericFile | None = None,
+        unit_ns: int = 1,
     ) -> None:
         self.starts = starts
         self.bounds: list[int] = starts.tolist()
@@ -80,6 +85,7 @@ class ColumnReader:
         self._cache = cache
         self._id = file_id
         self._nanos = nanos
+        self._numeric, self._unit_ns = numeric, unit_ns
         rows = self.bounds[-1]
         fitting_rows = rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1)
         self.piece_rows: int = max(fitting_rows, rows // max(len(groups), 1), 1)
@@ -202,15 +208,15 @@ class ColumnReader:
         """Decode columns from consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
         rows, found = self.bounds[groups[-1] + 1] - self.bounds[groups[0]], {}
         is_wide = len(names) >= _MIN_THREADS and rows * len(names) >= _MIN_VALUES_FOR_THREADS
-        if self.numeric is not None and not (is_wide and _has_threads()):
-            found = self._decode_compiled(self.numeric, names, groups)
+        if self._numeric is not None and not (is_wide and _has_threads()):
+            found = self._decode_compiled(self._numeric, names, groups)
         if len(found) < len(names):
             found |= self._decode_with_pyarrow([name for name in names if name not in found], groups, rows)
         return found
 
     def _decode_compiled(self, file: NumericFile, names: list[str], groups: list[int]) -> dict[str, Column]:
         adds_nanos = self._nanos and TIME in names
-        factors = {name: self.unit_ns if name == TIME else 1 for name in ([*names, NANOS] if adds_nanos else names)}
+        factors = {name: self._unit_ns if name == TIME else 1 for name in ([*names, NANOS] if adds_nanos else names)}
         found = file.read(factors, groups[0], groups[-1] + 1)
         if adds_nanos:
             times, nanos = found.pop(TIME, None), found.pop(NANOS, None)

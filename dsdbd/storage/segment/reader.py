@@ -117,8 +117,10 @@ class Segment:
         if len(groups) != len(sizes) or not sizes:
             raise CorruptData("corrupt footer: the number of row groups does not match the segment metadata")
         starts = np.concatenate([np.zeros(1, dtype=np.int64), np.cumsum(sizes, dtype=np.int64)])
-        self._columns = ColumnReader(self.path, self._cache, self._id, starts, groups, nanos=about.nanos)
-        self._columns.numeric, self._columns.unit_ns = numeric, 1 if about.format == FIRST_FORMAT else 1000
+        unit_ns = 1 if about.format == FIRST_FORMAT else 1000
+        self._columns = ColumnReader(
+            self.path, self._cache, self._id, starts, groups, nanos=about.nanos, numeric=numeric, unit_ns=unit_ns
+        )
         self.rows = self._columns.bounds[-1]
         self.min_ns, self.max_ns = int(groups[:, 0].min()), int(groups[:, 1].max())
         self.tags: dict[str, str] = {}
