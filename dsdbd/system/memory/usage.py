@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
+from pathlib import Path
 
+_MEMINFO = Path("/proc/meminfo")
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 """The parameter IDs for ``mallopt``, which tunes the C library's memory allocator."""
 _MAX_RETAINED_BYTES = 64 << 20
@@ -45,9 +48,22 @@ def return_freed_memory() -> None:
         trim(0)
 
 
-def physical_memory_bytes() -> int:
-    """Return the host's physical memory in bytes."""
-    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+def physical_memory_bytes(meminfo: Path = _MEMINFO) -> int:
+    """Return the physical memory of the host or of the system container, in bytes.
+
+    The cgroup that limits an LXC container is invisible inside it. The limit appears only in ``/proc/meminfo``.
+    """
+    host_bytes = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    return min(host_bytes, reported_bytes("MemTotal", meminfo) or host_bytes)
+
+
+def reported_bytes(name: str, meminfo: Path = _MEMINFO) -> int | None:
+    """Return an amount from ``/proc/meminfo``, or None if the system does not report it."""
+    try:
+        found = re.search(rf"^{name}:\s*(\d+) kB$", meminfo.read_text(), re.MULTILINE)
+    except (OSError, ValueError):
+        return None
+    return int(found[1]) << 10 if found else None
 
 
 def private_memory_bytes(pid: int) -> int:
