@@ -12,12 +12,8 @@ help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
 
 # If a C++ compiler and the Python headers are installed, this also builds the native extensions.
-# Bytecode is compiled in advance, because an environment that forbids caching it would slow down every startup.
 $(RUN_STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
-	@echo "Installing DSDB and its dependencies into $(VENV). This takes a few minutes."
-	@$(PYTHON) -m venv --without-pip $(VENV)
-	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable .
-	@$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
+	@$(PYTHON) packaging/install.py $(VENV)
 	@touch $@
 
 # Installs the libraries of an extra. Installing '.[NAME]' instead would compile the extensions again.

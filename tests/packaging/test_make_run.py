@@ -126,10 +126,10 @@ def test_each_target_installs_only_what_is_missing(tmp_path: Path) -> None:
     def installs(*words: str) -> list[str]:
         command = ["make", "--dry-run", f"VENV={tmp_path}", *words]
         plan = subprocess.check_output(command, cwd=REPOSITORY, env={"PATH": os.environ["PATH"]}, text=True)
-        return re.findall(r"--editable .*|--requirement", plan)
+        return re.findall(r"install.py|--requirement", plan)
 
-    assert installs("run") == ["--editable ."]
-    assert installs("lint") == ["--editable .", "--requirement"]
+    assert installs("run") == ["install.py"]
+    assert installs("lint") == ["install.py", "--requirement"]
     assert installs("-o", "setup", "run") == installs("-o", "setup", "lint") == []
     (tmp_path / ".run-stamp").touch()
     assert (installs("run"), installs("lint")) == ([], ["--requirement"])
