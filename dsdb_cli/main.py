@@ -18,6 +18,7 @@ from dsdb_cli.shell.options import SHELL_FLAGS, ShellOptions, parse_shell
 from dsdb_cli.shell.session import Session, Settings, check_consistency, check_format, check_precision
 from dsdb_cli.shell.statements import group_lines, lines_of
 from dsdb_cli.terminal import shown, shown_lines
+from dsdbd.system.process.processor import guard_libraries
 from dsdbd.text.typed_text import normalize_args, unix_lines
 from dsdbd.version import VERSION
 
@@ -28,6 +29,7 @@ _ESCAPE = "backslashreplace"
 def main() -> None:
     """Run the command line and exit with its status."""
     hide_passwords()
+    guard_libraries()
     # A command must not fail on characters that the terminal cannot display, or on input that is not valid text.
     for stream, errors in ((sys.stdin, "surrogateescape"), (sys.stdout, _ESCAPE), (sys.stderr, _ESCAPE)):
         if isinstance(stream, io.TextIOWrapper):

@@ -9,6 +9,7 @@ from dsdb_cli.errors import EXIT_INTERRUPTED
 from dsdbd.system.installation.config_discovery import bucket_variables
 from dsdbd.system.process.confinement import exit_with_parent
 from dsdbd.system.process.interpreter import PARENT_VARIABLE
+from dsdbd.system.process.processor import guard_libraries
 from dsdbd.system.process.signals import ignore_meaningless_signals
 
 
@@ -36,6 +37,7 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    guard_libraries()
     try:
         sys.exit(main(sys.argv[1:]))
     except KeyboardInterrupt:  # interrupted while the tool's modules were loading

@@ -471,6 +471,8 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 """Total size of the restore bodies that one node holds in memory. Additional requests get 503 and are retried."""
 
 # --- storage
+MAX_WAL_FSYNC_DELAY_S = 0.5
+"""The longest ``wal-fsync-delay`` that is applied. A replica that needs a second for a write counts as stalled."""
 MIN_MEMORY_BYTES = 192 << 20
 """Minimum memory budget of a node. An idle daemon needs about half of it."""
 MAX_PROCESSES = 64

@@ -12,10 +12,11 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from dsdbd.errors import DSDBError, StartError, UsageError
+from dsdbd.errors import ConfigError, DSDBError, StartError, UsageError
 from dsdbd.startup.imports import quick_imports
 from dsdbd.system.process.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.system.process.output import write_output
+from dsdbd.system.process.processor import guard_libraries, processor_problem
 from dsdbd.system.process.signals import exit_on_termination, ignore_meaningless_signals
 from dsdbd.text.typed_text import normalize_args
 
@@ -51,6 +52,7 @@ def _dispatch(args: Sequence[str]) -> int:
 
     try:
         invocation = command_line.with_discovered_config(command_line.parse(args), os.environ)
+        guard_libraries()
         match invocation.command:
             case command_line.Command.HELP:
                 write_output(command_line.HELP)
@@ -70,6 +72,8 @@ def _dispatch(args: Sequence[str]) -> int:
                     from dsdbd.startup import detach
                 return detach.run(invocation, os.environ)
             case command_line.Command.RUN:
+                if problem := processor_problem():
+                    raise ConfigError(problem)
                 require_minimum_memory()
                 config = load_config(invocation.config_path, os.environ, invocation.flags)
                 if (count := process_count(config)) > 1 or stored_processes(config):

@@ -105,8 +105,9 @@ from dsdbd.startup.provisioning import Provisioning
 from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import ConfigReloader
 from dsdbd.startup.service import service_process, start_logging
-from dsdbd.startup.storage import monitor_disks, open_handoff, open_store
+from dsdbd.startup.storage import check_directories, monitor_disks, open_handoff, open_store
 from dsdbd.system.disk.temp_dir import ensure_temp_dir
+from dsdbd.system.memory.idle_memory import shrink_when_idle
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.process import service_manager
 from dsdbd.system.process.compiled_modules import compiled_module_warnings
@@ -275,12 +276,13 @@ async def serve(
         _notify_service_manager(service_manager.READY + "\n" + status)
         work = {
             "live": _run_member(services, network, applications, inputs, provisioning),
-            "loop-lag": node.loop_lag.watch(),
+            "loop-lag": node.loop_lag.watch(node.idleness),
+            "memory": shrink_when_idle(node.idleness),
             "activity": services.activity.run(),
             "detector": services.detector.run(),
             "events": services.event_journal.run(),
             "resigning": resign_while_slow(node, services.detector.slowness),
-            "disks": node.disks.watch(),
+            "disks": node.disks.watch(node.idleness.pause),
             "reloading": reloading.run(),
             "certificates": certificates.run(),
             **({} if link is None else {"reports": supervised.report_state(services, link)}),
@@ -315,6 +317,7 @@ def _bind(node: LocalNode, inputs: Inputs) -> tuple[Network, Certificates]:
 async def _open_directories(services: Services) -> None:
     """Check that the directories belong to this node and are current, and open the hint queues."""
     node, marks = services.node, services.marks
+    await check_directories(node)
     if node.identity is None:
         await asyncio.to_thread(marks.reject_foreign_directories)
     else:

@@ -54,6 +54,8 @@ def main(directory: Path) -> str | None:
     """Create or update the environment. Return an error message, or None on success."""
     if sys.version_info < (3, 11):  # noqa: UP036 - the user chooses the interpreter
         return f"DSDB needs Python 3.11 or later, but {sys.executable} is older; run make with PYTHON=python3.11"
+    if sys.maxsize < 1 << 32:
+        return "DSDB needs a 64-bit system, because its libraries do; on a Raspberry Pi, install the 64-bit OS"
     say(f"Installing DSDB and its dependencies into {directory}.")
     venv.create(directory, symlinks=True)
     python = directory / "bin/python"

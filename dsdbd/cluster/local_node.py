@@ -20,6 +20,7 @@ from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.meta.state import lookups
 from dsdbd.system.memory.memory_budget import MemoryBudget
 from dsdbd.system.process.control_group import cpu_count
+from dsdbd.system.process.dormancy import Dormancy
 from dsdbd.system.process.loop_lag import LoopLag
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from dsdbd.system.disk.free_space import Disks
 
 _Answer = TypeVar("_Answer")
+_SOLITARY_PERIOD_S, _IDLE_PERIOD_S = 60.0, 10.0
 
 
 class Addresses(msgspec.Struct, frozen=True):
@@ -95,7 +97,13 @@ class LocalNode(msgspec.Struct, dict=True):
         self.events = EventHistory(self.clock)
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.health.register_warnings("memory", self.memory.problems)
+        self.solitude = Dormancy(lambda: self.is_alone, _SOLITARY_PERIOD_S)
+        """Paces the checks that depend only on peers and on the metadata."""
+        self.idleness = Dormancy(lambda: self.is_alone, _IDLE_PERIOD_S)
+        """Paces the checks that also depend on writes and queries."""
+        self.metadata.on_change(lambda _: self.wake())
         self.scheduler = QueryScheduler(cpu_count(), lambda: len(self.metadata.state.data_nodes) > 1)
+        self.scheduler.on_begin = self.idleness.wake
         self.query_turns = self.scheduler.turns
         self.siblings = Siblings(self.config.host_process.number, self.peers)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
@@ -115,6 +123,18 @@ class LocalNode(msgspec.Struct, dict=True):
     def is_member(self) -> bool:
         """Whether the node has finished bootstrapping or joining a cluster."""
         return self.identity is not None and self.identity.phase is Phase.MEMBER and not self.awaited_peers
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether this process is the cluster's only node and leads it. Thread-safe."""
+        raft = self.metadata.raft
+        is_only = all(one.uuid == self.uuid for one in self.metadata.state.nodes)
+        return is_only and self.is_member and raft is not None and raft.leads_alone
+
+    def wake(self) -> None:
+        """Run all dormant checks now, because the metadata or the configuration has changed."""
+        self.solitude.wake()
+        self.idleness.wake()
 
     @property
     def may_found(self) -> bool:

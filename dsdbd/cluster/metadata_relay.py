@@ -19,7 +19,6 @@ from dsdbd.cluster.metadata_follower import LONG_POLL_S
 from dsdbd.cluster.rpc.outcomes import polled_metadata
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import decode_state, hosts
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -120,7 +119,7 @@ class MetadataRelay:
             ):
                 with contextlib.suppress(DSDBError):  # The first request may arrive after the leader has failed.
                     await self.catch_up.catch_up()
-            await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
+            await self._node.solitude.pause(PROBE_PERIOD_S)
 
     async def _reaches_leader(self) -> bool:
         """Apply every committed change through the usual route, and return True on success."""

@@ -13,6 +13,7 @@ from dsdbd.config.schema.removed import RELEASED_DEFAULTS
 from dsdbd.config.schema.setting import Kind, parse_value
 from dsdbd.config.schema.table import SECTIONS, TOP
 from dsdbd.config.sources import RANK_CLUSTER_FILE, key_name, no_effect
+from dsdbd.limits import MAX_WAL_FSYNC_DELAY_S
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -29,7 +30,7 @@ _SWITCHED_SECTIONS = (
 """The configuration sections in which no setting has an effect while ``enabled`` is false."""
 _STORAGE_KEYS = (
     "cache-max-memory-size cache-snapshot-memory-size cache-snapshot-write-cold-duration read-cache-size "
-    "compact-full-write-cold-duration compact-min-file-count compact-throughput"
+    "compact-full-write-cold-duration compact-min-file-count compact-throughput wal-fsync-delay wal-sync-interval"
 )
 
 
@@ -129,5 +130,10 @@ def _overridden(config: Config) -> Iterator[_Unused]:
     source = config.secret_source if config.cluster_secret else "[meta] cluster-secret-file"
     reason = f"{source} provides the cluster secret"
     yield _Unused(bool(config.secret_source), TOP, "invitation", reason)
+    reason = (
+        f"above {MAX_WAL_FSYNC_DELAY_S * 1000:.0f}ms, writes would time out, so that delay is used; for fewer syncs, "
+        "set [data] wal-sync-interval"
+    )
+    yield _Unused(config.data.wal_fsync_delay_s > MAX_WAL_FSYNC_DELAY_S, "data", "wal-fsync-delay", reason)
     reason = "[backup] quick-interval is longer, and sets the time between backups"
     yield _Unused(backup.quick_interval_s > backup.interval_s, "backup", "interval", reason)

@@ -11,6 +11,7 @@ from dsdbd.coordinator.writes.points_writer import CombinedWriteOutcome
 from dsdbd.meta.commands import CreateDatabase
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.model.memo import SERIES_MEMOS
+from dsdbd.storage import Durability
 from dsdbd.system.memory.memory_budget import Share
 from dsdbd.system.process.control_group import cpu_count
 
@@ -109,6 +110,7 @@ class Intake:
             mixed_types=parsed.mixed_types,
             stores_rest=parsed.stores_rest,
             can_retry=can_retry,
+            durability=Durability.WRITTEN,
         )
         self._writer.recent.senders.add(sender, parsed.rows)
         return dropped

@@ -15,6 +15,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import IdentityError, StorageCorrupt, StorageFailed
+from dsdbd.system.disk import second_copy
 from dsdbd.system.disk.durable_files import write_atomic
 
 if TYPE_CHECKING:
@@ -118,11 +119,20 @@ def load_identity(meta_dir: Path) -> Identity | None:
     return identity
 
 
+def parse_identity(data: bytes) -> Identity | None:
+    """Return the identity in the contents of a file, or None if they are damaged."""
+    try:
+        return decode_json(data, Identity)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+
+
 def save_identity(meta_dir: Path, identity: Identity) -> None:
-    """Write the identity atomically and durably."""
+    """Write the identity and its second copy atomically and durably."""
     data = msgspec.json.format(msgspec.json.encode(identity), indent=2)
     with _WRITING:
         write_atomic(meta_dir / FILE_NAME, data + b"\n", mode=0o640)
+        second_copy.store(meta_dir / FILE_NAME, data + b"\n")
 
 
 def is_being_renamed(identity: Identity) -> bool:

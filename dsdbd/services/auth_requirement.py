@@ -13,7 +13,6 @@ from dsdbd.coordinator.statements.users import login_required
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import DeclareAuthentication
 from dsdbd.meta.state.authentication import is_declared
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -34,7 +33,7 @@ async def watch_authentication(node: LocalNode) -> None:
             has_warned = True
             log.warning("clients must log in here, too: the cluster has auth-enabled on, this node's configuration off")
         await _warn_of_empty_password(node, checked)
-        await asyncio.sleep(until_next_period_s(_PERIOD_S))
+        await node.solitude.pause(_PERIOD_S)
 
 
 async def _declare(node: LocalNode, *, enabled: bool) -> None:

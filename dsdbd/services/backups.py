@@ -61,7 +61,10 @@ class Backups:
     async def run(self) -> None:
         """Start each backup that is due on this node, until cancelled. The first process does this for its host."""
         while self._node.config.host_process.is_first:
-            await asyncio.sleep(until_next_period_s(_PERIOD_S))
+            if self._settings.destination:
+                await asyncio.sleep(until_next_period_s(_PERIOD_S))
+            else:
+                await self._node.solitude.pause(_PERIOD_S)
             try:
                 if not self._settings.destination:
                     await self._forget()

@@ -108,13 +108,16 @@ class ContinuousQueries(LeaderJob):
 
         Polling just before a run prevents corrections for the points that the run includes.
         """
-        await asyncio.sleep(pause_s)
+        await super()._pause(pause_s)
         now_s = self._node.clock.monotonic_s()
         if not self._is_leader() or not any(self._queries()):
             return
         if now_s >= self._next_poll_s or self._is_any_due():
             self._next_poll_s = now_s + _CHECKS_PER_POLL * self._interval_s
             await self._corrections.poll()
+
+    def _may_doze(self) -> bool:
+        return not any(self._queries())
 
     def has_work(self) -> bool:
         """Return True if a run or a correction is due according to the local metadata and clock."""

@@ -70,7 +70,12 @@ class Downsampling(LeaderJob):
     async def _pause(self, pause_s: float) -> None:
         if (now_ns := self._detector.clocks.agreed_now_ns()) is not None:
             self._stable_clock.look(now_ns, elapsed_s())
-        await asyncio.sleep(pause_s)
+        await super()._pause(pause_s)
+
+    def _may_doze(self) -> bool:
+        state = self._node.metadata.state
+        policies = (policy for database in state.databases.values() for policy in database.policies.values())
+        return not any(one.downsampling for one in policies) and not any(one.replaces for one in state.dropped)
 
     def has_work(self) -> bool:
         """Return True if a shard group is due or was downsampled too early, or an attempt must be discarded."""

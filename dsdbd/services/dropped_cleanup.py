@@ -11,7 +11,6 @@ from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import FreeDropped
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.services.leader_job import LeaderJob
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -116,7 +115,7 @@ class DroppedCleanup(LeaderJob):
         node = self._node
         freed: DroppedObject | None = None
         while True:
-            await asyncio.sleep(until_next_period_s(_DISK_CHECK_INTERVAL_S))
+            await node.idleness.pause(_DISK_CHECK_INTERVAL_S)
             if not node.metadata.state.dropped or (freed is not None and self._holds(freed)):
                 continue
             if node.disks.is_short("data"):

@@ -71,7 +71,12 @@ class LeaderJob:
 
     async def _pause(self, pause_s: float) -> None:
         """Wait for the next run. A subclass may return early if its work is urgent."""
-        await asyncio.sleep(pause_s)
+        solitude = self._node.solitude
+        await (solitude.doze() if solitude.is_dormant and self._may_doze() else asyncio.sleep(pause_s))
+
+    def _may_doze(self) -> bool:
+        """Return True if, on a single node, only a change of the metadata can give the job work."""
+        return False
 
     def has_work(self) -> bool:
         """Return True if the job should run.

@@ -15,6 +15,7 @@ from dsdbd.meta.commands import CreateDatabase, CreateRetentionPolicy, PolicySpe
 from dsdbd.meta.state import hosts
 from dsdbd.model.columns import Column, Points
 from dsdbd.model.field_type import FieldType
+from dsdbd.storage import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -46,7 +47,13 @@ class MonitorDatabase:
         """Store this node's metrics, creating the database if it does not exist. Raises DSDBError."""
         await self._create_if_missing()
         points = await run_or_offload(len(metrics), self._points, metrics, time_ns)
-        await self._writer.write(database=self._name, policy=_POLICY, points=points, consistency=Consistency.ONE)
+        await self._writer.write(
+            database=self._name,
+            policy=_POLICY,
+            points=points,
+            consistency=Consistency.ONE,
+            durability=Durability.EXPENDABLE,
+        )
 
     def _points(self, metrics: Sequence[StatisticsRow], time_ns: int) -> list[Points]:
         """Convert metrics to points, with one table for each combination of name and fields."""

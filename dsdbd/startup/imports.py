@@ -15,7 +15,7 @@ from collections.abc import Iterator
 _AUTHORITIES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _GC_THRESHOLD = 50_000
 """The garbage collection threshold. A write allocates thousands of objects, and almost none are cyclic garbage."""
-_HIDDEN = ("cryptography", "rich")
+_HIDDEN = ("cryptography", "rich", *(f"pyarrow._{name}" for name in ("azurefs", "gcsfs", "hdfs", "s3fs")))
 """Installed packages that are hidden during startup to make it faster.
 
 Other libraries would import them for optional features that the daemon does not use.
@@ -31,6 +31,7 @@ def quick_imports() -> Iterator[None]:
       request that relied on them would fail.
     - If they are installed, structlog imports rich for coloured tracebacks, and pysyncobj imports cryptography for a
       password feature that is not used. Code that needs cryptography imports it later.
+    - pyarrow loads its remote file systems, which only the backup tools use.
     - The garbage collector would repeatedly scan the imported modules, although they are never freed.
     """
     authorities = {name: os.environ[name] for name in _AUTHORITIES if name in os.environ}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import uuid
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -24,6 +25,7 @@ from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.origin import load_origin
+from dsdbd.startup.self_repair import is_single_host, repair_metadata
 from dsdbd.startup.single_node_cluster import adopt_cluster_file, follow_join_list
 from dsdbd.startup.supervised import follow_supervisor
 from dsdbd.system.clock import SystemClock
@@ -50,6 +52,7 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
         raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
     # A slow name lookup in the main thread would delay signal handlers.
     addresses, notes = await asyncio.to_thread(advertise, config, socket.gethostname())
+    repaired = await asyncio.to_thread(repair_metadata, config)
     identity, file = load_identity(meta_dir), config.cluster_file
     join, is_detached = _join_list(config, identity)
     identity = identity if file is None or is_detached else adopt_cluster_file(identity, file, config)
@@ -98,6 +101,8 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
     if link is not None:
         follow_supervisor(node, link)
     await _take_address(node, marks)
+    for path in (*repaired, *marks.repaired):
+        node.events.record("file_repair", f"The damaged file {path} was repaired at startup.", node=addresses.tcp)
     return node
 
 
@@ -114,6 +119,7 @@ async def _take_address(node: LocalNode, marks: DiskMarks) -> None:
     if node.identity is None:
         return
     await asyncio.to_thread(marks.load, node.identity)
+    await asyncio.to_thread(marks.repair, node.identity, partial(is_single_host, node.identity, node.config.meta.dir))
     if node.identity.tcp_addr != node.addresses.tcp:
         marks.is_moving = True
         await reject_outdated_copy(node, marks)

@@ -53,4 +53,5 @@ class ConfigReloader:
             log.warning("changed settings need a restart", settings=list(reload.need_restart))
         if node.config.http.auth_enabled and not asked_users and not node.peers.security.secret:
             log.warning("programs of this machine can pass for nodes until a restart makes a cluster secret")
+        node.wake()
         set_level(node.config.logging.level)

@@ -12,7 +12,6 @@ import structlog
 from dsdbd.config import Config
 from dsdbd.errors import ConfigError
 from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
-from dsdbd.meta.identity import load_identity
 from dsdbd.system.installation.accounts import become_owner
 from dsdbd.system.installation.config_discovery import find_service
 from dsdbd.system.installation.service_settings import FILE_VARIABLE, lost_settings
@@ -39,7 +38,7 @@ def service_process(invocation: Invocation, config: Config) -> Iterator[None]:
     for warning in config.warnings:
         log.warning(warning.event, **warning.values)
     if lost := list(lost_settings(os.environ)):
-        if load_identity(config.meta.dir) is None:
+        if not _has_identity(config):
             raise ConfigError("\n".join(lost))
         for sentence in lost:
             log.warning(sentence)

@@ -11,16 +11,24 @@ import structlog
 
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.disks.lost import drop_replicas, hold_older_copy
+from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.cluster.membership.renaming.copies import report_steps
 from dsdbd.cluster.shard_map import key_of
+from dsdbd.config import directories_of
+from dsdbd.config.values import format_duration
 from dsdbd.errors import ConfigError, DSDBError, StorageFailed
+from dsdbd.limits import MAX_WAL_FSYNC_DELAY_S
 from dsdbd.meta.identity import NEW_SEGMENTS_FORMAT
 from dsdbd.storage import ShardKey, Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
-from dsdbd.system.clock import until_next_period_s
+from dsdbd.system.disk.file_system import check_file_systems
 from dsdbd.system.process import service_manager
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.config.schema.sections import DataConfig
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
 
@@ -28,6 +36,20 @@ log = structlog.get_logger("daemon")
 _DISK_POLL_INTERVAL_S = 1.0
 _MARK_RENEWAL_INTERVAL_S = 60.0
 """How often the marker file in each storage directory is updated, so that an outdated copy can be detected."""
+
+
+async def check_directories(node: LocalNode) -> None:
+    """Report the features that the file systems lack. Raises ConfigError if a new node cannot work without one.
+
+    A node that already has data is never refused, because its first start was accepted.
+    """
+    missing = await asyncio.to_thread(check_file_systems, directories_of(node.config).values())
+    required = [message for message, is_required in missing.items() if is_required]
+    if required and node.identity is None:
+        raise ConfigError(f"{'; '.join(required)}. Use a local disk, or see docs/guides/small-hosts.md")
+    for message in missing:
+        log.warning("file system lacks a feature", reason=message)
+    node.health.register(lambda: [Check("storage", WARN if one in required else NOTICE, one) for one in missing])
 
 
 async def open_handoff(services: Services) -> None:
@@ -60,12 +82,15 @@ async def open_store(services: Services) -> None:
     def damaged(shard_id: int) -> None:
         loop.call_soon_threadsafe(repair.on_damage, shard_id)
 
+    node.health.register(lambda: _sync_notices(config.data))
     log.info("memory budget", bytes=node.memory.total_bytes, source=node.memory.source)
     settings = StoreSettings(
         head_max_bytes=config.data.cache_snapshot_memory_size_bytes,
         head_total_bytes=config.data.cache_max_memory_size_bytes // 2,
         head_hard_bytes=config.data.cache_max_memory_size_bytes,
         flush_age_s=config.data.cache_snapshot_write_cold_duration_s,
+        sync_delay_s=min(config.data.wal_fsync_delay_s, MAX_WAL_FSYNC_DELAY_S),
+        sync_interval_s=config.data.wal_sync_interval_s,
         full_merge_age_s=config.data.compact_full_write_cold_duration_s,
         merge_files=config.data.compact_min_file_count,
         merge_bytes_per_s=config.data.compact_throughput_bytes,
@@ -86,6 +111,7 @@ async def open_store(services: Services) -> None:
         file_format=file_format,
         settled=repair.settled_tombstone_version,
         accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
+        is_idle=lambda: node.idleness.is_dormant,
         owned_key=lambda shard_id: _owned_key(services, shard_id),
     )
 
@@ -98,6 +124,18 @@ async def open_store(services: Services) -> None:
     if services.marks.refill:
         await _finish_accepting_loss(services, store)
     storage.opened = store
+
+
+def _sync_notices(data: DataConfig) -> Iterator[Check]:
+    if data.wal_sync_interval_s:
+        interval = format_duration(data.wal_sync_interval_s)
+        message = (
+            f"[data] wal-sync-interval is {interval}, so a power failure can lose the writes of the last {interval}"
+        )
+        yield Check("storage", NOTICE, message)
+    if data.wal_fsync_delay_s:
+        delay = format_duration(min(data.wal_fsync_delay_s, MAX_WAL_FSYNC_DELAY_S))
+        yield Check("storage", NOTICE, f"[data] wal-fsync-delay makes each write wait {delay} for its sync")
 
 
 def _owned_key(services: Services, shard_id: int) -> ShardKey | None:
@@ -130,14 +168,16 @@ async def monitor_disks(services: Services) -> None:
                     await _accept_loss(services)
                 await open_store(services)
                 services.transfer.wake()
-            await asyncio.sleep(until_next_period_s(_DISK_POLL_INTERVAL_S))
+            if marks.problems:
+                node.idleness.wake()
+            await node.idleness.pause(_DISK_POLL_INTERVAL_S)
             gone = await asyncio.to_thread(marks.gone)
             if gone:
                 _exit_immediately(gone)
             if marks.problems:
                 assert node.identity is not None
                 await asyncio.to_thread(marks.open, node.identity)
-            stored = (node.metadata.state.index, services.versions.last)
+            stored = (node.metadata.state.index, services.versions.last_kept)
             if stored != counted and time.monotonic() > counted_s + _MARK_RENEWAL_INTERVAL_S:
                 counted, counted_s = stored, time.monotonic()
                 await asyncio.to_thread(marks.renew)

@@ -31,8 +31,10 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard_readers import ShardReaders, bulk_reader
 from dsdbd.storage.store import Store
 from dsdbd.storage.wal.format import Record, RecordKind
+from dsdbd.storage.wal.log import Durability
 
 __all__ = [
+    "Durability",
     "Inventory",
     "InventoryRequest",
     "Record",

@@ -53,6 +53,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
         wal_segment_bytes: The size at which a WAL file is rotated.
         queue_max_bytes: The maximum size of the encoded batches queued for the WAL thread.
         group_max_bytes: The maximum size of the encoded batches that share one fdatasync.
+        sync_delay_s: How long a record that needs an fdatasync waits for others to share it.
+        sync_interval_s: How long the fdatasync of a ``WRITTEN`` record may be deferred.
         merge_files: The number of adjacent, similarly sized segments that are compacted into one.
         merge_max_bytes: The maximum decoded size of a compaction's inputs, and therefore of a segment.
         period_rows: The number of rows up to which segments of consecutive time ranges are compacted into one.
@@ -84,6 +86,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
     wal_segment_bytes: int = 64 << 20
     queue_max_bytes: int = 64 << 20
     group_max_bytes: int = 16 << 20
+    sync_delay_s: float = 0.0
+    sync_interval_s: float = 0.0
     merge_files: int = 8
     merge_max_bytes: int = 4 << 30
     period_rows: int = 8 << 20

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import threading
 import time
@@ -25,6 +26,7 @@ from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import preassign_ids
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.leftovers import Leftovers
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, Quarantined, quarantined_in
 from dsdbd.storage.quarantine import Quarantine
@@ -47,9 +49,9 @@ from dsdbd.storage.usage.store_usage import StoreUsage
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.group_commit import GroupCommit, PendingRecord
-from dsdbd.storage.wal.log import LogWriter, is_disk_full, log_files, remove_before
+from dsdbd.storage.wal.log import Durability, LogWriter, is_disk_full, log_files, remove_before
 from dsdbd.system.disk import durable_files
-from dsdbd.system.disk.free_space import Disks
+from dsdbd.system.disk.free_space import Disks, inode_note
 from dsdbd.system.memory.memory_budget import MemoryBudget, Share
 from dsdbd.system.memory.usage import return_freed_memory
 
@@ -88,6 +90,7 @@ class Store:
         accepts_any_type: If it returns True, a field with a conflicting type is stored under a different key
             instead of being rejected.
         owned_key: Maps a shard ID to its key if this node owns the shard. It identifies unreachable shards.
+        is_idle: Returns True if no client has written or queried for a while.
     """
 
     def __init__(
@@ -107,6 +110,7 @@ class Store:
         memory: MemoryBudget | None = None,
         accepts_any_type: Callable[[], bool] = lambda: False,
         owned_key: Callable[[int], ShardKey | None] = lambda _: None,
+        is_idle: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the store. No file is accessed until ``open`` is called.
 
@@ -119,7 +123,7 @@ class Store:
         self._on_problem = on_problem
         self._on_stored, self._on_damaged = on_stored, on_damaged
         self._accepts_any_type, self._owned_key = accepts_any_type, owned_key
-        self._roster, self._unreachable = Roster(data_dir), UnreachableShards()
+        self._roster, self._unreachable, self._leftovers = Roster(data_dir), UnreachableShards(), Leftovers()
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
         self.shard_lookups: dict[Any, Any] = {}
@@ -139,14 +143,14 @@ class Store:
         self._resources = self._shard_resources(file_format)
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
-        self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes)
+        self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes, has_sync_points=settings.sync_interval_s > 0)
         self._log_id = ""
         self._is_recovered = False
         self._trim_wanted = False
         self._trim_failure = ""
         self._memory_returned_s = 0.0
         self._with_tombstones = ShardsWithTombstones(self.shard, self.changes.subscribe())
-        self._create_workers(on_fatal)
+        self._create_workers(on_fatal, is_idle)
         self._tombstone_collector = TombstoneCollector(self._with_tombstones, wal_dir, late_ns, settled)
 
     def _shard_resources(self, file_format: Callable[[], int]) -> ShardResources:
@@ -163,15 +167,16 @@ class Store:
             self.index.residency.catalog_if_small,
             self._roster,
             self._unreachable,
+            self._leftovers,
         )
 
-    def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
+    def _create_workers(self, on_fatal: Callable[[BaseException], None], is_idle: Callable[[], bool]) -> None:
         settings, data_dir = self._settings, self._data_dir
         self._compactor = Compactor(
             self.shard, self.changes.subscribe(), self._with_tombstones, settings, self._is_disk_low
         )
         self._flusher = Flusher(
-            self.unflushed_shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low
+            self.unflushed_shards, settings, data_dir, self._compactor, self._after_flushes, self._is_disk_low, is_idle
         )
         self._commits = GroupCommit(
             self._log,
@@ -217,7 +222,10 @@ class Store:
         except OSError as error:
             self.close()
             if is_disk_full(error):
-                raise StorageFull(f"storage cannot start: no space for {self._data_dir} or {self._wal_dir}") from error
+                note = inode_note(self._data_dir) or inode_note(self._wal_dir)
+                raise StorageFull(
+                    f"storage cannot start: no space for {self._data_dir} or {self._wal_dir}{note}"
+                ) from error
             raise StorageFailed(
                 f"storage cannot start: {error}; check the disk under {self._data_dir} and {self._wal_dir}"
             ) from error
@@ -259,7 +267,8 @@ class Store:
         memory.on_pressure(self.index.memory.key_caches.clear)
 
     def _find_shards(self) -> None:
-        found = [(key, self._directory(key)) for key in find_shards(self._data_dir, self._directory, self._unreachable)]
+        keys = find_shards(self._data_dir, self._directory, self._unreachable, self._leftovers.delete)
+        found = [(key, self._directory(key)) for key in keys]
         self._roster.stored.update(key.shard_id for key, _ in found)
         for error in (*self._unreachable.directories.values(), *self._unreachable.causes.values()):
             self._report(error.report)
@@ -304,7 +313,8 @@ class Store:
             self._flush_until(deadline_s)
             separate_before_shutdown(list(self._shards.values()), deadline_s)
             self._manifests.finish(deadline_s)
-        self._log.close()
+        with contextlib.suppress(OSError, DiskFull):  # The WAL thread has synced the records or reported its failure.
+            self._log.close()
 
     def _flush_until(self, deadline_s: float) -> None:
         """Flush as many shards as possible before the deadline. Every row remains in the WAL or in a segment."""
@@ -344,12 +354,19 @@ class Store:
         return not self.has_room() and not self._flusher.failures
 
     def submit(
-        self, key: ShardKey, batch: Batch, encoded: bytes | None = None, *, is_admitted: bool = False
+        self,
+        key: ShardKey,
+        batch: Batch,
+        encoded: bytes | None = None,
+        *,
+        is_admitted: bool = False,
+        durability: Durability = Durability.SYNCED,
     ) -> Future[None]:
         """Queue a batch for writing to a shard, creating the shard if necessary.
 
-        The future completes when the batch is durable and visible to scans. It fails with DiskFull or FieldTypeConflict
-        if nothing was stored, or with OutcomeUnknown. Overloaded and ShardUnavailable are raised immediately.
+        The future completes when the batch has its ``durability`` and is visible to scans. It fails with DiskFull or
+        FieldTypeConflict if nothing was stored, or with OutcomeUnknown.
+        Overloaded and ShardUnavailable are raised immediately.
 
         ``encoded`` is the serialized batch, if already available. A caller that has checked ``has_room`` passes
         ``is_admitted``, so that a write to several shards is not rejected because of its own earlier batches.
@@ -359,7 +376,9 @@ class Store:
         if not shard.was_moved:
             # Unloaded shards are loaded by the WAL thread, because the caller may be the event loop.
             _open(shard)
-        pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
+        if durability is Durability.WRITTEN and not self._settings.sync_interval_s:
+            durability = Durability.SYNCED
+        pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch, durability=durability)
         if not self._commits.submit(pending, 0 if is_admitted else self._flusher.head_bytes):
             self._counts["overloaded"] += 1
             reason = next(iter(self._failures()), "the disk cannot keep up with the write rate")
@@ -424,7 +443,9 @@ class Store:
             self.index.limit.note_removal(key.shard_id)
         except OSError as error:
             if is_disk_full(error):
-                raise DiskFull(f"cannot store the delete: {shard.directory} is full") from error
+                raise DiskFull(
+                    f"cannot store the delete: {shard.directory} is full{inode_note(shard.directory)}"
+                ) from error
             raise ShardUnavailable(
                 f"cannot store the delete in shard {key.shard_id}: {error}; check the disk"
             ) from error
@@ -641,6 +662,8 @@ class Store:
                 self._trim_log()
                 self._trim_failure = ""
             self._tombstone_collector.run_if_due()
+            for directory in self._leftovers.retry():
+                remove_empty_parents(directory, self._data_dir)
         except Exception as error:  # the flusher thread must keep running
             self._trim_failure = f"cannot remove expired tombstones or old WAL files in {self._wal_dir}: {error}"
 
@@ -688,7 +711,7 @@ class Store:
     def problems(self) -> list[str]:
         """Return messages for the operator about problems such as quarantined files, a full disk or a WAL failure."""
         self.quarantine.forget_removed()
-        return [*self._problems.current(), *self.log_problems(), *self._failures()]
+        return [*self._problems.current(), *self.log_problems(), *self._failures(), *self._leftovers.problems()]
 
     def take_longest_append_s(self) -> float:
         """Return the duration of the longest WAL append since the last call."""

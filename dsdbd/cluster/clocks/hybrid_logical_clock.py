@@ -53,11 +53,18 @@ class HybridLogicalClock:
 
     ``ceiling`` is an upper bound on the versions issued before startup, or 0 if unknown. A version may be sent only
     once the ceiling on stable storage covers it, so that a restart resumes above it regardless of the wall clock.
+    ``lead_ns`` raises each new ceiling further, so that it is stored less often.
     """
 
-    def __init__(self, ceiling: int = 0) -> None:
+    def __init__(self, ceiling: int = 0, lead_ns: int = 0) -> None:
         self._last = ceiling
         self._ceiling = ceiling
+        self._lead_ns = lead_ns
+
+    @property
+    def ceiling(self) -> int:
+        """The upper bound on write versions that is on stable storage."""
+        return self._ceiling
 
     @property
     def last(self) -> int:
@@ -89,7 +96,7 @@ class HybridLogicalClock:
         """Return the next upper bound on write versions to store on disk, or None if the stored bound suffices."""
         if self._last + RESERVE_NS // 2 <= self._ceiling:
             return None
-        return self._last + RESERVE_NS
+        return self._last + RESERVE_NS + self._lead_ns
 
     def reserve(self, ceiling: int) -> None:
         """Record that ``ceiling``, an upper bound on the write versions to be issued, is now on stable storage."""

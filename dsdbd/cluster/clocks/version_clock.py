@@ -43,6 +43,8 @@ _SLOT_BYTES = 512
 
 Each slot has its own sector, so a torn write cannot corrupt both.
 """
+_MAX_LEAD_S = 30.0
+"""With ``wal-sync-interval``, the upper bound on write versions is synced equally rarely, up to this interval."""
 _WAIT_S = 1.0
 """How long a write waits for the clock to store a new upper bound on write versions on disk.
 
@@ -123,7 +125,8 @@ class VersionClock:
         except OSError as error:
             log.warning("version ceiling cannot be read", reason=error.strerror)
             ceiling = 0
-        self._clock, self._floor = HybridLogicalClock(ceiling), VersionFloor(ceiling)
+        lead_ns = int(min(node.config.data.wal_sync_interval_s, _MAX_LEAD_S) * 1e9)
+        self._clock, self._floor = HybridLogicalClock(ceiling, lead_ns), VersionFloor(ceiling)
         self._storing: asyncio.Task[None] | None = None
         self._offset_s = self._wall_offset_s(node.clock.now_ns())
         is_far = ceiling and abs(node.clock.now_ns() - ceiling) > FAR_NS
@@ -136,6 +139,11 @@ class VersionClock:
     def last(self) -> int:
         """The newest write version that this node has issued or received from another node."""
         return self._clock.last
+
+    @property
+    def last_kept(self) -> int:
+        """A value that changes with every write version, except those from ``next_unreserved``."""
+        return min(self._clock.last, self._clock.ceiling) if self._node.is_alone else self._clock.last
 
     def floor(self) -> int:
         """Return the lowest version that this node accepts for a new write from another coordinator."""
@@ -169,6 +177,10 @@ class VersionClock:
                 log.warning("version ceiling not stored in time, continuing without it", waited_s=_WAIT_S)
             self._clock.reserve(version)
         return version
+
+    def next_unreserved(self) -> int:
+        """Return a version without raising the upper bound on disk, for expendable points of a single node."""
+        return self._clock.next(self._node.clock.now_ns(), self._node_id())
 
     def is_reserved(self, version: int) -> bool:
         """Return True if a write version is within the upper bound stored on disk, and so can be sent now."""

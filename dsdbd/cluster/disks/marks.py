@@ -47,7 +47,7 @@ from dsdbd.system.disk.directories import is_locked, lock_until_exit, refusal
 from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Callable, Collection, Mapping
     from pathlib import Path
 
     from dsdbd.config import Config
@@ -97,6 +97,7 @@ class DiskMarks:
         self._seen_marks: set[Kind] = set()
         self._displaced: dict[Kind, tuple[Mark, ...]] = {}
         self._holds_influxdb_files = False
+        self.repaired: list[Path] = []
 
     @property
     def has_storage(self) -> bool:
@@ -197,6 +198,18 @@ class DiskMarks:
         if self._record is not None:
             self.others.update(self._record.others)
             self.generations.update(self._record.generations)
+
+    def repair(self, identity: Identity, is_single_host: Callable[[], bool]) -> None:
+        """Rewrite the empty or torn markers of a single host, after ``load``. A missing marker is never replaced."""
+        numbers = {} if self._record is None else self._record.numbers
+        for kind, directory in self._paths.items():
+            with contextlib.suppress(OSError, StartError):
+                path = directory / MARK_FILE
+                if path.exists() and _read_mark(directory) is None and is_single_host() and not self.is_in_use():
+                    mark = Mark(identity.cluster_id, identity.uuid, kind.value, numbers.get(kind, 1))
+                    durable_files.write_atomic(path, msgspec.json.encode(mark))
+                    log.warning("damaged file repaired", path=str(path))
+                    self.repaired.append(path)
 
     def open(self, identity: Identity, remembered: int = 0) -> None:
         """Check the storage directories, and list the unusable ones in ``problems``.

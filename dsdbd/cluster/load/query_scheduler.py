@@ -51,6 +51,7 @@ class QueryScheduler:
 
     def __init__(self, cpus: int, is_cluster: Callable[[], bool]) -> None:
         self.turns = QueryTurns(is_cluster)
+        self.on_begin: Callable[[], None] = lambda: None
         self._cpus = cpus
         self._jobs: dict[Tenant, dict[QueryJob, None]] = {}
         """The unfinished queries of each tenant, oldest first."""
@@ -63,6 +64,7 @@ class QueryScheduler:
 
     def begin(self, tenant: Tenant, age_s: float = 0.0) -> QueryJob:
         """Register a query, which becomes the job of the current task. Always call ``end`` later."""
+        self.on_begin()
         now_s = time.monotonic()
         current_job.set(job := QueryJob(tenant, now_s - age_s))
         self._jobs.setdefault(tenant, {})[job] = None

@@ -55,7 +55,6 @@ from dsdbd.meta.raft import NotCommitted
 from dsdbd.meta.refusals import NOT_REPLICATED_CODE
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import FEATURE_LEVEL, ROLE_SWITCHED_OFF, DataNode, MetaNode, Role, hosts, lookups
-from dsdbd.system.clock import until_next_period_s
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -363,7 +362,7 @@ class Admission:
         loop = asyncio.get_running_loop()
         unregistered: dict[str, float] = {}
         while True:
-            await asyncio.sleep(until_next_period_s(_SWEEP_S))
+            await self._node.solitude.pause(_SWEEP_S)
             raft = self._voters.raft_if_leader()
             if raft is None or self._voters.are_changing:
                 unregistered.clear()

@@ -9,7 +9,6 @@ import structlog
 
 from dsdbd.config import cluster_file_digest
 from dsdbd.errors import ConfigError
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -41,7 +40,7 @@ class ClusterFiles:
         said, seen = "", 0
         file = self._node.config.cluster_file
         while True:
-            await asyncio.sleep(until_next_period_s(_LOOK_EVERY_S))
+            await self._node.idleness.pause(_LOOK_EVERY_S)
             if file is not None:
                 try:
                     changed = file.path.stat().st_mtime_ns

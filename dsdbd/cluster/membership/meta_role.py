@@ -16,7 +16,6 @@ from dsdbd.errors import DSDBError, MembershipRejected, MetaRejected
 from dsdbd.meta.commands import CreateMetaNode
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import ROLE_SWITCHED_OFF, Role
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -53,7 +52,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
         if is_forgotten(state, node.uuid):
             await _join_again(node)
         if wanted == (node.identity.meta_id is not None):
-            await asyncio.sleep(until_next_period_s(_LOOK_S))
+            await node.solitude.pause(_LOOK_S)
             continue
         if wanted and was_dropped(state, node.uuid):
             log.warning("the meta role of this node was dropped, so [meta] enabled has no effect")

@@ -11,7 +11,6 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.errors import DSDBError, ForeignCluster, NodeRemoved, removal_error
 from dsdbd.meta.identity import MOVE_ASIDE
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -38,7 +37,7 @@ class RemovalWatch:
     async def run(self) -> None:
         """Check for a removal every second until cancelled."""
         while True:
-            await asyncio.sleep(until_next_period_s(_CHECK_EVERY_S))
+            await self._node.solitude.pause(_CHECK_EVERY_S)
             if not self._node.is_member:
                 continue
             await self._own_vote.yield_to_recovery(self._detector.newest_recovery_ns())

@@ -19,6 +19,7 @@ from dsdbd.config import is_container_secret, restrict_access_command, split_add
 from dsdbd.config.schema.sections import SECRET_VARIABLE
 from dsdbd.errors import SecretError
 from dsdbd.system.disk.durable_files import write_atomic
+from dsdbd.system.disk.file_system import MODES, lacking
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
 from dsdbd.system.tls.node_certificates import CertificateFiles
 from dsdbd.text.typed_text import first_invisible, to_utf8
@@ -80,8 +81,11 @@ def own_secret_file(config: Config) -> str:
     return str(config.meta.dir / FILE_NAME) if mine else ""
 
 
-def read_secret(path: Path) -> bytes:
-    """Read a secret and strip whitespace. Raises SecretError if it is missing, short or world-readable."""
+def read_secret(path: Path, *, is_own: bool = False) -> bytes:
+    """Read a secret and strip whitespace. Raises SecretError if it is missing, short or world-readable.
+
+    The node's own file may be world-readable on a file system without modes, about which the node warns at startup.
+    """
     try:
         secret = path.read_bytes().strip()
         mode = path.stat().st_mode
@@ -89,16 +93,24 @@ def read_secret(path: Path) -> bytes:
         raise SecretError(
             f"cannot read the cluster secret {path}: {error.strerror}. Mount it, or copy it from a member."
         ) from error
-    check_secret(secret, path, mode)
+    check_secret(secret, path, 0 if is_own and mode & 0o007 and lacking(path.parent, [MODES]) else mode)
     return secret
+
+
+def is_torn(path: Path) -> bool:
+    """Return True if a secret file is empty or zeroed, or is a generated secret that was cut off. Raises OSError."""
+    data = path.read_bytes()
+    was_generated = path.with_name(_GENERATED_NAME).exists() and not is_generated(path.parent, data.strip())
+    return not data.strip(b"\0") or (was_generated and re.fullmatch(rb"[0-9a-f]{1,63}\0*", data) is not None)
 
 
 def check_secret(secret: bytes, path: Path, mode: int) -> None:
     """Raise SecretError if the secret is too short, or if ``mode`` lets every user read its file."""
     if mode & 0o007 and not is_container_secret(path):
-        raise SecretError(
-            f"the cluster secret {path} is readable by every user on this host; run: {restrict_access_command(path)}"
-        )
+        remedy = f"run: {restrict_access_command(path)}"
+        if lacking(path.parent, [MODES]):
+            remedy = "its file system has no modes, so move the file, or mount it with file_mode=0600 or umask=077"
+        raise SecretError(f"the cluster secret {path} is readable by every user on this host; {remedy}")
     _check_length(secret, str(path))
 
 
@@ -147,7 +159,7 @@ def resolve_secret(config: Config, founds: Callable[[], bool], *, applies: bool 
     meta_dir, on_loopback = config.meta.dir, is_on_loopback(config)
     own = meta_dir / FILE_NAME
     if own.exists():
-        return read_secret(own)
+        return read_secret(own, is_own=True)
     if on_loopback and not (config.http.enabled and config.http.auth_enabled and founds()):
         return b""
     if applies:

@@ -40,7 +40,6 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     | _all(_INDEX, "series-id-set-cache-shrink-conservatism series-file-max-concurrent-snapshot-compactions")
     | _all(_NONE, "ingress-metric-by-measurement-enabled ingress-metric-by-login-enabled strict-error-handling")
     | {
-        "wal-fsync-delay": "a write is always synced to disk before it is acknowledged",
         "validate-keys": "keys are always checked",
     },
     "cluster": {

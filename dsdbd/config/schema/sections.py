@@ -460,6 +460,26 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
     enabled: Annotated[bool, boolean("enabled", True, "Store points on this node.")]
     dir: Annotated[Path, directory("dir", "{base}/data", "Directory with the shards, by database.")]
     wal_dir: Annotated[Path, directory("wal-dir", "{base}/wal", "Directory with the write-ahead log.")]
+    wal_fsync_delay_s: Annotated[
+        float,
+        duration(
+            "wal-fsync-delay",
+            "0s",
+            "Time that a write waits for others to share its sync, at most 500ms. It is acknowledged after the sync.",
+            least="0s",
+        ),
+    ]
+    wal_sync_interval_s: Annotated[
+        float,
+        duration(
+            "wal-sync-interval",
+            "0s",
+            "Acknowledge writes before their sync, and sync this often. A power failure loses at most this much. "
+            "0s: sync every write.",
+            least="0s",
+            most="1h",
+        ),
+    ]
     query_log_enabled: Annotated[
         bool, boolean("query-log-enabled", True, "Log every statement, with passwords redacted."), RELOADED
     ]

@@ -11,7 +11,6 @@ import msgspec
 from dsdbd.cluster.event_history import Event
 from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.rpc.gathering import gather
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -55,7 +54,7 @@ class EventExchange:
     async def run(self) -> None:
         """Send new events in batches, until cancelled."""
         while True:
-            await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
+            await self._node.solitude.pause(PROBE_PERIOD_S)
             await self._share()
 
     async def hand_over(self) -> None:

@@ -5,7 +5,6 @@ Every node does so, because any other node can fail or run an older version.
 
 from __future__ import annotations
 
-import asyncio
 import time
 from typing import TYPE_CHECKING
 
@@ -13,7 +12,6 @@ from dsdbd.cluster.event_history import NODE_DOWN, NODE_UP
 from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S
 from dsdbd.coordinator.events.exchange import keeps_events
 from dsdbd.limits import MAX_EVENTS_PER_KIND
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -43,7 +41,7 @@ class ClusterObserver:
             self._note_backup()
             for peer in self._detector.peers():
                 self._note_process(peer)
-            await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
+            await self._node.solitude.pause(PROBE_PERIOD_S)
 
     def _note_transition(self, peer: WatchedPeer) -> None:
         if not peer.state.is_down:

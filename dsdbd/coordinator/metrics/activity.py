@@ -79,7 +79,7 @@ class Activity:
         first, last = self._counters[0], self._counters[-1]
         took_s = last.at_s - first.at_s or 1.0
         spaces = [disk.space for disk in self._node.disks.disks.values()]
-        free, total, _ = min(spaces, key=lambda space: space.free / max(space.capacity, 1), default=(0, 0, 0))
+        free, total, *_ = min(spaces, key=lambda space: space.free / max(space.capacity, 1), default=(0, 0, 0))
         recent = self._writer.recent
         return NodeActivity(
             uptime_s=self._node.uptime_s,

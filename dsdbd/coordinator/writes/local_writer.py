@@ -13,6 +13,7 @@ import msgspec
 from dsdbd.cluster.rpc.outcomes import SHARD_CLOSED, ShardClosed
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
 from dsdbd.errors import DSDBError, OutcomeUnknown
+from dsdbd.storage import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -45,6 +46,7 @@ class LocalBatch(msgspec.Struct):
     """Whether the batch is a hint or is meant for retained raw points. A closed shard accepts only such batches."""
     wait_ms: int = 0
     """How long the batch may wait for others. Only a busy coordinator allows this."""
+    durability: Durability = Durability.SYNCED
 
 
 class LocalWriter:
@@ -110,6 +112,8 @@ class LocalWriter:
     def _store_now(self, batches: Sequence[LocalBatch], done: Callable[[Results], None]) -> None:
         store, loop = self._storage.require(), asyncio.get_running_loop()
         shard_ids = [one.key.shard_id for one in batches]
+        if batches[0].durability is not Durability.EXPENDABLE:
+            self._node.idleness.wake()
         slow = loop.call_later(SLOW_STORE_S, self._suspect, *shard_ids)
 
         def wait(futures: list[Future[None]]) -> None:
@@ -170,7 +174,7 @@ class LocalWriter:
         self.written_s[one.key.shard_id] = time.monotonic()
         self._repair.crashed_coordinators.note_write(one.key.shard_id)
         try:
-            return store.submit(one.key, one.batch, one.encoded, is_admitted=is_admitted)
+            return store.submit(one.key, one.batch, one.encoded, is_admitted=is_admitted, durability=one.durability)
         except Exception as error:  # every batch needs a result
             return _failed(error)
 

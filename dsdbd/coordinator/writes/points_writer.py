@@ -51,6 +51,7 @@ from dsdbd.model.point_sets import (
     has_few_columns,
     is_small,
 )
+from dsdbd.storage import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -117,6 +118,7 @@ class _Write(msgspec.Struct, frozen=True):
     mixed_types: MixedTypes | None = None
     can_retry: bool = False
     requests: int = 1
+    durability: Durability = Durability.SYNCED
 
 
 class _Admission(NamedTuple):
@@ -186,6 +188,7 @@ class PointsWriter:
         mixed_types: MixedTypes | None = None,
         stores_rest: bool = True,
         can_retry: bool = False,
+        durability: Durability = Durability.SYNCED,
     ) -> list[DroppedPoints]:
         """Store points, and return any points that were dropped, with the reasons.
 
@@ -195,9 +198,14 @@ class PointsWriter:
 
         If the sender ``can_retry``, no point is dropped because of metadata that may be outdated: the write fails with
         Unavailable instead. A listener cannot afford this, because it would lose all datagrams in the meantime.
+
+        ``durability`` is the least that the caller accepts. Code that afterwards removes a source of the points, or
+        records that they are stored, must keep the default.
         """
         kind = _Kind.SINGLE if stores_rest else _Kind.ALL_OR_NOTHING
-        write = _Write(kind, database, policy, points, consistency, 0, keep_whole, mixed_types, can_retry)
+        write = _Write(
+            kind, database, policy, points, consistency, 0, keep_whole, mixed_types, can_retry, 1, durability
+        )
         if database == self._node.config.monitor.store_database:
             # Internal metrics are not counted in the client write statistics.
             return await self._write(write)
@@ -259,8 +267,11 @@ class PointsWriter:
         some of them. Raises OutcomeUnknown if there is no time left for those retries.
         """
         began_s, error = time.monotonic(), None
+        write = _Write(
+            _Kind.COMBINED, database, policy, points, consistency, requests=requests, durability=Durability.WRITTEN
+        )
         try:
-            if await self._write(_Write(_Kind.COMBINED, database, policy, points, consistency, requests=requests)):
+            if await self._write(write):
                 return CombinedWriteOutcome.NOT_STORED
             self._combined_s = time.monotonic() - began_s
         except DSDBError as raised:
@@ -308,7 +319,11 @@ class PointsWriter:
                 dropped[-1] = msgspec.structs.replace(dropped[-1], count=count, stored=stored)
             if not points or (dropped and write.kind is _Kind.COMBINED):
                 return dropped
-            version = await self.clock.next_reserved() if is_new else write.newest_version
+            durability = self._durability(write.durability, consistency)
+            if durability is Durability.EXPENDABLE:
+                version = self.clock.next_unreserved()
+            else:
+                version = await self.clock.next_reserved() if is_new else write.newest_version
             if is_small(points):
                 parts = self._split(database, policy, points, version)
             else:
@@ -318,7 +333,8 @@ class PointsWriter:
                 parts += await asyncio.to_thread(self._split_for_successor, database, policy, points, version)
             if late is not None and late.retained_points:
                 parts += await asyncio.to_thread(self._split_for_retained, database, late, version)
-            storing = self.replicas.store(parts, consistency, is_new=is_new, wait_ms=self._wait_ms(write, len(parts)))
+            wait_ms = self._wait_ms(write, len(parts))
+            storing = self.replicas.store(parts, consistency, is_new=is_new, wait_ms=wait_ms, durability=durability)
             if self._propagated.has_all(shard_ids):
                 await storing
             else:
@@ -331,6 +347,15 @@ class PointsWriter:
         if is_new and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)
         return dropped
+
+    def _durability(self, least: Durability, consistency: Consistency | None) -> Durability:
+        """Return the durability of a write. At ``quorum`` and ``all``, the client has asked for stable storage."""
+        node = self._node
+        if least is Durability.EXPENDABLE and node.is_alone:
+            return least
+        if not (least and node.config.data.wal_sync_interval_s) or node.metadata.state.feature_level < _WAIT_LEVEL:
+            return Durability.SYNCED
+        return Durability.SYNCED if consistency in (Consistency.QUORUM, Consistency.ALL) else Durability.WRITTEN
 
     def _wait_ms(self, write: _Write, shards: int) -> int:
         """Return how long the owners may delay a write. Only the small batches of a busy coordinator are worth it."""
@@ -632,7 +657,9 @@ class PointsWriter:
                         seen,
                     )
                 store.number_series(key, batch.points)
-                decoded.append(LocalBatch(key, batch, one.encoded, are_hints or one.is_retained, one.wait_ms))
+                decoded.append(
+                    LocalBatch(key, batch, one.encoded, are_hints or one.is_retained, one.wait_ms, one.durability)
+                )
             except DSDBError as error:
                 decoded.append(error.with_traceback(None))
         return decoded

@@ -14,6 +14,7 @@ from dsdbd.cluster.rpc.client import error_from_body
 from dsdbd.cluster.rpc.outcomes import batch_errors
 from dsdbd.errors import DSDBError, OutcomeUnknown, Overloaded, Unavailable
 from dsdbd.meta.state import lookups
+from dsdbd.storage import Durability
 from dsdbd.system.memory.memory_budget import Share
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True, omit_d
     check_version: bool
     is_retained: bool = False
     wait_ms: int = 0
+    durability: Durability = Durability.SYNCED
 
     def digest(self) -> str:
         """Return the SHA-256 digest of the encoded batch, which is computed once and reused for all owners."""
@@ -172,7 +174,7 @@ class RemoteWriter:
         peer = lookups.data_node(state, owner)
         if peer is None:
             return [Unavailable(f"data node {owner} is not registered")] * len(batches)
-        if len(batches) == 1 and not (batches[0].is_retained or batches[0].wait_ms):
+        if len(batches) == 1 and not (batches[0].is_retained or batches[0].wait_ms or batches[0].durability):
             (only,) = batches
             path = f"/internal/shards/{only.shard_id}?index={state.index}{'&new=1' if only.check_version else ''}"
             body, digest = only.encoded, only.digest()

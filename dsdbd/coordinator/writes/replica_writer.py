@@ -35,6 +35,7 @@ from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, RequestError, Shar
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.point_sets import count_rows
+from dsdbd.storage import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -122,7 +123,13 @@ class ReplicaWriter:
         """Maps each shard owner that was too slow to acknowledge a write to its number of overdue batches."""
 
     async def store(
-        self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool, wait_ms: int = 0
+        self,
+        parts: Sequence[ShardWrite],
+        consistency: Consistency | None,
+        *,
+        is_new: bool,
+        wait_ms: int = 0,
+        durability: Durability = Durability.SYNCED,
     ) -> None:
         """Store each batch on every owner of its shard, and return as soon as enough owners have acknowledged.
 
@@ -149,7 +156,7 @@ class ReplicaWriter:
         writes = [self._start_write(part, consistency, on_decided, is_new=is_new) for part in owned]
         timeout_s = self._node.config.cluster.write_timeout_s
         if writes:
-            self._send_to_owners(writes, wait_ms)
+            self._send_to_owners(writes, wait_ms, durability)
             await self._wait(ready, writes, timeout_s)
         if len(writes) < len(parts) or any(write.count.verdict() is not Verdict.STORED for write in writes):
             # Storing the error in a local variable would create a reference cycle that keeps the batches in memory.
@@ -191,11 +198,14 @@ class ReplicaWriter:
             if write.waiting_for:
                 write.waiting_for -= aside
 
-    def _send_to_owners(self, writes: Sequence[ReplicatedBatch], wait_ms: int) -> None:
+    def _send_to_owners(self, writes: Sequence[ReplicatedBatch], wait_ms: int, durability: Durability) -> None:
         """Send each batch of a write to every owner of its shard for the first time, grouping the batches by owner."""
         by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
         for write in writes:
-            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new, write.is_retained, wait_ms)
+            pair = (
+                write,
+                ShardBatch(write.key.shard_id, write.encoded, write.is_new, write.is_retained, wait_ms, durability),
+            )
             for owner in write.sent_to:
                 by_owner.setdefault(owner, []).append(pair)
         for owner, pairs in by_owner.items():
@@ -462,7 +472,8 @@ class ReplicaWriter:
         try:
             if owner == self._node.data_id:
                 own = [
-                    LocalBatch(one.key, one.batch, one.encoded, one.is_retained, sent.wait_ms) for one, sent in pairs
+                    LocalBatch(one.key, one.batch, one.encoded, one.is_retained, sent.wait_ms, sent.durability)
+                    for one, sent in pairs
                 ]
                 self._local.store(own, done)
                 self.stats.point_req_local += rows

@@ -632,6 +632,11 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         """Return True if the Raft loop must run now, to apply committed entries or to sync the leader's log."""
         return self.raftLastApplied < self.raftCommitIndex or (self.is_leader and self.journal.has_unsynced)
 
+    def is_at_rest(self) -> bool:
+        """Return True if this node leads alone and has no work until a command or a connection arrives."""
+        is_alone = self.is_leader and not self._others and not self._network.links
+        return is_alone and not self.has_work() and not self.store.is_writing and self.journal.is_commit_written
+
     def tick_delay_s(self) -> float:
         """Return how long an idle node may wait before it must send a heartbeat or check the election timer."""
         period_s = self.timings.append_period_s
@@ -647,6 +652,8 @@ class RaftCore(library.SyncObj):  # type: ignore[misc]  # the library is untyped
         addresses = [node.id for node in self._SyncObj__otherNodes]
         self._others = tuple(TCPNode(address) for address in addresses)
         self.voters = tuple(sorted([*addresses, self.self_address] if self.is_voter else addresses))
+        self.journal.copy_if(self.voters == (self.self_address,))
+        self.store.is_copied = self.journal.is_copied
 
     def _is_new_learner(self) -> bool:
         """Return whether this node is a Raft learner that has not received any log entry yet.

@@ -194,7 +194,7 @@ class RaftNode:
 
     def _load(self) -> None:
         try:
-            journal = Journal(self._data_dir / "raft.journal", first_members=self._first_members())
+            journal = Journal(self._data_dir / "raft.journal", first_members=self._first_members(), may_copy=True)
             try:
                 self._core = RaftCore(
                     self.self_address,
@@ -223,6 +223,7 @@ class RaftNode:
         self._ticker = Ticker(self._core, self._replies.flush, self._fail)
         self._transport.on_activity = self._ticker.kick
         self._transport.on_wanted = self._dialing.start
+        self._connections.on_opened = self._dialing.resume
         self._transport.open_for_messages = True
         self._running = True
         self._ticker.start()
@@ -493,6 +494,11 @@ class RaftNode:
             tick_lag_max_s=self._ticker.lag_max_s,
             snapshot_index=core.store.index,
         )
+
+    @property
+    def leads_alone(self) -> bool:
+        """Whether this node is the leader and the only voter. Thread-safe."""
+        return self._running and self._core.is_leader and len(self._core.voters) == 1
 
     def leader(self) -> str:
         """Return the leader's current address, or "" if no leader is known. Thread-safe."""

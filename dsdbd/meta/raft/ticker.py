@@ -15,6 +15,8 @@ from dsdbd.meta.raft.library import monotonic_s
 log = structlog.get_logger("raft")
 
 LAG_WINDOW_S: Final = 10.0
+_REST_S: Final = 60.0
+"""The period of a node without peers and without work. Only time-based log compaction depends on it."""
 
 
 class Ticker:
@@ -28,7 +30,7 @@ class Ticker:
         self._after_tick = after_tick
         self._on_fatal = on_fatal
         self._kicked = False
-        self._stopped = False
+        self._stopped = self._is_resting = False
         self._timer: asyncio.TimerHandle | None = None
         self._announcement: asyncio.TimerHandle | None = None
         self._due_s = 0.0
@@ -58,18 +60,25 @@ class Ticker:
         if not self._kicked and not self._stopped:
             self._kicked = True
             asyncio.get_running_loop().call_soon(self._tick)
+        if self._is_resting and not self._stopped:
+            assert self._timer is not None
+            self._timer.cancel()
+            self._schedule(is_resting=False)
 
     def _periodic(self) -> None:
-        now_s = monotonic_s()
+        now_s, self._is_resting = monotonic_s(), False
         if now_s >= self._window_end_s:
             self._previous_lag_s, self._lag_s = self._lag_s, 0.0
             self._window_end_s = now_s + LAG_WINDOW_S
         self._lag_s = max(self._lag_s, now_s - self._due_s)
         self._tick()
         if not self._stopped:
-            delay_s = self._core.tick_delay_s()
-            self._due_s = monotonic_s() + delay_s
-            self._timer = asyncio.get_running_loop().call_later(delay_s, self._periodic)
+            self._schedule(is_resting=self._core.is_at_rest())
+
+    def _schedule(self, *, is_resting: bool) -> None:
+        delay_s = _REST_S if is_resting else self._core.tick_delay_s()
+        self._is_resting, self._due_s = is_resting, monotonic_s() + delay_s
+        self._timer = asyncio.get_running_loop().call_later(delay_s, self._periodic)
 
     def _tick(self) -> None:
         self._kicked = False

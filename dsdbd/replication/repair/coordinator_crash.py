@@ -222,6 +222,9 @@ class CrashedCoordinators:
             while self._checks:
                 await self._run_check(self._checks[0])
             self._changed.clear()
+            if self._node.solitude.is_dormant:
+                await self._node.solitude.doze()
+                continue
             try:
                 async with asyncio.timeout(until_next_period_s(_TICK_S)):
                     await self._changed.wait()

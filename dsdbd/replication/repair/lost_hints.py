@@ -5,7 +5,6 @@ Hinted handoff stores the list of lost hints on disk, so the repair resumes afte
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
@@ -14,7 +13,6 @@ from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.load.batched import in_groups
 from dsdbd.errors import DSDBError
 from dsdbd.meta.state import lookups
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -76,7 +74,7 @@ class LostHints:
     async def run(self) -> None:
         """Check for lost hints every second; runs until cancelled."""
         while True:
-            await asyncio.sleep(until_next_period_s(_POLL_S))
+            await self._node.solitude.pause(_POLL_S)
             for owner, keys in self._handoff.lost_hints().items():
                 if not self._attempts.is_due(owner, self._now_s()) or self._detector.is_down(owner):
                     continue

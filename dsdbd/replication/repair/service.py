@@ -205,6 +205,9 @@ class AntiEntropy:
                     self._changed.clear()
                     self._start_rounds(group)
                     next_s = self._schedule.next_due_s(self._unavailable_peers())
+                    if next_s is None and self._node.solitude.is_dormant:
+                        await self._node.solitude.doze()
+                        continue
                     pause_s = _MAX_SLEEP_S if next_s is None else next_s - self._now_s()
                     try:
                         async with asyncio.timeout(min(max(pause_s, _MIN_SLEEP_S), until_next_period_s(_MAX_SLEEP_S))):

@@ -25,7 +25,6 @@ from dsdbd.meta.refusals import named_shards
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.tombstone_grace import hint_lifetime_s
 from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, request_final_sync
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -85,7 +84,7 @@ class OlderCopies:
                 except (DSDBError, OSError) as error:
                     self._failure = str(error)
                     log.info("older copy not handed over yet", reason=self._failure)
-            await asyncio.sleep(until_next_period_s(_RETRY_S))
+            await self._node.idleness.pause(_RETRY_S)
 
     async def _resolve(self, store: Store) -> None:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)

@@ -138,6 +138,9 @@ class Balancer(LeaderJob):
         raft = self._node.metadata.raft
         return None if raft is None else raft.status().term, self._node.metadata.state.data_nodes
 
+    def _may_doze(self) -> bool:
+        return True
+
     def has_work(self) -> bool:
         """Return True if balancing can proceed, or if an earlier leader has left the end of a group unfinished."""
         return self._can_proceed() or bool(pending_ends(self._node.metadata.state))

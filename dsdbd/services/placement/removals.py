@@ -31,6 +31,9 @@ class Removals(LeaderJob):
         self._logged_reasons: dict[int, str] = {}
         super().__init__(node, detector, _INTERVAL_S)
 
+    def _may_doze(self) -> bool:
+        return True
+
     def has_work(self) -> bool:
         """Return True if a node that is marked for removal no longer owns any shards."""
         return bool(self._ready())

@@ -57,6 +57,9 @@ class ReplicationFactor(LeaderJob):
         self._drained_since_s: dict[int, float] = {}
         self._logged_reasons: tuple[str, ...] = ()
 
+    def _may_doze(self) -> bool:
+        return True
+
     def has_work(self) -> bool:
         """Return True if a replication factor must be raised, or replicas must be added, removed or moved."""
         self._note_drains()

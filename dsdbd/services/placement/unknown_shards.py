@@ -24,7 +24,6 @@ from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import AUTOGEN, hosts
 from dsdbd.meta.state.lookups import stored_names
 from dsdbd.model.summary_fields import may_have_summaries
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -79,7 +78,7 @@ class UnknownShards:
     async def run(self) -> None:
         """Restore the points of each lost shard whose retention policy exists, until cancelled."""
         while True:
-            await asyncio.sleep(until_next_period_s(_CHECK_INTERVAL_S))
+            await self._node.idleness.pause(_CHECK_INTERVAL_S)
             for shard in self._found():
                 if not self._node.metadata.has_leader() or not self._is_due(shard):
                     continue

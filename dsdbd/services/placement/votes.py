@@ -41,6 +41,9 @@ class Votes(LeaderJob):
         self._down_since_s: dict[str, float] = {}
         self._unfit_until_s: dict[str, float] = {}
 
+    def _may_doze(self) -> bool:
+        return True
+
     def has_work(self) -> bool:
         """Return True if the voter set should change, based on this node's view of the cluster."""
         return self._next_change() is not None or bool(self._disconnected_voters())

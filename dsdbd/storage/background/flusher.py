@@ -16,10 +16,11 @@ from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.wal.log import is_disk_full
 from dsdbd.system.disk import durable_files
-from dsdbd.system.disk.free_space import space_of
+from dsdbd.system.disk.free_space import inode_note, space_of
 
 _FLUSH_INTERVAL_S = 1.0
 """Interval between checks for in-memory rows to flush. A check starts earlier if they exceed their size limit."""
+_IDLE_INTERVAL_S = 10.0
 _HEAD_SIZE_MAX_AGE_S = 0.01
 """How long the measured total size of unflushed rows is cached."""
 _MIN_MEASUREMENTS_FOR_ESTIMATE = 50
@@ -113,6 +114,7 @@ class Flusher:
         shards: Returns the shards that have unflushed rows.
         after_round: Called in the flusher thread after each round, with the number of shards that were due.
         is_short: Returns True if disk space is low.
+        is_idle: Returns True if no client has written for a while, so that rounds can be rare.
 
     Attributes:
         head_bytes: The total size of all heads when last measured.
@@ -128,7 +130,9 @@ class Flusher:
         compactor: Compactor,
         after_round: Callable[[int], None],
         is_short: Callable[[], bool],
+        is_idle: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_idle = is_idle
         self.counts = {"flushes": 0}
         self.failures: dict[int, str] = {}
         self.head_bytes = self.largest_head_bytes = 0
@@ -208,6 +212,8 @@ class Flusher:
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
             self.measure()
             delay_s = _FLUSH_INTERVAL_S if all(succeeded) else _RETRY_S
+            if not due and self._is_idle():
+                delay_s = max(delay_s, min(_IDLE_INTERVAL_S, settings.flush_age_s))
             self._after_round(len(succeeded))
 
     def flush(self, shard: Shard, is_stopped: Callable[[int], bool] = lambda _: False) -> None:
@@ -228,6 +234,8 @@ class Flusher:
         ``make_stop`` creates the cancellation callback for each shard. Small shards are flushed concurrently, because
         they mostly wait for fsync. Large shards are flushed one at a time to limit memory use.
         """
+        if not shards:
+            return []
         small = [shard for shard in shards if shard.head_bytes <= _MAX_CONCURRENT_FLUSH_HEAD_BYTES]
         succeeded = [
             self.try_flush(shard, make_stop())
@@ -260,7 +268,9 @@ class Flusher:
                 self._free_when_full[shard.shard_id] = space_of(self._data_dir).free
             reason = str(error) or type(error).__name__
             self.failures[shard.shard_id] = (
-                f"{self._data_dir} is full" if is_full else f"cannot flush shard {shard.shard_id}: {reason}"
+                f"{self._data_dir} is full{inode_note(self._data_dir)}"
+                if is_full
+                else f"cannot flush shard {shard.shard_id}: {reason}"
             )
             return False
         self.remove(shard.shard_id)

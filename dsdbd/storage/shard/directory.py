@@ -24,6 +24,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstone_file, enc
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.catalog.series_memory import SeriesMemory
+from dsdbd.storage.leftovers import Leftovers
 from dsdbd.storage.manifest.listing import SHARED_DIR
 from dsdbd.storage.manifest.manifest_file import MANIFEST_FILE
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
@@ -143,6 +144,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     catalog_if_small: Callable[[int], SeriesCatalog | None] = lambda _: None
     roster: Roster | None = None
     unreachable: UnreachableShards = msgspec.field(default_factory=UnreachableShards)
+    leftovers: Leftovers = msgspec.field(default_factory=Leftovers)
 
 
 class CorruptionListener(Protocol):
@@ -550,6 +552,10 @@ class ShardDirectory:
             if self._resources.roster is not None:
                 self._resources.roster.add(self._key.shard_id, path)
         update_link(self.path)
+
+    def remove(self) -> None:
+        """Durably take the directory out of use, and delete it now or later. Raises OSError."""
+        self._resources.leftovers.remove(self.path)
 
     def unlist(self) -> None:
         """Durably record that the directory is about to be removed on purpose. Raises OSError."""

@@ -32,15 +32,19 @@ _UNREADABLE = (OSError, msgspec.MsgspecError, UnicodeDecodeError)
 
 
 def find_shards(
-    data_dir: Path, directory_of: Callable[[ShardKey], Path], unreachable: UnreachableShards
+    data_dir: Path,
+    directory_of: Callable[[ShardKey], Path],
+    unreachable: UnreachableShards,
+    delete: Callable[[Path], object] = durable_files.remove_tree,
 ) -> list[ShardKey]:
     """Return the key of every shard under ``data_dir``, and add what cannot be served to ``unreachable``.
 
-    A shard that has disappeared becomes an empty shard with a gap. Raises OSError.
+    A shard that has disappeared becomes an empty shard with a gap. ``delete`` receives the directories of interrupted
+    removals. Raises OSError.
     """
     roster, found = Roster(data_dir), dict[int, ShardKey]()
     listed = roster.entries()
-    for directory in _shard_directories(data_dir, 2, unreachable):
+    for directory in _shard_directories(data_dir, 2, unreachable, delete):
         try:
             if (key := _identify(directory, listed.get(int(directory.name)), directory_of)) is None:
                 continue
@@ -56,18 +60,20 @@ def find_shards(
     return [*found.values(), *_missing_shards(missing, directory_of, unreachable)]
 
 
-def _shard_directories(parent: Path, depth: int, unreachable: UnreachableShards) -> Iterator[Path]:
+def _shard_directories(
+    parent: Path, depth: int, unreachable: UnreachableShards, delete: Callable[[Path], object]
+) -> Iterator[Path]:
     """Yield the shard directories that have ``depth`` levels between them and ``parent``. Raises OSError."""
     for path in sorted(parent.iterdir()):
         is_leftover = not depth and path.name.endswith(durable_files.TEMPORARY_SUFFIX)
         if path.name.startswith(".") or path.name == RECOVERED_FILES_DIR:
             continue
         if is_leftover and path.is_dir():
-            durable_files.remove_tree(path)  # A crash interrupted the removal of this directory.
+            delete(path)
         elif depth or path.name.isdecimal():
             try:
                 if stat.S_ISDIR(path.stat().st_mode):
-                    yield from _shard_directories(path, depth - 1, unreachable) if depth else [path]
+                    yield from _shard_directories(path, depth - 1, unreachable, delete) if depth else [path]
             except OSError as error:
                 if os.path.lexists(path) or not isinstance(error, FileNotFoundError):
                     unreachable.directories[path] = cannot_open(path, error)

@@ -149,7 +149,11 @@ class Generations:
             threading.Thread(target=self.remove, args=(unused,), name="dsdb-unlink", daemon=True).start()
             return
         for path in unused:
-            with contextlib.suppress(OSError):
+            try:
                 path.unlink(missing_ok=True)
+            except OSError:  # On SMB, another program may have the file open.
+                with self._lock:
+                    self._replaced += [] if self.dropped else [path]
+            else:
                 with self._lock:
                     self._withdrawn.discard(path)

@@ -485,9 +485,12 @@ class Shard:
                 durable_files.fsync_dir(move_to.parent)
                 durable_files.fsync_dir(self.directory.parent)
             self.state.generations.dropped = True
-            durable_files.remove_tree(self.directory)
+            # An open file keeps its disk space, and a share cannot remove it or rename its directory.
+            for segment in self.state.files():
+                segment.close()
+            self.state.directory.remove()
             update_link(self.directory)
-        # Disk space is freed only after all open handles to the files are closed.
+        # Queries may have opened files again in the meantime.
         for segment in self.state.files():
             segment.close()
 

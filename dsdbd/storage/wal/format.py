@@ -54,6 +54,13 @@ class Record(NamedTuple):
     payload: bytes | memoryview
 
 
+SYNC_POINT = Record(RecordKind.DROP, ShardKey("", "", 0), b"")
+"""States that everything before it was on stable storage when it was written, and that later records may not be.
+
+No shard has the ID 0, so every version reads this record as a drop without any effect.
+"""
+
+
 @dataclass(slots=True)
 class CorruptionReport:
     """The corruption found in a WAL file.
@@ -96,13 +103,17 @@ def encode_record(record: Record) -> list[bytes | memoryview]:
     return [_FRAME.pack(length, check) + head, record.payload]
 
 
+SYNC_POINT_BYTES = b"".join(encode_record(SYNC_POINT))
+
+
 def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: bool) -> Iterator[tuple[int, Record]]:
     """Yield the offset and content of each valid record. ``corruption`` is complete once iteration finishes.
 
     In the newest file, any invalid record that is not followed by a valid one is treated as a torn write. Older files
-    were closed cleanly, so there only a truncated or zero-filled tail is treated as a torn write.
+    were closed cleanly, so there only a truncated or zero-filled tail is treated as a torn write. Unsynced pages reach
+    the disk in any order, so after the newest file's last sync point, any invalid record starts a torn write.
     """
-    at = 0
+    at, has_sync_point = 0, False
     corrupt: list[int] = []
     if len(data) >= HEADER_BYTES and data[:8] == _MAGIC + bytes([_FORMAT]):
         at = HEADER_BYTES
@@ -114,9 +125,15 @@ def read_records(data: memoryview, corruption: CorruptionReport, *, last_file: b
         record, end = _read_one(data, at) if at else (None, None)
         if record is not None and end is not None:
             corruption.add_good(at, end)
-            yield at, record
+            if record.key.shard_id == 0 and record == SYNC_POINT:
+                has_sync_point = True
+            else:
+                yield at, record
             at = end
             continue
+        if last_file and has_sync_point and SYNC_POINT_BYTES not in data[at:].tobytes():
+            corruption.torn_at = at
+            break
         following = _next_good(data, at + 1)
         if following is not None:
             corrupt.append(at)

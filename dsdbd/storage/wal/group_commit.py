@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -13,7 +15,10 @@ from dsdbd.errors import DiskFull, OutcomeUnknown, ShardUnavailable
 from dsdbd.model.columns import Batch, Int64s
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.wal.format import Record
-from dsdbd.storage.wal.log import SPACE_CHECK_S, LogWriter
+from dsdbd.storage.wal.log import SPACE_CHECK_S, Durability, LogWriter
+
+_EXPENDABLE_SYNC_S = 120.0
+"""How long expendable records stay in memory if no other record is written."""
 
 
 class PendingRecord(msgspec.Struct):
@@ -23,6 +28,7 @@ class PendingRecord(msgspec.Struct):
         batch: The points of a WRITE record.
         fields: The field IDs of the batch, if known.
         deleted_from: The measurements affected by a DELETE record.
+        durability: The least that the record needs before it is applied.
         done: Completes when the record has been applied or has failed.
     """
 
@@ -30,6 +36,7 @@ class PendingRecord(msgspec.Struct):
     batch: Batch | None = None
     fields: Int64s | None = None
     deleted_from: frozenset[str] = frozenset()
+    durability: Durability = Durability.SYNCED
     done: Future[None] = msgspec.field(default_factory=Future)
 
 
@@ -83,6 +90,7 @@ class GroupCommit:
         self._failure: BaseException | None = None
         self._is_open = False
         self._roll_wanted = False
+        self._sync_due_s = math.inf
 
     def submit(self, pending: PendingRecord, head_bytes: int = 0) -> bool:
         """Queue a record. Return False without queuing it if it is a write and a size limit is exceeded.
@@ -137,12 +145,23 @@ class GroupCommit:
                         self._commit(group)
                 else:
                     self._log.check_space()
+                if self._log.is_synced or time.monotonic() >= self._sync_due_s:
+                    self._sync()
+            self._sync()
         except BaseException as error:
             # Catch everything, so that no caller waits indefinitely on a dead thread.
             self._fail(error, group or [])
 
+    def _sync(self) -> None:
+        self._sync_due_s = math.inf
+        try:
+            self._log.sync()
+        except DiskFull:  # The rows are in memory, and will be flushed when there is space.
+            self.disk_full += 1
+
     def _roll(self) -> None:
         self._roll_wanted = False
+        self._sync()  # A failed sync is fatal, whereas a failed rotation is not.
         try:
             self._log.roll()
         except (OSError, DiskFull) as error:
@@ -153,11 +172,14 @@ class GroupCommit:
     def _next_group(self) -> list[PendingRecord] | None:
         """Wait for and return the next WAL records to commit together, or None if the store is closing.
 
-        The list is empty if the thread woke only to rotate the WAL or to recheck a full disk.
+        The list is empty if the thread woke only to sync or rotate the WAL, or to recheck a full disk.
         """
         with self._work:
             if not self._queue and self._is_open and not self._roll_wanted:
-                self._work.wait(SPACE_CHECK_S if self._log.full else None)
+                wait_s = min(SPACE_CHECK_S if self._log.full else math.inf, self._sync_due_s - time.monotonic())
+                self._work.wait(None if wait_s == math.inf else max(wait_s, 0.0))
+            if self._settings.sync_delay_s and any(one.durability is Durability.SYNCED for one in self._queue):
+                self._work.wait_for(self._must_commit, self._settings.sync_delay_s)
             if not self._queue and not self._is_open:
                 return None
             group: list[PendingRecord] = []
@@ -168,13 +190,19 @@ class GroupCommit:
             self.queue_bytes -= size
         return [pending for pending in group if pending.done.set_running_or_notify_cancel()]
 
+    def _must_commit(self) -> bool:
+        return not self._is_open or self.queue_bytes >= self._settings.group_max_bytes
+
     def _commit(self, group: Sequence[PendingRecord]) -> None:
         """Write a group of records to the WAL with one sync, apply the records, and then complete their futures."""
         accepted = self._accept(group)
         if not accepted:
             return
+        durability = min([pending.durability for pending in accepted])
+        delay_s = _EXPENDABLE_SYNC_S if durability is Durability.EXPENDABLE else self._settings.sync_interval_s
+        self._sync_due_s = min(self._sync_due_s, time.monotonic() + delay_s)
         try:
-            sequence = self._log.append([pending.record for pending in accepted])
+            sequence = self._log.append([pending.record for pending in accepted], durability)
         except DiskFull as error:
             self.disk_full += 1
             for pending in accepted:

@@ -8,6 +8,7 @@ full disk is fatal to the store.
 from __future__ import annotations
 
 import contextlib
+import enum
 import itertools
 import os
 import time
@@ -20,6 +21,7 @@ from dsdbd.storage.problems import Quarantined, quarantine_path_for
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
+    SYNC_POINT_BYTES,
     CorruptionReport,
     Record,
     RecordKind,
@@ -30,7 +32,7 @@ from dsdbd.storage.wal.format import (
     shards_of_corrupt_records,
 )
 from dsdbd.system.disk import durable_files
-from dsdbd.system.disk.free_space import FULL_ERRNOS, space_of
+from dsdbd.system.disk.free_space import FULL_ERRNOS, inode_note, space_of
 
 _SUFFIX = ".wal"
 
@@ -48,13 +50,29 @@ def is_disk_full(error: OSError) -> bool:
     return error.errno in FULL_ERRNOS
 
 
+class Durability(enum.IntEnum):
+    """What a record survives as soon as it has been appended. ``LogWriter.sync`` makes every record durable."""
+
+    SYNCED = 0
+    """A power failure."""
+    WRITTEN = 1
+    """A crash of the process."""
+    EXPENDABLE = 2
+    """Nothing. The record stays in memory until another record is written."""
+
+
 class LogWriter:
     """Appends records to the newest WAL file. Only one thread may append.
 
     ``sequence`` is the number of the newest file. The first append after startup creates a new file.
+    ``has_sync_points`` must be set if any append defers its sync.
     """
 
-    def __init__(self, directory: Path, sequence: int, segment_bytes: int) -> None:
+    def __init__(self, directory: Path, sequence: int, segment_bytes: int, *, has_sync_points: bool = False) -> None:
+        self._sync_point = SYNC_POINT_BYTES if has_sync_points else b""
+        self._held = b""
+        """The encoded records of expendable appends, which follow the offset ``_good`` but are not written yet."""
+        self._is_dirty = False
         self.directory = directory
         self.sequence = sequence
         self._segment_bytes = segment_bytes
@@ -67,23 +85,41 @@ class LogWriter:
         self.full = ""
         """The disk-full error of the last append. Empty if that append succeeded or space has been freed since."""
 
-    def append(self, records: list[Record]) -> int:
-        """Durably append records and return the number of the WAL file that contains them.
+    def append(self, records: list[Record], durability: Durability = Durability.SYNCED) -> int:
+        """Append records and return the number of the WAL file that contains them.
 
         Raises DiskFull if space runs out, in which case nothing is stored. Any other OSError means that the WAL can no
         longer be trusted.
         """
+        encoded = [encode_record(record) for record in records]
+        sizes = [sum(map(len, buffers)) for buffers in encoded]
         self._append_started_s = started_s = time.monotonic()
         try:
-            number = self._append(records)
+            fd = self._writable()
+            start = self._good + len(self._held)
+            self._held = b"".join([self._held, *itertools.chain.from_iterable(encoded)])
+            # A share reports a full disk only when it syncs, so a sync must succeed before others are deferred again.
+            if self.full or durability is not Durability.EXPENDABLE:
+                self._write(fd, syncs=bool(self.full) or durability is Durability.SYNCED or not self._sync_point)
         except DiskFull as error:
             self.full = error.message
             raise
         finally:
             self._append_started_s = None
         self._longest_append_s = max(self._longest_append_s, time.monotonic() - started_s)
+        self.ends = list(itertools.accumulate(sizes, initial=start))[1:]
         self.full = ""
-        return number
+        return self.sequence
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether all appended records are on stable storage."""
+        return not self._held and not self._is_dirty
+
+    def sync(self) -> None:
+        """Make all appended records durable. Raises DiskFull and OSError like ``append``."""
+        if self._fd is not None and not self.is_synced:
+            self.append([])
 
     def take_longest_append_s(self) -> float:
         """Return the duration of the longest append since the last call, including one in progress. Thread-safe."""
@@ -105,49 +141,50 @@ class LogWriter:
     def check_space(self) -> None:
         """Clear the disk-full state if space has been freed, without waiting for the next append."""
         with contextlib.suppress(OSError):
-            if self.full and space_of(self.directory).free >= _MIN_FREE_BYTES_TO_RESUME:
+            has_bytes = self.full and space_of(self.directory).free >= _MIN_FREE_BYTES_TO_RESUME
+            if has_bytes and not inode_note(self.directory):
                 self.full = ""
 
-    def _append(self, records: list[Record]) -> int:
-        encoded = [encode_record(record) for record in records]
-        data = b"".join(itertools.chain.from_iterable(encoded))
-        fd = self._writable()
+    def _write(self, fd: int, *, syncs: bool) -> None:
+        data, self._held, is_syncing = self._held, b"", False
         try:
             written = 0
             while written < len(data):
                 written += os.pwrite(fd, memoryview(data)[written:], self._good + written)
             # A crash before this sync may persist any part of the group, which has not been acknowledged yet.
-            os.fdatasync(fd)
+            if is_syncing := syncs:
+                os.fdatasync(fd)
         except OSError as error:
-            self._abandon(fd)
+            self._abandon(fd, may_sync=not is_syncing)
             if not is_disk_full(error):
                 raise
             raise DiskFull(
                 f"write-ahead log in {self.directory} is full; the points were not stored, and writes resume when "
                 "space is freed"
             ) from error
-        sizes = [sum(map(len, buffers)) for buffers in encoded]
-        self.ends = list(itertools.accumulate(sizes, initial=self._good))[1:]
         self._good += len(data)
-        return self.sequence
+        self._is_dirty = not syncs
+        if syncs and self._sync_point:
+            # If this fails, the next append overwrites the remains and reports the error.
+            with contextlib.suppress(OSError):
+                if os.pwrite(fd, self._sync_point, self._good) == len(self._sync_point):
+                    self._good += len(self._sync_point)
 
     @property
     def fresh(self) -> bool:
         """Whether the newest WAL file was created by this writer and contains no records."""
-        return self._good == HEADER_BYTES
+        return self._good == HEADER_BYTES + len(self._sync_point) and not self._held
 
     def roll(self) -> None:
         """Rotate to a new file unless the current one is empty (``fresh``). Raises OSError or DiskFull."""
-        if self._fd is not None and not self.fresh:
-            os.close(self._fd)
-            self._fd = None
+        if not self.fresh:
+            self.close()
         self._writable()
 
     def _writable(self) -> int:
         """Return the file descriptor to append to, creating a new file if a rotation is due."""
         if self._fd is not None and self._good >= self._segment_bytes:
-            os.close(self._fd)
-            self._fd = None
+            self.close()
         if self._fd is not None:
             return self._fd
         sequence = self.sequence + 1
@@ -155,7 +192,7 @@ class LogWriter:
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o640)
             try:
-                os.pwrite(fd, encode_header(sequence), 0)
+                os.pwrite(fd, encode_header(sequence) + self._sync_point, 0)
                 os.fsync(fd)
                 durable_files.fsync_dir(self.directory)
             except OSError:
@@ -166,28 +203,33 @@ class LogWriter:
             if not is_disk_full(error):
                 raise
             raise DiskFull(
-                f"cannot create a write-ahead log file in {self.directory}: no space left; writes resume when "
-                "space is freed"
+                f"cannot create a write-ahead log file in {self.directory}: no space left{inode_note(self.directory)}; "
+                "writes resume when space is freed"
             ) from error
-        self._fd, self._good, self.sequence = fd, HEADER_BYTES, sequence
+        self._fd, self._good, self.sequence = fd, HEADER_BYTES + len(self._sync_point), sequence
         return fd
 
-    def _abandon(self, fd: int) -> None:
+    def _abandon(self, fd: int, *, may_sync: bool) -> None:
         # If truncation fails, the records after the last valid offset are either corrupt or complete. Both outcomes are
         # acceptable for a write that returned an error.
         with contextlib.suppress(OSError):
             os.ftruncate(fd, self._good)
+        if self._is_dirty and may_sync:
+            with contextlib.suppress(OSError):
+                os.fdatasync(fd)
         with contextlib.suppress(OSError):
             os.close(fd)
-        self._fd = None
-        if self._good == HEADER_BYTES:
+        self._fd, self._is_dirty = None, False
+        if self.fresh:
             # Otherwise, every rejected write would leave an empty file while the disk is full.
             with contextlib.suppress(OSError):
                 (self.directory / f"{self.sequence:08d}{_SUFFIX}").unlink()
 
     def close(self) -> None:
-        """Close the current WAL file. All appended records are already durable."""
+        """Sync and close the current WAL file. Raises DiskFull or OSError, after which the file is closed too."""
         if self._fd is not None:
+            if not self.is_synced:
+                self._write(self._fd, syncs=True)
             os.close(self._fd)
             self._fd = None
 
@@ -258,6 +300,10 @@ def replay(
             _quarantine(path, sequence, data, count, corruption, report, before_rewrite)
         elif corruption.torn_at is not None:
             _cut_torn_end(path, corruption.torn_at, len(data), report)
+        elif number == len(files) - 1:
+            # After a crash of the process, acknowledged records may exist only in the page cache.
+            with contextlib.suppress(OSError):
+                _sync_file(path)
 
 
 def shards_of_corrupt_file(path: Path, known: Collection[ShardKey]) -> Collection[ShardKey]:
@@ -275,13 +321,17 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
         return
     try:
         os.truncate(path, torn_at)
-        fd = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        _sync_file(path)
     except OSError as error:
         report(f"WAL file {path}: cannot truncate an incomplete record of {size - torn_at} bytes: {error}")
+
+
+def _sync_file(path: Path) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
 
 
 def _link_or_copy(path: Path, quarantine_path: Path, data: bytes) -> None:

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from dsdbd.errors import StartError, StorageFull
-from dsdbd.system.disk.free_space import FULL_ERRNOS
+from dsdbd.system.disk.free_space import FULL_ERRNOS, inode_note
 from dsdbd.system.installation.config_discovery import STATE_DIR_VARIABLE
 
 PROCESSES_DIR = ".processes"
@@ -80,7 +80,7 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
 
 def _directory_error(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
     if number in FULL_ERRNOS:
-        return StorageFull(f"no space left for {path}: free disk space or inodes (df -h, df -i)")
+        return StorageFull(f"no space left for {path}{inode_note(path)}: free disk space or inodes (df -h, df -i)")
     if os.environ.get(STATE_DIR_VARIABLE) and own.is_relative_to(state_dir := os.environ[STATE_DIR_VARIABLE]):
         remedy = (
             f"mount a writable volume at {state_dir}"

@@ -6,6 +6,7 @@ A crash at any point leaves either the old file or the new file, never a mixture
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -14,10 +15,13 @@ TEMPORARY_SUFFIX = ".tmp"
 
 
 def fsync_dir(path: Path) -> None:
-    """Make renames, creations and deletions inside ``path`` durable."""
+    """Make renames, creations and deletions inside ``path`` durable, if its file system can do that."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(fd)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+            raise
     finally:
         os.close(fd)
 

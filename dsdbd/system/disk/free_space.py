@@ -11,11 +11,9 @@ import asyncio
 import contextlib
 import errno
 import os
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
-
-from dsdbd.system.clock import until_next_period_s
 
 FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
 """The ``errno`` values for a full disk and an exhausted quota."""
@@ -30,6 +28,8 @@ _RESERVE_DIVISOR = 20
 
 For example, the cap is 100 MB on a 2 GB SD card.
 """
+_EXHAUSTED_INODES, _FEW_INODES = 8, 500
+"""A failed flush frees the inodes that it has used, so an exhausted file system can show a few."""
 _WARNING_DIVISOR = 20
 """The free space warning threshold is the disk size divided by this value, but at least twice the reserve."""
 
@@ -41,6 +41,8 @@ class Space(NamedTuple):
     total: int
     withheld: int = 0
     """The unused bytes that the file system reserves for a privileged user."""
+    free_inodes: int | None = None
+    """The number of files that can still be created, or None if the file system has no such limit."""
 
     @property
     def capacity(self) -> int:
@@ -65,7 +67,17 @@ def space_of(path: Path) -> Space:
     found = os.statvfs(existing_parent(path))
     # As in df, reserved blocks do not count: they may be reserved for a user other than root.
     blocks = found.f_bavail, found.f_blocks, max(0, found.f_bfree - found.f_bavail)
-    return Space(*(count * found.f_frsize for count in blocks))
+    free, total, withheld = (count * found.f_frsize for count in blocks)
+    return Space(free, total, withheld, found.f_favail if found.f_files else None)
+
+
+def inode_note(path: Path) -> str:
+    """Return a clause for a message about a full disk if the disk lacks inodes, and an empty string otherwise."""
+    with contextlib.suppress(OSError):
+        space = space_of(path)
+        if space.free_inodes is not None and space.free_inodes < _EXHAUSTED_INODES:
+            return f" (it has {size_text(space.free)} left, but no inodes for new files; see df -i)"
+    return ""
 
 
 class Disk(NamedTuple):
@@ -122,11 +134,11 @@ class Disks:
                 self.disks.update(dict.fromkeys(names, disk))
                 self._left.update(dict.fromkeys(names, space.free - reserve))
 
-    async def watch(self) -> None:
-        """Refresh the cached free space once a second until cancelled."""
+    async def watch(self, pause: Callable[[float], Awaitable[None]]) -> None:
+        """Refresh the cached free space until cancelled. ``pause`` waits for a period of one second, or longer."""
         while True:
             await asyncio.to_thread(self.refresh)
-            await asyncio.sleep(until_next_period_s(_REFRESH_S))
+            await pause(_REFRESH_S)
 
     def refusal(self, size_bytes: int, *names: str) -> str:
         """Reserve disk space for a write in the named directories; return "" on success, or the reason for rejection.
@@ -163,7 +175,13 @@ class Disks:
     def warnings(self) -> list[str]:
         """Return a message for each disk that is so full that writes are rejected, or soon will be."""
         low = [disk for disk in self.disks.values() if disk.space.free < warn_below(disk.space.capacity, disk.reserve)]
-        return list(dict.fromkeys(map(str, low)))
+        inodes = [
+            f"the disk that holds {', '.join(map(str, disk.directories))} has {size_text(disk.space.free)} left, but "
+            f"only {left} inodes (df -i); remove small files, or move the data to a file system with more inodes"
+            for disk in self.disks.values()
+            if (left := disk.space.free_inodes) is not None and left < _FEW_INODES
+        ]
+        return list(dict.fromkeys([*map(str, low), *inodes]))
 
 
 def existing_parent(path: Path) -> Path:

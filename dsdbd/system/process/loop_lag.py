@@ -8,6 +8,7 @@ import math
 from collections import deque
 
 from dsdbd.system.clock import until_next_period_s
+from dsdbd.system.process.dormancy import Dormancy
 
 _SLEEP_S = 0.2
 _SLEEPS_PER_PERIOD = 50
@@ -26,11 +27,14 @@ class LoopLag:
         """Return the longest delay of the last few wake-ups, including one that is overdue."""
         return max(0.0, *self._recent_s, asyncio.get_running_loop().time() - self._due_s)
 
-    async def watch(self) -> None:
-        """Measure the event loop's lag until cancelled."""
+    async def watch(self, idleness: Dormancy) -> None:
+        """Measure the event loop's lag until cancelled, except while the node is idle."""
         loop = asyncio.get_running_loop()
         longest_s = previous_s = 0.0
         for count in itertools.count():
+            while idleness.is_dormant:
+                self._due_s, self.longest_s, longest_s, previous_s = math.inf, 0.0, 0.0, 0.0
+                await idleness.doze()
             pause_s = until_next_period_s(_SLEEP_S)
             self._due_s = loop.time() + pause_s
             await asyncio.sleep(pause_s)

@@ -10,6 +10,7 @@ The responses also carry other information. The detector only passes it on, to `
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from typing import TYPE_CHECKING
 
@@ -356,7 +357,9 @@ class FailureDetector:
                 self._sum_up_reports()
                 self.clocks.correct()
                 self.leaderless_s()
-                await asyncio.sleep(until_next_period_s(_TICK_S))
+                if self._node.solitude.is_dormant and not self.peers():
+                    self._ticks.tick(math.inf, math.inf)  # Without peers, a pause has no consequences.
+                await self._node.solitude.pause(_TICK_S)
         finally:
             tasks = [watched.task for watched in self.peers()]
             for task in tasks:

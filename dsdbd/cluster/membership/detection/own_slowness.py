@@ -18,7 +18,6 @@ import structlog
 from dsdbd.cluster.membership.detection.peer_state import PROBE_PERIOD_S
 from dsdbd.cluster.membership.detection.slowness import SLOW_SYNC_S, WINDOW_S, LatencyWindow
 from dsdbd.meta.raft.api import NotCommitted
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -50,7 +49,7 @@ async def time_disk(node: LocalNode, opened_store: Callable[[], Store | None], s
             elif slowness.sync is not None:
                 window, slowness.sync = LatencyWindow(), None
             if time.monotonic() - began_s < PROBE_PERIOD_S:
-                await asyncio.sleep(until_next_period_s(PROBE_PERIOD_S))
+                await node.idleness.pause(PROBE_PERIOD_S)
     finally:
         thread.shutdown(wait=False)
 

@@ -16,7 +16,6 @@ from dsdbd.cluster.membership.messages import AddressChange
 from dsdbd.cluster.membership.renaming.announcement import addresses_of_others, announce, reject_duplicate
 from dsdbd.cluster.membership.renaming.start import read_stopped, votes_alone
 from dsdbd.errors import IdentityError, MembershipRejected, NodeRemoved, removal_error
-from dsdbd.system.clock import until_next_period_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -151,7 +150,7 @@ async def report_steps(node: LocalNode, marks: DiskMarks, last_version: Callable
         stored = (state.index, last_version())
         if stored != reported and await report_step(node, marks, announces=state.feature_level < 5):
             reported = stored
-        await asyncio.sleep(until_next_period_s(_PERIOD_S))
+        await node.solitude.pause(_PERIOD_S)
 
 
 async def report_step(node: LocalNode, marks: DiskMarks, *, announces: bool = True) -> bool:

@@ -23,8 +23,12 @@ class DirectoryLock:
         descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
+        except OSError as error:
             os.close(descriptor)
+            if not isinstance(error, BlockingIOError | PermissionError):  # SMB reports a held lock as EACCES.
+                raise IdentityError(
+                    f"cannot lock {self._path}: {error.strerror}; enable file locks on its file system"
+                ) from error
             raise IdentityError(
                 f"another process is using the metadata directory {self._path.parent}; stop it or choose another "
                 "directory"

@@ -17,6 +17,7 @@ from typing import Any, Final, overload
 from dsdbd.errors import CorruptData
 from dsdbd.meta.raft.faults import read_file
 from dsdbd.meta.raft.log import records
+from dsdbd.meta.raft.log.copies import JournalCopy
 from dsdbd.meta.raft.log.records import JournalContent, LogEntry, RecordType
 from dsdbd.system.disk import durable_files
 
@@ -30,8 +31,10 @@ class Journal:
     the file is corrupt, and OSError if it cannot be read or written.
     """
 
-    def __init__(self, path: Path, *, first_members: Sequence[str]) -> None:
+    def __init__(self, path: Path, *, first_members: Sequence[str], may_copy: bool = False) -> None:
         self.path = path
+        self._copy = JournalCopy(path) if may_copy else None
+        self.is_copied = False
         self._failure: OSError | None = None
         self.fsyncs = 0
         self.compactions = 0
@@ -88,7 +91,11 @@ class Journal:
         if not self._unsynced:
             return
         try:
+            if self._copy is not None:
+                self._copy.keep(self.is_copied)
             os.fdatasync(self._descriptor)
+            if self._copy is not None:
+                self._copy.update(self._salt, self.size_bytes)
         except OSError as error:
             # The kernel may have dropped the pages, and would report success the next time.
             self._failure = error
@@ -105,9 +112,18 @@ class Journal:
         return self._unsynced
 
     @property
+    def is_commit_written(self) -> bool:
+        """Whether the file has the current commit index."""
+        return self._commit_index == self._commit_written
+
+    @property
     def last(self) -> LogEntry:
         """The newest log entry, or a dummy entry with index 0 if the log is empty, as after a failed snapshot."""
         return self._entries[-1] if self._entries else _BEFORE_THE_FIRST
+
+    def copy_if(self, is_wanted: bool) -> None:
+        """Decide whether the following syncs also update a second copy, which requires ``may_copy``."""
+        self.is_copied = is_wanted and self._copy is not None
 
     def at(self, index: int) -> LogEntry | None:
         """Return the entry at ``index``, or None if it is not in the log."""
@@ -194,6 +210,7 @@ class Journal:
         self._commit_written = self._commit_index
         self.size_bytes = self.synced_bytes = os.fstat(self._descriptor).st_size
         self.compactions += 1
+        self._unsynced = self.is_copied
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802  the library's name
         """Store the term and vote durably."""

@@ -16,11 +16,12 @@ from typing import Final, NamedTuple
 from dsdbd.errors import CorruptData
 from dsdbd.meta.raft.library import ENTRY_COMMAND, ENTRY_MEMBERSHIP, ENTRY_NO_OP
 from dsdbd.meta.raft.log import records
+from dsdbd.meta.raft.log.copies import restore_journal
 from dsdbd.meta.raft.log.directory_lock import DirectoryLock
 from dsdbd.meta.raft.log.membership import Change, encode_change, recover
 from dsdbd.meta.raft.log.records import LogEntry
 from dsdbd.meta.raft.log.snapshot import SnapshotHeader, decode_snapshot, encode_snapshot
-from dsdbd.system.disk import durable_files
+from dsdbd.system.disk import durable_files, second_copy
 
 _JOURNAL: Final = "raft.journal"
 _SNAPSHOT: Final = "raft.snap"
@@ -65,6 +66,28 @@ def read_stored(data_dir: Path) -> StoredLog | None:
     return StoredLog(_voters(journal, snapshot), None if snapshot is None else snapshot[1], commands, last_index)
 
 
+def restore_from_copies(data_dir: Path) -> list[Path]:
+    """Replace the damaged files of a stopped sole voter, and return them. Raises CorruptData and OSError."""
+    journal, snapshot = data_dir / _JOURNAL, data_dir / _SNAPSHOT
+    if not second_copy.path_of(journal).exists():
+        return []
+    restored = [journal] if restore_journal(journal) else []
+    copy = second_copy.read(second_copy.path_of(snapshot))
+    if _snapshot_index(copy) > (index := _snapshot_index(second_copy.read(snapshot))):
+        second_copy.replace_damaged(snapshot, copy)
+        restored.append(snapshot)
+    elif index:
+        second_copy.refresh(snapshot)
+    return restored
+
+
+def _snapshot_index(data: bytes) -> int:
+    try:
+        return decode_snapshot(data)[0].entry.log_index
+    except CorruptData:
+        return 0
+
+
 def rename_voter(data_dir: Path, address: str) -> None:
     """Change the address of a stopped node that is the only voter; idempotent.
 
@@ -90,6 +113,7 @@ def rename_voter(data_dir: Path, address: str) -> None:
         journal.members = (address,)
     # A new salt invalidates any records left over from the old file.
     journal.salt = int.from_bytes(os.urandom(4))
+    second_copy.discard(data_dir / _JOURNAL)
     durable_files.write_atomic(data_dir / _JOURNAL, records.encode_journal(journal))
 
 
@@ -112,6 +136,8 @@ def force_sole_voter(data_dir: Path, address: str, index: int, state: bytes) -> 
         members=(address,),
     )
     durable_files.make_dirs(data_dir)
+    for name in (_JOURNAL, _SNAPSHOT):
+        second_copy.discard(data_dir / name)
     durable_files.write_atomic(
         data_dir / _SNAPSHOT, encode_snapshot(SnapshotHeader(entry, previous, (address,)), state)
     )
@@ -123,7 +149,10 @@ def back_up_log(data_dir: Path, place: Path) -> None:
     durable_files.make_dirs(place)
     for name in (_JOURNAL, _SNAPSHOT):
         if (data_dir / name).exists() and not (place / name).exists():
-            os.link(data_dir / name, place / name)
+            try:
+                os.link(data_dir / name, place / name)
+            except OSError:  # Not every file system supports hard links.
+                durable_files.write_atomic(place / name, (data_dir / name).read_bytes())
     durable_files.fsync_dir(place)
 
 

@@ -22,7 +22,7 @@ from dsdbd.meta.raft import codec
 from dsdbd.meta.raft.faults import read_file
 from dsdbd.meta.raft.library import LONG_AGO_S, SERIALIZER_STATE, Node, TCPNode, monotonic_s
 from dsdbd.meta.raft.log.records import LogEntry
-from dsdbd.system.disk import durable_files
+from dsdbd.system.disk import durable_files, second_copy
 
 log = structlog.get_logger("raft")
 
@@ -98,6 +98,8 @@ class SnapshotStore:
         self._receiving: list[bytes] | None = None
         self._receiving_bytes = 0
         self.index = 0
+        self.is_copied = False
+        """Whether new snapshots get a second copy."""
         self.voters: tuple[str, ...] = ()
 
     def read(self) -> tuple[SnapshotHeader, bytes] | None:
@@ -110,6 +112,11 @@ class SnapshotStore:
             raise CorruptData(f"the Raft snapshot {self.path} is corrupt: {error.message}") from None
         self.index = header.entry.log_index
         return header, state
+
+    @property
+    def is_writing(self) -> bool:
+        """Whether a snapshot has been started, and its outcome has not been reported yet."""
+        return self._worker is not None
 
     def wait(self) -> None:
         """Wait until any snapshot that is being written has finished."""
@@ -158,10 +165,17 @@ class SnapshotStore:
         try:
             if len(state) > limits.MAX_RAFT_SNAPSHOT_BYTES:
                 raise CorruptData(f"the metadata state ({len(state)} bytes) exceeds the snapshot size limit")
-            durable_files.write_atomic(self.path, encode_snapshot(header, state))
+            self._store(encode_snapshot(header, state))
             self._written = header
         except (OSError, CorruptData) as error:
             log.error("Raft snapshot not written", path=str(self.path), reason=str(error))
+
+    def _store(self, blob: bytes) -> None:
+        durable_files.write_atomic(self.path, blob)
+        if self.is_copied:
+            second_copy.store(self.path, blob)
+        else:
+            second_copy.discard(self.path)
 
     def deserialize(self) -> tuple[None, LogEntry, LogEntry, set[Node]]:
         """Load the stored snapshot into the state machine."""
@@ -218,7 +232,7 @@ class SnapshotStore:
             # Wait for any local snapshot that is being written, so that it cannot overwrite the newer snapshot.
             self.wait()
             self._written = None
-            durable_files.write_atomic(self.path, blob)
+            self._store(blob)
         return True
 
     def cancelTransmisstion(self, node: Node) -> None:  # noqa: N802  the library's name

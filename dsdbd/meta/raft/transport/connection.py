@@ -43,6 +43,7 @@ class Connections:
         self.identity = identity
         self.transport = transport
         self.on_refused = on_refused
+        self.on_opened: Callable[[], None] = lambda: None
         self.in_handshake: set[Connection] = set()
         self.open: set[Connection] = set()
 
@@ -158,6 +159,7 @@ class Connection(asyncio.Protocol):
         self._seal_out, self._seal_in = FrameAuthenticator(session.send_key), FrameAuthenticator(session.receive_key)
         self.peer, self.peer_role = session.peer, session.peer_role
         self._owner.transport.opened(self)
+        self._owner.on_opened()
 
     def _reject(self, refusal: HandshakeRefused) -> None:
         # A node that replays the log dials former voters, whose addresses may now belong to other nodes.

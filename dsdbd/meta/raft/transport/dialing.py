@@ -56,11 +56,18 @@ class DialLoop:
             self._timer.cancel()
         self._turn()
 
+    def resume(self) -> None:
+        """Start the loop if it has paused because there were no peers."""
+        if self._timer is None:
+            self._turn()
+
     def _turn(self) -> None:
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(RETRY_S, self._turn)
-        self._connections.keep_alive(monotonic_s(), KEEP_ALIVE_S, self._dead_after_s)
-        wanted = self._connections.transport.wanted()
+        connections = self._connections
+        connections.keep_alive(monotonic_s(), KEEP_ALIVE_S, self._dead_after_s)
+        wanted = connections.transport.wanted()
+        has_peers = wanted or connections.open or connections.transport.nodes
+        self._timer = loop.call_later(RETRY_S, self._turn) if has_peers else None
         own = self._locate(self._connections.identity().address)
         for address in wanted:
             # Until this node has caught up, its list of voters can contain its previous address.
