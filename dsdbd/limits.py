@@ -471,6 +471,8 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 """Total size of the restore bodies that one node holds in memory. Additional requests get 503 and are retried."""
 
 # --- storage
+MIN_POLICY_BYTES = 1_000_000
+"""The smallest MAX SIZE of a retention policy. A smaller size is probably a mistake, and would delete nearly all."""
 MAX_WAL_FSYNC_DELAY_S = 0.5
 """The longest ``wal-fsync-delay`` that is applied. A replica that needs a second for a write counts as stalled."""
 MIN_MEMORY_BYTES = 192 << 20

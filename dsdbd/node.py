@@ -96,6 +96,7 @@ from dsdbd.services.placement.votes import Votes
 from dsdbd.services.precreation import Precreation
 from dsdbd.services.retention import Retention
 from dsdbd.services.saturation import Saturation
+from dsdbd.services.size_retention import SizeRetention
 from dsdbd.services.subscriptions import Subscriptions
 from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process, supervised
@@ -229,7 +230,7 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
         Removals(node, detector, services.membership),
     ]
     if config.retention.enabled:
-        jobs.append(Retention(node, detector))
+        jobs += [Retention(node, detector), SizeRetention(node, detector)]
     if config.shard_precreation.enabled:
         jobs.append(Precreation(node, detector, services.writer.partitions))
     if config.continuous_queries.enabled:

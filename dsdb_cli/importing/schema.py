@@ -37,7 +37,7 @@ class Policy:
     """A retention policy of the source. A duration of 0 means infinite retention. ``groups`` is sorted by ID.
 
     ``alias`` is set for a bucket of a running InfluxDB 2.x. It is the database and retention policy of a DBRP mapping.
-    ``clauses`` and ``downsampling`` are the options that only DSDB has.
+    ``clauses``, ``downsampling`` and ``max_size`` are the options that only DSDB has.
     """
 
     name: str
@@ -49,6 +49,7 @@ class Policy:
     alias: tuple[str, str] | None = None
     clauses: str = ""
     downsampling: str = ""
+    max_size: str = ""
 
     def queried_as(self, database: str) -> tuple[str, str]:
         """Return the database and retention policy to specify in queries to the source."""
@@ -168,6 +169,12 @@ def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has
                 f"Not copied: the downsampling rule of {name}. To replace old points with summaries, run this after "
                 f"the last import: ALTER RETENTION POLICY {quote_identifier(policy.name)} ON "
                 f"{quote_identifier(database)} {policy.downsampling}"
+            )
+        if policy.max_size:
+            yield Note(
+                f"Not copied: the size limit of {name}, which could delete imported points. To set it, run: ALTER "
+                f"RETENTION POLICY {quote_identifier(policy.name)} ON {quote_identifier(database)} MAX SIZE "
+                f"{policy.max_size}"
             )
         for subscription in policy.subscriptions:
             yield Note(

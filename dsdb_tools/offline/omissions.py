@@ -42,6 +42,7 @@ def _policy_omissions(source: RetentionPolicy, database: str, target: Policy) ->
         "READ CONSISTENCY": source.read_consistency != target.read_consistency,
         "PARTITION": source.partition_by != target.partition_by,
         "SHARDS": source.shard_count != target.shard_count,
+        "MAX SIZE": (source.size_limit.max_bytes if source.size_limit else 0) != target.max_bytes,
     }
     if different := [clause for clause, differs in clauses.items() if differs]:
         yield f"Not copied: these options of {name}, which keeps its own: {', '.join(different)}."

@@ -14,6 +14,7 @@ from dsdbd.config.advertised_host import bound_host
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema.sections import SECRET_VARIABLE, Config
 from dsdbd.config.schema.table import TOP
+from dsdbd.config.time_of_day import parse_time_of_day
 from dsdbd.config.values import format_duration, split_address
 from dsdbd.limits import MAX_ZONE_CHARACTERS, MIN_MEMORY_BYTES
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
@@ -112,6 +113,11 @@ def _backup(config: Config) -> Iterator[BrokenRule]:
         reason = 'not an absolute path; use a path such as "/backup", or "s3://bucket/path"'
     if reason:
         yield BrokenRule((_key("backup", "destination"),), reason)
+    if config.backup.time:
+        try:
+            parse_time_of_day(config.backup.time)
+        except ValueError as error:
+            yield BrokenRule((_key("backup", "time"),), str(error))
 
 
 def _directories(config: Config) -> Iterator[BrokenRule]:

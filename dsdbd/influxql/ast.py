@@ -327,6 +327,8 @@ class PolicyOptions(msgspec.Struct, frozen=True):
     """The tag key of PARTITION BY, True for PARTITION AUTO, or False for PARTITION OFF."""
     shard_count: int | None = None
     """The number after SHARDS, or 0 for SHARDS AUTO."""
+    max_bytes: int | None = None
+    """The size after MAX SIZE, or 0 for MAX SIZE OFF."""
 
 
 class CreateDatabase(Statement, frozen=True):
@@ -368,6 +370,7 @@ class CreateRetentionPolicy(Statement, frozen=True):
     read_consistency: str | None = None
     partition_by: str | bool | None = None
     shard_count: int | None = None
+    max_bytes: int | None = None
 
 
 class AlterRetentionPolicy(Statement, frozen=True):
@@ -384,10 +387,17 @@ class AlterRetentionPolicy(Statement, frozen=True):
     read_consistency: str | None = None
     partition_by: str | bool | None = None
     shard_count: int | None = None
+    max_bytes: int | None = None
 
 
 class ExplainDownsampling(Statement, frozen=True):
     """EXPLAIN for a CREATE or ALTER RETENTION POLICY statement that has a DOWNSAMPLE clause."""
+
+    statement: CreateRetentionPolicy | AlterRetentionPolicy
+
+
+class ExplainSize(Statement, frozen=True):
+    """EXPLAIN for a CREATE or ALTER RETENTION POLICY statement that has a MAX SIZE clause."""
 
     statement: CreateRetentionPolicy | AlterRetentionPolicy
 

@@ -68,6 +68,8 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
     read_consistency: str | None = None
     partition_by: str | bool | None = None
     shard_count: Int64 | None = None
+    max_bytes: Int64 | None = None
+    """The MAX SIZE, or 0 for none. In all commands, it is always None below feature level 11."""
 
 
 # --- cluster and nodes
@@ -255,6 +257,7 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
     shard_count: Int64 | None = None
     exempt: MeasurementList | None = None
     """The EXCEPT list of the DOWNSAMPLE clause. Needs feature level 8."""
+    max_bytes: Int64 | None = None
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
@@ -270,6 +273,7 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
     partition_by: str | bool | None = None
     shard_count: Int64 | None = None
     exempt: MeasurementList | None = None
+    max_bytes: Int64 | None = None
 
 
 class RaiseReplication(_Command, frozen=True):
@@ -343,6 +347,8 @@ class DeleteShardGroup(_Command, frozen=True):
     policy: str
     id: Int64
     keep_ns: Int64 = 0
+    max_bytes: Int64 = 0
+    """The size limit that the deletion enforces, or 0. The command is rejected if the limit has changed."""
 
 
 class StartDownsampling(_Command, frozen=True):

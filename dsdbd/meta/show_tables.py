@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.statements import exemptions_text, partition_text
 from dsdbd.meta.state import lookups
+from dsdbd.text.sizes import size_literal
 from dsdbd.text.times import duration_text, time_text
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
         "partition",
         "shards",
         "downsampleExcept",
+        "maxSize",
     )
     rows = [
         (
@@ -70,6 +72,7 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
             "" if policy.partition_by is True else partition_text(policy.partition_by),
             policy.shard_count,
             "" if policy.downsampling is None else exemptions_text(policy.downsampling.exempt),
+            "" if policy.size_limit is None else size_literal(policy.size_limit.max_bytes),
         )
         for policy in owner.policies.values()
     ]

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import structlog
 from msgspec.structs import replace
 
+from dsdbd.config.time_of_day import next_run_s, parse_time_of_day
 from dsdbd.config.values import format_duration
 from dsdbd.errors import DSDBError, MetaRejected, StartError
 from dsdbd.meta.commands import RecordBackup
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("backup")
 _PERIOD_S = 2.0
+_EARLY_S = 60.0
 _BARRIER_TIMEOUT_S = 5.0
 _TERMINATE_TIMEOUT_S = 3.0
 _REPORT_BYTES = 8192
@@ -90,14 +92,29 @@ class Backups:
         is_away = last is not None and (last.node not in self._node.members or self._detector.counts_as_down(last.node))
         interval_s = self._settings.quick_interval_s or self._settings.interval_s
         candidate = Candidate(self._node.uuid, self._shown, int(interval_s * 1e9), self._node.started_ns)
+        if self._settings.time and last is not None:
+            has_quick = bool(self._settings.quick_interval_s)
+            due_ns = self._next_regular_ns(last.read_ns if has_quick else last.good_ns)
+            candidate = candidate._replace(
+                due_ns=min(due_ns, last.good_ns + candidate.interval_ns) if has_quick else due_ns
+            )
         return may_start_backup(last, candidate, now_ns, is_away=is_away)
+
+    def _next_regular_ns(self, last_ns: int) -> int:
+        """Return when the regular backup after the one at ``last_ns`` is due."""
+        settings = self._settings
+        if not settings.time:
+            return last_ns + int(settings.interval_s * 1e9)
+        # A backup that began by another node's clock may seem to be slightly early.
+        last_s = last_ns / 1e9 + min(_EARLY_S, settings.interval_s / 4)
+        return int(next_run_s(parse_time_of_day(settings.time), settings.interval_s, last_s) * 1e9)
 
     async def _back_up(self) -> None:
         """Take a backup and record its start and end. Raises DSDBError if the metadata cannot be changed."""
         last, shown = self._node.metadata.state.backup, self._shown
         good_ns, read_ns = (0, 0) if last is None or last.destination != shown else (last.good_ns, last.read_ns)
         now_ns, interval_ns = self._node.clock.now_ns(), int(self._settings.interval_s * 1e9)
-        is_quick = bool(self._settings.quick_interval_s) and now_ns < read_ns + interval_ns
+        is_quick = bool(self._settings.quick_interval_s) and now_ns < self._next_regular_ns(read_ns)
         # The previous backup's error continues to be reported until a backup succeeds.
         problem = last.problem if last is not None and last.node == self._node.uuid else ""
         begun = BackupRun(self._node.uuid, shown, interval_ns, now_ns, 0, problem, good_ns, read_ns)

@@ -41,11 +41,12 @@ def is_short_lived(entry: DroppedObject) -> bool:
     That is the case if both their retention duration and the delay in deleting them, for example due to an outage, were
     shorter than the period for which dropped data remains restorable. A disk sized for such a retention policy has no
     room for these groups. Even if an incorrect clock expired them early, they would have expired soon anyway. Returns
-    False for groups that expired because the retention duration was reduced.
+    False for groups that expired because the retention duration was reduced, or that have a size limit.
     """
     keep_ns = entry.until_ns - entry.dropped_ns
     return entry.kind is DroppedKind.GROUPS and all(
-        policy.duration_ns < keep_ns
+        policy.size_limit is None
+        and policy.duration_ns < keep_ns
         and entry.dropped_ns - (expiry_ns := group.end_ns + policy.duration_ns) < keep_ns
         and (policy.shortened is None or policy.shortened.at_ns < expiry_ns)
         for policy in entry.content.policies.values()

@@ -25,7 +25,7 @@ Without it, the timer could wake early and store the metrics of the same interva
 """
 _NO_HISTORY = frozenset(
     ("detector", "dropped", "goneCoordinators", "replication", "retention", "rowReads", "shardPrecreation", "sql")
-)
+) | {"sizeRetention"}
 """The statistics that appear in SHOW STATS but are not stored in ``_internal``."""
 
 

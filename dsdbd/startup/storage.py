@@ -84,23 +84,10 @@ async def open_store(services: Services) -> None:
 
     node.health.register(lambda: _sync_notices(config.data))
     log.info("memory budget", bytes=node.memory.total_bytes, source=node.memory.source)
-    settings = StoreSettings(
-        head_max_bytes=config.data.cache_snapshot_memory_size_bytes,
-        head_total_bytes=config.data.cache_max_memory_size_bytes // 2,
-        head_hard_bytes=config.data.cache_max_memory_size_bytes,
-        flush_age_s=config.data.cache_snapshot_write_cold_duration_s,
-        sync_delay_s=min(config.data.wal_fsync_delay_s, MAX_WAL_FSYNC_DELAY_S),
-        sync_interval_s=config.data.wal_sync_interval_s,
-        full_merge_age_s=config.data.compact_full_write_cold_duration_s,
-        merge_files=config.data.compact_min_file_count,
-        merge_bytes_per_s=config.data.compact_throughput_bytes,
-        read_cache_bytes=config.data.read_cache_size_bytes,
-        reserve_bytes=config.data.reserve_bytes,
-    )
     store = Store(
         data_dir=config.data.dir,
         wal_dir=config.data.wal_dir,
-        settings=settings.within(node.memory),
+        settings=_store_settings(config.data).within(node.memory),
         on_fatal=fatal,
         on_problem=lambda problem: log.warning("storage problem", problem=problem),
         on_damaged=damaged,
@@ -112,6 +99,8 @@ async def open_store(services: Services) -> None:
         settled=repair.settled_tombstone_version,
         accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
         is_idle=lambda: node.idleness.is_dormant,
+        size_limit_of=lambda shard_id: _size_limit(node, shard_id),
+        on_growth=lambda: loop.call_soon_threadsafe(node.solitude.wake),
         owned_key=lambda shard_id: _owned_key(services, shard_id),
     )
 
@@ -126,6 +115,22 @@ async def open_store(services: Services) -> None:
     storage.opened = store
 
 
+def _store_settings(data: DataConfig) -> StoreSettings:
+    return StoreSettings(
+        head_max_bytes=data.cache_snapshot_memory_size_bytes,
+        head_total_bytes=data.cache_max_memory_size_bytes // 2,
+        head_hard_bytes=data.cache_max_memory_size_bytes,
+        flush_age_s=data.cache_snapshot_write_cold_duration_s,
+        sync_delay_s=min(data.wal_fsync_delay_s, MAX_WAL_FSYNC_DELAY_S),
+        sync_interval_s=data.wal_sync_interval_s,
+        full_merge_age_s=data.compact_full_write_cold_duration_s,
+        merge_files=data.compact_min_file_count,
+        merge_bytes_per_s=data.compact_throughput_bytes,
+        read_cache_bytes=data.read_cache_size_bytes,
+        reserve_bytes=data.reserve_bytes,
+    )
+
+
 def _sync_notices(data: DataConfig) -> Iterator[Check]:
     if data.wal_sync_interval_s:
         interval = format_duration(data.wal_sync_interval_s)
@@ -136,6 +141,11 @@ def _sync_notices(data: DataConfig) -> Iterator[Check]:
     if data.wal_fsync_delay_s:
         delay = format_duration(min(data.wal_fsync_delay_s, MAX_WAL_FSYNC_DELAY_S))
         yield Check("storage", NOTICE, f"[data] wal-fsync-delay makes each write wait {delay} for its sync")
+
+
+def _size_limit(node: LocalNode, shard_id: int) -> int:
+    place = node.shards.all().get(shard_id)
+    return 0 if place is None or place.policy.size_limit is None else place.policy.size_limit.max_bytes
 
 
 def _owned_key(services: Services, shard_id: int) -> ShardKey | None:

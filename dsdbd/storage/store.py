@@ -46,6 +46,7 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.store_index import StoreIndex
 from dsdbd.storage.unreachable import UnreachableShards
 from dsdbd.storage.usage.store_usage import StoreUsage
+from dsdbd.storage.wal.allowances import WalAllowances
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.group_commit import GroupCommit, PendingRecord
@@ -91,6 +92,8 @@ class Store:
             instead of being rejected.
         owned_key: Maps a shard ID to its key if this node owns the shard. It identifies unreachable shards.
         is_idle: Returns True if no client has written or queried for a while.
+        size_limit_of: Maps a shard ID to the size limit of its retention policy, or to 0.
+        on_growth: Called whenever such a policy has written a small fraction of its limit.
     """
 
     def __init__(
@@ -111,6 +114,8 @@ class Store:
         accepts_any_type: Callable[[], bool] = lambda: False,
         owned_key: Callable[[int], ShardKey | None] = lambda _: None,
         is_idle: Callable[[], bool] = lambda: False,
+        size_limit_of: Callable[[int], int] = lambda _: 0,
+        on_growth: Callable[[], object] = lambda: None,
     ) -> None:
         """Create the store. No file is accessed until ``open`` is called.
 
@@ -120,7 +125,7 @@ class Store:
         self._wal_dir = wal_dir
         self._settings = settings = settings or StoreSettings()
         self._memory = memory or MemoryBudget()
-        self._on_problem = on_problem
+        self._on_problem, self._on_growth, self._allowances = on_problem, on_growth, WalAllowances(size_limit_of)
         self._on_stored, self._on_damaged = on_stored, on_damaged
         self._accepts_any_type, self._owned_key = accepts_any_type, owned_key
         self._roster, self._unreachable, self._leftovers = Roster(data_dir), UnreachableShards(), Leftovers()
@@ -146,7 +151,7 @@ class Store:
         self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes, has_sync_points=settings.sync_interval_s > 0)
         self._log_id = ""
         self._is_recovered = False
-        self._trim_wanted = False
+        self._trim_wanted = self._flush_after_roll = False
         self._trim_failure = ""
         self._memory_returned_s = 0.0
         self._with_tombstones = ShardsWithTombstones(self.shard, self.changes.subscribe())
@@ -492,6 +497,10 @@ class Store:
             shard.points += rows
             self._counts["writes"] += 1
             self._counts["rows"] += rows
+            if self._allowances.spend(key, len(pending.record.payload)):
+                self._flush_after_roll = True
+                self._commits.roll_log()
+                self._on_growth()
         elif pending.record.kind is RecordKind.DELETE:
             self._shard_for(key).forget_deleted_series(pending.deleted_from)
         else:
@@ -671,6 +680,8 @@ class Store:
         if failure is not None:
             self._trim_failure = f"cannot create a new WAL file in {self._wal_dir}: {failure}"
             return
+        if self._flush_after_roll:
+            self._flush_after_roll, self._flusher.first_kept_wal = False, self._log.sequence
         self._trim_wanted = True
         self._flusher.wake()
 

@@ -44,6 +44,7 @@ def read_databases(server: Server) -> list[Database]:
                 tuple(one["name"] for of, one in subscriptions if (of, one["retention_policy"]) == (name, row["name"])),
                 clauses=policy_clauses(row),
                 downsampling=_downsampling_clause(row),
+                max_size=row.get("maxSize", ""),
             )
             for row in rows
         )

@@ -722,6 +722,14 @@ class BackupConfig(msgspec.Struct, frozen=True, kw_only=True):
             "interval", "24h", "Time from the start of a successful backup to the start of the next backup.", least="1s"
         ),
     ]
+    time: Annotated[
+        str,
+        string(
+            "time",
+            "",
+            'Time of day of the regular backups, such as "03:00" or "03:00 Europe/Berlin". Empty: any time.',
+        ),
+    ]
     quick_interval_s: Annotated[
         float,
         duration(

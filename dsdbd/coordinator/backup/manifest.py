@@ -67,6 +67,7 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     partition_by: str | bool = True
     shard_count: int = 0
     downsample_except: MeasurementList | None = None
+    max_bytes: int = 0
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -473,6 +474,7 @@ def _policy(policy: RetentionPolicy, *, default: bool) -> Policy:
         policy.partition_by,
         policy.shard_count,
         None if policy.downsampling is None else policy.downsampling.exempt or None,
+        0 if policy.size_limit is None else policy.size_limit.max_bytes,
     )
 
 

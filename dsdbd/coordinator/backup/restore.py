@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.consistency import Consistency
     from dsdbd.coordinator.writes.points_writer import PointsWriter
     from dsdbd.coordinator.writes.shard_mapper import ShardPoints
-    from dsdbd.meta.state import MetaState, Shard, ShardGroup
+    from dsdbd.meta.state import MetaState, RetentionPolicy, Shard, ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.model.columns import Points
     from dsdbd.storage.blocks.tombstone import Tombstone
@@ -202,6 +202,7 @@ class Restore:
                     "downsampling is off, so that restored raw points are kept; it would replace them with summaries, "
                     f"so keep the backup if you need them; to resume it, run: {to_text(enable)}"
                 )
+            done.kept.extend(_size_notes(name, policy, lookups.policy(metadata.state, name, policy.name)))
             await self._register_fields(name, policy)
 
     async def _register_fields(self, name: str, policy: Policy) -> None:
@@ -306,3 +307,13 @@ def _deleted(points: Points, tombstones: Sequence[Tombstone]) -> int:
     assert points.versions is not None, "backup rows must have versions"
     mine = [tombstone for tombstone in tombstones if tombstone.measurement == points.measurement]
     return int(np.count_nonzero(deleted_points(points, points.versions, mine)))
+
+
+def _size_notes(database: str, policy: Policy, live: RetentionPolicy) -> list[str]:
+    """Explain what happens to a size limit. It is not restored, because it could delete the restored points."""
+    if live.size_limit is not None:
+        lift = to_text(ast.AlterRetentionPolicy(policy.name, database, max_bytes=0))
+        return [f"{database}.{policy.name} has a MAX SIZE, which may delete restored points; to remove it, run: {lift}"]
+    limit = to_text(ast.AlterRetentionPolicy(policy.name, database, max_bytes=policy.max_bytes))
+    note = f"the size limit is off, so that all restored points are kept; to set it again, run: {limit}"
+    return [note] if policy.max_bytes else []

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.meta import commands
 from dsdbd.meta.state import INTERNAL_DATABASE, lookups
+from dsdbd.text.sizes import size_literal
 from dsdbd.text.times import time_text
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ def record_commit(node: LocalNode, command: commands.Command, before: MetaState)
                 database, address = place.database.name, owner.tcp_addr
                 message = f"A replica of shard {shard_id} of {database}.{place.policy.name} was removed from {address}."
                 node.events.record("shard_move", message, node=address, database=database)
-        case commands.DeleteShardGroup() if command.database != INTERNAL_DATABASE:
+        case commands.DeleteShardGroup() if command.database != INTERNAL_DATABASE or command.max_bytes:
             _record_expiry(node, command, before)
         case commands.FreeDropped():
             for one in lookups.restorable_objects(before):
@@ -49,7 +50,8 @@ def _record_expiry(node: LocalNode, command: commands.DeleteShardGroup, before: 
     policy = lookups.find_policy(before, command.database, command.policy)
     group = next((one for one in (() if policy is None else policy.shard_groups) if one.id == command.id), None)
     if group is not None:
-        record_group(node, "retention", command.database, command.policy, group, "expired")
+        cause = f", because the policy exceeded MAX SIZE {size_literal(command.max_bytes)}" if command.max_bytes else ""
+        record_group(node, "retention", command.database, command.policy, group, "expired" + cause)
 
 
 def record_group(node: LocalNode, kind: str, database: str, policy: str, group: ShardGroup, outcome: str) -> None:

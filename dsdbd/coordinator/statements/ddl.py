@@ -8,14 +8,18 @@ import structlog
 
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.coordinator.statements import continuous_queries, undrop, users
-from dsdbd.errors import NotFound, RequestError
+from dsdbd.coordinator.usage.policy_size import oversize_message, replica_sizes
+from dsdbd.errors import MetaRejected, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.statements import exemptions_text
 from dsdbd.meta import commands
+from dsdbd.meta.apply.command import HANDLERS
+from dsdbd.meta.apply.handler import Context
 from dsdbd.meta.error_wording import for_display
-from dsdbd.meta.refusals import policy_named_by_alias
+from dsdbd.meta.refusals import Refusal, policy_named_by_alias
 from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.meta.state.lookups import find_policy
+from dsdbd.meta.state.size_limits import excess_of
 from dsdbd.model.measurement_list import MeasurementList
 
 if TYPE_CHECKING:
@@ -23,6 +27,7 @@ if TYPE_CHECKING:
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.statements.context import StatementContext
+    from dsdbd.meta.state import RetentionPolicy
 
 log = structlog.get_logger("metadata")
 CHANGES = (
@@ -65,6 +70,8 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
             f"these measurements are no longer exempt from downsampling: {exemptions_text(removed)}; to keep their "
             "raw points, list them after EXCEPT in a DOWNSAMPLE clause"
         )
+    if isinstance(statement, ast.AlterRetentionPolicy) and statement.max_bytes:
+        await _warn_of_size(statement, context)
     state = context.node.metadata.state
     keeps_raw_points = state.feature_level < 4 and any(one.kind is DroppedKind.RAW_POINTS for one in state.dropped)
     if keeps_raw_points and getattr(statement, "now", False):
@@ -73,6 +80,15 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
             "SHOW DROPPED"
         )
     log.info("metadata changed", statement=type(statement).__name__, name=getattr(statement, "name", ""))
+
+
+async def _warn_of_size(statement: ast.AlterRetentionPolicy, context: StatementContext) -> None:
+    """Warn if a new size limit cannot be met. The health check repeats this for clients that hide warnings."""
+    policy = find_policy(context.node.metadata.state, statement.database, statement.name)
+    if policy is not None and policy.size_limit is not None:
+        sizes, _ = await replica_sizes(context.node, [policy])
+        if (size_bytes := excess_of(policy, sizes, context.now_ns).remaining_bytes) > policy.size_limit.max_bytes:
+            context.cancelled.options.warning = oversize_message(statement.database, policy, size_bytes)
 
 
 async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
@@ -103,11 +119,24 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
                 statement.partition_by,
                 statement.shard_count,
                 None if clause is None else clause.exempt,
+                statement.max_bytes,
             )
         case _ if isinstance(statement, continuous_queries.CHANGES):
             return continuous_queries.command_of(statement, context)
         case _:
             return await users.command_of(statement, context)
+
+
+async def policy_after(
+    change: ast.CreateRetentionPolicy | ast.AlterRetentionPolicy, context: StatementContext
+) -> RetentionPolicy:
+    """Return a retention policy as a statement would leave it. Raises the errors of that statement."""
+    state, command = context.node.metadata.state, await command_of(change, context)
+    try:
+        changed, _ = HANDLERS[type(command)](state, command, Context(state.index, context.now_ns))
+    except Refusal as refusal:
+        raise MetaRejected(refusal.message) from None
+    return lookups.policy(changed, change.database, change.name)
 
 
 def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
@@ -148,6 +177,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
             options.read_consistency,
             options.partition_by,
             options.shard_count,
+            options.max_bytes,
         )
     return commands.CreateDatabase(
         statement.name,
@@ -171,6 +201,7 @@ def _check_support(statement: object, level: int) -> None:
             (policy.read_consistency is not None, 4, "READ CONSISTENCY requires", "DSDB 0.4.0 or later"),
             (has_layout, 5, "PARTITION and SHARDS require", "DSDB 0.4.0 or later"),
             (downsample and downsample.exempt, 8, "EXCEPT requires", "DSDB 0.4.0 or later"),
+            (policy.max_bytes is not None, 11, "MAX SIZE requires", "DSDB 0.5.0 or later"),
         ]
     if isinstance(statement, ast.CreateDatabase | ast.AlterDatabase):
         clauses.append((statement.options, 10, "REPLICA LABEL and OTLP TRANSLATION require", "DSDB 0.4.0 or later"))

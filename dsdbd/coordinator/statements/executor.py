@@ -15,6 +15,7 @@ from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
 from dsdbd.coordinator.statements.explain_delete import explain_delete
 from dsdbd.coordinator.statements.explain_downsampling import explain_downsampling
+from dsdbd.coordinator.statements.explain_size import explain_size
 from dsdbd.coordinator.statements.recorded_drops import recorded_drop
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
@@ -95,6 +96,8 @@ async def _execute(statement: ast.Statement, context: StatementContext) -> Serie
         return iter([await _explain(statement, context)])
     if isinstance(statement, ast.ExplainDownsampling):
         return iter(await explain_downsampling(statement, context))
+    if isinstance(statement, ast.ExplainSize):
+        return iter(await explain_size(statement, context))
     if isinstance(statement, ast_show.ShowQueries):
         return iter([await show_queries(context.node, context.services.queries, context.user)])
     if isinstance(statement, ast_show.ShowRepairs):

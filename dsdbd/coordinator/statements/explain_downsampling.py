@@ -9,13 +9,8 @@ from typing import TYPE_CHECKING
 
 from dsdbd.coordinator.downsampling.requests import run_step
 from dsdbd.coordinator.statements.context import table_rows
-from dsdbd.coordinator.statements.ddl import command_of
+from dsdbd.coordinator.statements.ddl import policy_after
 from dsdbd.coordinator.statements.undrop import shard_sizes
-from dsdbd.errors import MetaRejected
-from dsdbd.meta.apply.command import HANDLERS
-from dsdbd.meta.apply.handler import Context
-from dsdbd.meta.refusals import Refusal
-from dsdbd.meta.state import lookups
 from dsdbd.meta.state.downsampling import due_groups
 from dsdbd.query.summaries.checks import FAILING_QUERIES
 from dsdbd.text.times import time_text
@@ -40,13 +35,7 @@ async def explain_downsampling(statement: ast.ExplainDownsampling, context: Stat
 
     Sizes include all reachable replicas. Raises the errors of the explained statement.
     """
-    state, change = context.node.metadata.state, statement.statement
-    command = await command_of(change, context)
-    try:
-        changed, _ = HANDLERS[type(command)](state, command, Context(state.index, context.now_ns))
-    except Refusal as refusal:
-        raise MetaRejected(refusal.message) from None
-    policy = lookups.policy(changed, change.database, change.name)
+    state, policy = context.node.metadata.state, await policy_after(statement.statement, context)
     if policy.downsampling is not None:
         context.cancelled.options.warn_of_downsampling(FAILING_QUERIES)
     groups = due_groups(policy, context.now_ns)

@@ -100,6 +100,8 @@ class Growth:
         """Return the expected changes on the disk. Raw points remain for ``keep_ns`` after they are downsampled."""
         policy, group_ns = self._policy, self._policy.shard_group_duration_ns
         life_ns = policy.duration_ns or math.inf
+        if policy.size_limit is not None and policy.downsampling is None and self._raw_rate > 0:
+            life_ns = min(life_ns, max(policy.size_limit.max_bytes / self._raw_rate * DAY_NS - group_ns, 0))
         raw_ns = life_ns if self._raw_ns == policy.duration_ns else self._raw_ns + keep_ns
         # Shard groups expire whole, so the peak is one group above the retention period.
         found = steady_growth(self._raw_rate, (raw_ns + group_ns) / DAY_NS)

@@ -484,9 +484,8 @@ class PointsWriter:
     def _drop_expired(
         self, policy: RetentionPolicy, points: Sequence[Points]
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        if policy.duration_ns == 0:
+        if (oldest_ns := lookups.oldest_writable_ns(policy, self._node.clock.now_ns())) is None:
             return points, []
-        oldest_ns = self._node.clock.now_ns() - policy.duration_ns
         remaining, count = drop_before(points, oldest_ns)
         if count and clock_problem(self._node, self._detector, self.clock):
             # The clock may be wrong, and clients discard points that are rejected as too old. Store the points;

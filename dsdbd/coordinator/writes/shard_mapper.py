@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
+from dsdbd.meta.state.lookups import oldest_writable_ns
 from dsdbd.meta.state.partitions import placement_by_value, placement_hash
 from dsdbd.meta.state.shard_group_times import shard_group_bounds
 from dsdbd.model.field_type import has_changed_types
@@ -48,7 +49,7 @@ def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -
     """Return True if every row falls in a live shard group and no row is beyond the retention policy."""
     times = times_of(points)
     first_ns, last_ns = _bounds(times)
-    if policy.duration_ns and first_ns < now_ns - policy.duration_ns:
+    if (oldest_ns := oldest_writable_ns(policy, now_ns)) is not None and first_ns < oldest_ns:
         return False
     groups = policy.shard_groups
     return _only_group(first_ns, last_ns, groups) is not None or bool((group_positions(times, groups) >= 0).all())

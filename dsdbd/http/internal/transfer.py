@@ -69,7 +69,8 @@ class TransferHandlers:
     async def sizes(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Return the sizes of the requested shards and of the queued hints, and this node's transfer rate limit."""
         try:
-            sizes = await self._files.sizes(frozenset(decode_request(body, SizesRequest).shard_ids))
+            request = decode_request(body, SizesRequest)
+            sizes = await self._files.sizes(frozenset(request.shard_ids), only_points=request.only_points)
         except OSError as error:
             raise ShardUnavailable(f"cannot read the shard sizes: {error.strerror}") from error
         rate = self._config.transfer.max_throughput_bytes

@@ -17,11 +17,12 @@ from dsdbd.influxql.durations import format_duration
 from dsdbd.influxql.format.expressions import REDACTED, quote_identifier, quote_string, to_text
 from dsdbd.model.database_options import DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
+from dsdbd.text.sizes import size_literal
 
 _POLICY = (
     "[ DURATION {duration_ns:duration}][ REPLICATION {replication}][ SHARD DURATION {shard_duration_ns:duration}]"
     "[ CONSISTENCY {consistency:level}][ READ CONSISTENCY {read_consistency:level}]"
-    "[ PARTITION {partition_by:partition}][ SHARDS {shard_count:count}]"
+    "[ PARTITION {partition_by:partition}][ SHARDS {shard_count:count}][ MAX SIZE {max_bytes:size}]"
 )
 _NAMED_POLICY = "RETENTION POLICY {name} ON {database}" + _POLICY + "[ {downsample}][ DEFAULT{default:flag}]"
 _FROM = "[ ON {database}][ FROM {sources}]"
@@ -76,6 +77,7 @@ _SYNTAX: dict[type[msgspec.Struct], str] = {
     ast.Explain: "EXPLAIN[ ANALYZE{analyze:flag}] {statement}",
     ast.ExplainDelete: "EXPLAIN {statement}",
     ast.ExplainDownsampling: "EXPLAIN {statement}",
+    ast.ExplainSize: "EXPLAIN {statement}",
     # SHOW
     ast_show.ShowDatabases: "SHOW DATABASES",
     ast_show.ShowOptions: "SHOW OPTIONS",
@@ -172,6 +174,7 @@ _STYLES: dict[str, Callable[[Any], str]] = {
     "secret": lambda _: REDACTED,
     "level": lambda level: level.upper() or "DEFAULT",
     "count": lambda count: str(count or "AUTO"),
+    "size": lambda size_bytes: size_literal(size_bytes) if size_bytes else "OFF",
     "key": lambda key: quote_identifier(key.value) if isinstance(key, ast.StringLiteral) else to_text(key),
     "match": lambda source: f"{'=' if source.regex is None else '=~'} {to_text(source)}",
 }

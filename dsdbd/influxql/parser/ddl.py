@@ -33,6 +33,7 @@ from dsdbd.influxql.ast import (
     Explain,
     ExplainDelete,
     ExplainDownsampling,
+    ExplainSize,
     Expr,
     Grant,
     GrantAdmin,
@@ -65,9 +66,10 @@ from dsdbd.influxql.parser.select import (
     parse_sources,
     parse_where,
 )
-from dsdbd.limits import MAX_SHARDS_PER_GROUP
+from dsdbd.limits import MAX_SHARDS_PER_GROUP, MIN_POLICY_BYTES
 from dsdbd.model.database_options import NO_OPTIONS, DatabaseOptions
 from dsdbd.model.measurement_list import MeasurementList
+from dsdbd.text.sizes import parse_size, size_literal
 
 _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _METRIC_OPTIONS = ("REPLICA", "OTLP")
@@ -76,7 +78,7 @@ _CONSISTENCY = "CONSISTENCY"
 """The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
 _READ = "READ"
 _PARTITION = "PARTITION"
-_OWN_OPTIONS = (_CONSISTENCY, _READ, _PARTITION, "SHARDS")
+_OWN_OPTIONS = (_CONSISTENCY, _READ, _PARTITION, "SHARDS", "MAX")
 _DOWNSAMPLE = "DOWNSAMPLE"
 _CONSISTENCY_LEVELS = {"ANY": "any", "ONE": "one", "QUORUM": "quorum", "ALL": "all", "DEFAULT": ""}
 _READ_LEVELS = {"ONE": "one", "QUORUM": "quorum", "DEFAULT": ""}
@@ -258,6 +260,7 @@ def _policy_option(cursor: Cursor, kind: str) -> dict[str, object]:
         "REPLICATION": ("replication", Cursor.replication),
         "SHARD": ("shard_duration_ns", _shard_duration),
         "SHARDS": ("shard_count", _shard_count),
+        "MAX": ("max_bytes", _max_size),
         "DEFAULT": ("default", lambda _: True),
         _CONSISTENCY: ("consistency", _consistency_level),
         _READ: ("read_consistency", partial(_consistency_level, levels=_READ_LEVELS)),
@@ -294,6 +297,23 @@ def _shard_count(cursor: Cursor) -> int:
     if token.kind != "INTEGER" or len(token.text) > 19 or not 1 <= int(token.text) <= MAX_SHARDS_PER_GROUP:
         raise cursor.expected(token, f"AUTO or a number of shards from 1 to {MAX_SHARDS_PER_GROUP}")
     return int(token.text)
+
+
+def _max_size(cursor: Cursor) -> int:
+    """Parse the rest of a MAX SIZE clause. OFF and INF are returned as 0."""
+    cursor.expect_word("SIZE")
+    if cursor.accept_word("OFF") or cursor.accept("INF"):
+        return 0
+    token = cursor.take()
+    text = token.text if token.kind in ("DURATIONVAL", "INTEGER", "NUMBER") else ""
+    if token.kind != "DURATIONVAL" and cursor.kind == "IDENT" and (parse_size(text + cursor.text) is not None):
+        text += cursor.take().text
+    if (size_bytes := parse_size(text)) is None:
+        raise cursor.expected(token, "OFF or a size with one of the units MB, GB, TB, MiB, GiB and TiB, such as 10GB")
+    if not MIN_POLICY_BYTES <= size_bytes < 1 << 63:
+        reason = "too large" if size_bytes >> 63 else f"below the minimum of {size_literal(MIN_POLICY_BYTES)}"
+        raise cursor.error_at(f"the size {text} is {reason}; to remove the limit, write MAX SIZE OFF", token.at)
+    return size_bytes
 
 
 def _downsample(cursor: Cursor) -> Downsample:
@@ -519,7 +539,7 @@ def parse_kill_query(cursor: Cursor) -> KillQuery:
     return KillQuery(query_id, cursor.identifier() if cursor.accept("ON") else None)
 
 
-def parse_explain(cursor: Cursor) -> Explain | ExplainDelete | ExplainDownsampling:
+def parse_explain(cursor: Cursor) -> Explain | ExplainDelete | ExplainDownsampling | ExplainSize:
     """Parse an EXPLAIN or EXPLAIN ANALYZE statement."""
     if cursor.accept("DELETE"):
         return ExplainDelete(parse_delete(cursor))
@@ -532,6 +552,10 @@ def parse_explain(cursor: Cursor) -> Explain | ExplainDelete | ExplainDownsampli
             raise cursor.expected(first, "SELECT")
         cursor.expect("POLICY")
         change = parse_alter_policy(cursor) if first.kind == "ALTER" else parse_create_policy(cursor)
+        if change.max_bytes is not None and change.downsample is not None:
+            raise cursor.error_at("EXPLAIN accepts either DOWNSAMPLE or MAX SIZE; explain them separately", first.at)
+        if change.max_bytes is not None:
+            return ExplainSize(change)
         if change.downsample is None:
             raise cursor.expected(cursor.peek(), _DOWNSAMPLE)
         return ExplainDownsampling(change)

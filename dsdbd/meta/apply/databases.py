@@ -12,7 +12,7 @@ from dsdbd.meta.apply.dropped import is_retained, retain_database, retain_policy
 from dsdbd.meta.apply.handler import check_name, require_database, require_policy
 from dsdbd.meta.apply.raw_points import without_parts
 from dsdbd.meta.refusals import Refusal, policy_named_by_alias, refusal
-from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration
+from dsdbd.meta.state import AUTOGEN, INTERNAL_DATABASE, Database, RetentionPolicy, ShortenedDuration, SizeLimit
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import replica_hosts, resolve_policy
 from dsdbd.meta.state.shard_group_times import HOUR_NS, effective_shard_group_duration
@@ -151,7 +151,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
     if command.duration_ns is not None or asked_ns is not None:
         _check_durations(duration_ns, shard_ns)
     changed = replace(
-        _with_options(policy, command),
+        _with_limit_history(state, policy, _with_options(policy, command), context.now_ns),
         duration_ns=duration_ns,
         shard_group_duration_ns=shard_ns,
         replica_n=policy.replica_n if command.replica_n is None else command.replica_n,
@@ -274,7 +274,7 @@ def _terms(policy: RetentionPolicy) -> tuple[int, int, int]:
 def _with_options(
     policy: RetentionPolicy, options: PolicySpec | CreateRetentionPolicy | UpdateRetentionPolicy
 ) -> RetentionPolicy:
-    """Apply a command's consistency levels and shard layout. Return ``policy`` itself if they change nothing."""
+    """Apply a command's consistency levels, shard layout and size. Return ``policy`` itself if they change nothing."""
     writes = policy.consistency if options.consistency is None else options.consistency or None
     reads = policy.read_consistency if options.read_consistency is None else options.read_consistency or None
     tag = policy.partition_by if options.partition_by is None else options.partition_by
@@ -284,7 +284,26 @@ def _with_options(
     if not 0 <= shards <= MAX_SHARDS_PER_GROUP:
         raise Refusal("shard_count_invalid", f"the number of shards must be between 1 and {MAX_SHARDS_PER_GROUP}")
     changed = replace(policy, consistency=writes, read_consistency=reads, partition_by=tag, shard_count=shards)
+    if options.max_bytes not in (None, _max_bytes(policy)):
+        changed = replace(changed, size_limit=SizeLimit(options.max_bytes) if options.max_bytes else None)
     return policy if changed == policy else changed
+
+
+def _max_bytes(policy: RetentionPolicy) -> int:
+    return 0 if policy.size_limit is None else policy.size_limit.max_bytes
+
+
+def _with_limit_history(
+    state: MetaState, before: RetentionPolicy, after: RetentionPolicy, now_ns: int
+) -> RetentionPolicy:
+    """Record when a size limit was changed, and which limit UNDROP restores."""
+    old, new = before.size_limit, after.size_limit
+    if new is None or new == old:
+        return after
+    previous_bytes = _max_bytes(before)
+    if old is not None and old.set_ns and abs(now_ns - old.set_ns) < SAME_CHANGE_NS:
+        previous_bytes = old.previous_bytes and max(old.previous_bytes, previous_bytes)
+    return replace(after, size_limit=SizeLimit(new.max_bytes, now_ns, state.max_shard_group_id, previous_bytes))
 
 
 def _check_partition_tag(tag: str) -> None:

@@ -64,12 +64,14 @@ def _rewrites_of(state: MetaState, command: object, value: object) -> Iterator[R
 def _drops(
     command: commands.DropShard | commands.DropDataNode | commands.DeleteShardGroup, place: lookups.ShardPlace
 ) -> bool:
-    """Return whether a command removes a shard's points. Expiry counts only if a shortened duration caused it."""
+    """Return whether a command removes a shard's points. Expiry counts only if a lowered limit caused it."""
     _, policy, group, shard = place
     if isinstance(command, commands.DropShard):
         return shard.id == command.id
     if isinstance(command, commands.DropDataNode):
         return shard.owners == (command.id,)
+    if command.max_bytes:
+        return group.id == command.id and command.keep_ns > 0
     shortened = policy.shortened
     return group.id == command.id and shortened is not None and group.end_ns + policy.duration_ns <= shortened.at_ns
 

@@ -14,7 +14,7 @@ from dsdbd.meta.apply.handler import change_shard, require_policy
 from dsdbd.meta.apply.moves import host_obstacle
 from dsdbd.meta.apply.raw_points import without_raw_shard
 from dsdbd.meta.placement.new_groups import owners_of_new_group
-from dsdbd.meta.refusals import move_impossible, refusal, shards_not_replicated, too_many_groups
+from dsdbd.meta.refusals import Refusal, move_impossible, refusal, shards_not_replicated, too_many_groups
 from dsdbd.meta.results import CoveringShardGroups
 from dsdbd.meta.state import Partition, Shard, ShardGroup, hosts, lookups
 from dsdbd.meta.state.changes import with_copy_complete, with_database, with_policy, without_moves, without_node
@@ -112,8 +112,15 @@ def delete_shard_group(state: MetaState, command: DeleteShardGroup, context: Con
         if any(deleted.id == command.id for deleted in policy.deleted_groups):
             return state, None
         raise refusal("shard_group_not_found")
+    kept, limit = policy, policy.size_limit
+    if command.max_bytes:
+        if limit is None or limit.max_bytes != command.max_bytes:
+            raise Refusal("size_limit_changed", "the size limit changed before the shard group was deleted")
+        kept = replace(policy, size_limit=replace(limit, max_bytes=limit.previous_bytes))
+        before_ns = max(group.end_ns, limit.expired_before_ns or MIN_TIME_NS)
+        policy = replace(policy, size_limit=replace(limit, expired_before_ns=before_ns))
     if is_retained(state, command.keep_ns):
-        state = retain_group(state, context, command.keep_ns, database, policy, group)
+        state = retain_group(state, context, command.keep_ns, database, kept, group)
     return _set_policy(state, database, _without_group(policy, group, context.now_ns)), None
 
 

@@ -20,7 +20,7 @@ from dsdbd.meta.apply.undrop_moves import with_moves
 from dsdbd.meta.placement import shard_owners
 from dsdbd.meta.refusals import Refusal, name_taken, refusal
 from dsdbd.meta.results import Undropped
-from dsdbd.meta.state import Database, DroppedKind, Privilege, RetentionPolicy, ShardGroup, hosts
+from dsdbd.meta.state import Database, DroppedKind, Privilege, RetentionPolicy, ShardGroup, SizeLimit, hosts
 from dsdbd.meta.state.changes import with_database, with_policy
 from dsdbd.meta.state.lookups import stored_names
 
@@ -175,7 +175,7 @@ def _restore_groups(
     if command.name:
         schema = policy.schema if live is None else live.schema
         return _restore_policy(
-            state, database, replace(policy, schema=schema, duration_ns=0, downsampling=None), command
+            state, database, replace(policy, schema=schema, duration_ns=0, downsampling=None, size_limit=None), command
         )
     if live is None or stored_names(database.name, live) != stored_names(database.name, policy):
         raise Refusal(
@@ -190,7 +190,9 @@ def _restore_groups(
     beside = ""
     if newer:
         beside = _free_policy_name(database, command, policy.name)
-        since = replace(with_groups_only(live, newer), schema=live.schema, duration_ns=0, downsampling=None)
+        since = replace(
+            with_groups_only(live, newer), schema=live.schema, duration_ns=0, downsampling=None, size_limit=None
+        )
         database = with_policy(database, _renamed_policy(database.name, since, beside))
     former_ns = policy.duration_ns if policy.shortened is None else policy.shortened.from_ns
     restored = {restored_group.id for restored_group in policy.shard_groups}
@@ -200,8 +202,16 @@ def _restore_groups(
         raw_from_ns=max((one.raw_from_ns for one in (live, policy) if one.raw_from_ns is not None), default=None),
         deleted_groups=tuple(deleted for deleted in live.deleted_groups if deleted.id not in restored),
         duration_ns=0 if 0 in (former_ns, live.duration_ns) else max(former_ns, live.duration_ns),
+        size_limit=_restored_limit(live.size_limit, policy.size_limit),
     )
     return with_database(state, with_policy(database, live)), Undropped(database.name, (policy.name,), beside)
+
+
+def _restored_limit(live: SizeLimit | None, dropped: SizeLimit | None) -> SizeLimit | None:
+    """Return the higher of the current size limit and the one under which the groups existed, where 0 is none."""
+    if live is None or dropped is None or dropped.max_bytes == live.max_bytes:
+        return live
+    return SizeLimit(max(live.max_bytes, dropped.max_bytes)) if dropped.max_bytes else None
 
 
 def _require_raw(groups: Iterable[ShardGroup]) -> None:

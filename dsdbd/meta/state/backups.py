@@ -24,6 +24,8 @@ class Candidate(NamedTuple):
     destination: str
     interval_ns: int
     started_ns: int
+    due_ns: int | None = None
+    """When the next backup is due by the time of day, or None if only the interval counts."""
 
 
 class LastBackup(NamedTuple):
@@ -53,7 +55,8 @@ def may_start_backup(run: BackupRun | None, node: Candidate, now_ns: int, *, is_
         return True  # this node may be the replacement of the failed node
     if run.problem:
         return now_ns >= run.ended_ns + pause_ns * (2 if is_own else 1)
-    return now_ns >= run.good_ns + node.interval_ns + (0 if is_own else pause_ns)
+    due_ns = run.good_ns + node.interval_ns if node.due_ns is None else node.due_ns
+    return now_ns >= due_ns + (0 if is_own else pause_ns)
 
 
 def last_backup(state: MetaState, now_ns: int) -> LastBackup | None:

@@ -295,6 +295,16 @@ def _arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
     )
 
 
+def oldest_writable_ns(chosen: RetentionPolicy, now_ns: int) -> int | None:
+    """Return the time before which a policy's duration or size limit rejects points, or None."""
+    by_age = now_ns - chosen.duration_ns if chosen.duration_ns else None
+    if chosen.size_limit is None or (by_size := chosen.size_limit.expired_before_ns) is None:
+        return by_age
+    if chosen.shard_groups:
+        by_size = min(by_size, chosen.shard_groups[0].start_ns)  # UNDROP may have restored older groups.
+    return by_size if by_age is None else max(by_age, by_size)
+
+
 def expired_groups(chosen: RetentionPolicy, now_ns: int) -> tuple[ShardGroup, ...]:
     """Return the live shard groups that lie entirely outside the retention period."""
     if chosen.duration_ns == 0:

@@ -37,7 +37,8 @@ It also records expired time ranges, and the windows of continuous queries that 
 Level 9 adds hosts with several processes.
 Level 10 adds database options and metric descriptions, and guarantees support for histograms in a single field.
 Level 11 adds joins without a secret, and guarantees support for exact casts. It also records when a shard group ended
-early, and up to which time the sources of continuous queries were deleted. A write can allow its owners a delay.
+early, and up to which time the sources of continuous queries were deleted. A write can allow its owners a delay
+or a deferred sync, and a retention policy can have a maximum size.
 
 Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
 ``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
@@ -254,6 +255,18 @@ class ShortenedDuration(msgspec.Struct, frozen=True, array_like=True, gc=False):
     from_ns: int
 
 
+class SizeLimit(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A retention policy's MAX SIZE, with the time at which it was set and the highest shard group ID at that time."""
+
+    max_bytes: int
+    set_ns: int = 0
+    last_group_id: int = 0
+    previous_bytes: int = 0
+    """The limit that UNDROP restores together with the shard groups that this limit has deleted, or 0 for none."""
+    expired_before_ns: int | None = None
+    """The end of the newest shard group that this limit has deleted. Older points are rejected."""
+
+
 class DownsamplingRule(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A retention policy's DOWNSAMPLE clause, and the time at which it was set."""
 
@@ -304,6 +317,8 @@ class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
     pending_end: PendingEnd | None = None
     expired_before_ns: int | None = None
     """The end of the oldest shard groups that were deleted and have left ``deleted_groups``. Needs feature level 8."""
+    size_limit: SizeLimit | None = None
+    """Needs feature level 11."""
 
 
 class MissedRange(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -109,12 +109,14 @@ async def fetch(
     return copy.digest()
 
 
-async def sizes_at(peers: PeerClient, address: str, shard_ids: Iterable[int] = ()) -> SizesResponse:
+async def sizes_at(
+    peers: PeerClient, address: str, shard_ids: Iterable[int] = (), *, only_points: bool = False
+) -> SizesResponse:
     """Return the sizes of the given shards on a node, or of all its shards if ``shard_ids`` is empty.
 
     Raises PeerUnreachable or the node's error.
     """
-    body = encode(SizesRequest(tuple(shard_ids)))
+    body = encode(SizesRequest(tuple(shard_ids), only_points))
     raw = await peers.call(address, "POST", "/internal/sizes", body, timeout_s=_SIZES_TIMEOUT_S)
     return decode_response(raw, SizesResponse, address)
 

@@ -143,10 +143,15 @@ class FileServer:
             found.timer.cancel()
         await asyncio.to_thread(found.held.close)
 
-    async def sizes(self, shard_ids: Collection[int]) -> dict[int, int]:
+    async def sizes(self, shard_ids: Collection[int], *, only_points: bool = False) -> dict[int, int]:
         """Return the size in bytes of the given local shards, or of all if ``shard_ids`` is empty. Raises OSError."""
         store = self._storage.require()
         wanted = [shard for shard in store.shards() if not shard_ids or shard.shard_id in shard_ids]
+        if only_points:
+            # A flush between the two readings must not count its rows twice, so the files are read first.
+            return await asyncio.to_thread(
+                lambda: {one.shard_id: one.sizes(count_series=False).file_bytes + one.wal_bytes for one in wanted}
+            )
         return await asyncio.to_thread(
             lambda: {one.shard_id: tree_bytes(one.directory) + one.head_bytes for one in wanted}
         )

@@ -118,6 +118,7 @@ class Flusher:
 
     Attributes:
         head_bytes: The total size of all heads when last measured.
+        first_kept_wal: The number of a WAL file. Rows from earlier files are due at once.
         counts: The number of flushes since startup.
         failures: The last flush error by shard ID. The rows remain in memory and in the WAL, and the flush is retried.
     """
@@ -133,6 +134,7 @@ class Flusher:
         is_idle: Callable[[], bool] = lambda: False,
     ) -> None:
         self._is_idle = is_idle
+        self.first_kept_wal = 0
         self.counts = {"flushes": 0}
         self.failures: dict[int, str] = {}
         self.head_bytes = self.largest_head_bytes = 0
@@ -206,7 +208,7 @@ class Flusher:
                 )
             due = shards_to_flush(shards, settings, time.monotonic(), is_short=self._is_short())
             # Retry failed flushes even if the shard is no longer due because disk space has recovered.
-            due += [shard for shard in shards if shard.shard_id in self.failures and shard not in due]
+            due += [one for one in shards if (one.shard_id in self.failures or self._pins_wal(one)) and one not in due]
             for shard_id in set(self.failures).difference(shard.shard_id for shard in shards):
                 self.remove(shard_id)  # another thread has flushed the rows
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
@@ -215,6 +217,9 @@ class Flusher:
             if not due and self._is_idle():
                 delay_s = max(delay_s, min(_IDLE_INTERVAL_S, settings.flush_age_s))
             self._after_round(len(succeeded))
+
+    def _pins_wal(self, shard: Shard) -> bool:
+        return self.first_kept_wal > 0 and (oldest := shard.oldest_wal()) is not None and oldest < self.first_kept_wal
 
     def flush(self, shard: Shard, is_stopped: Callable[[int], bool] = lambda _: False) -> None:
         """Flush a shard's in-memory rows to segments, aborting if ``is_stopped`` returns True. Raises OSError."""
