@@ -5,6 +5,7 @@ This module performs no I/O.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +20,8 @@ from dsdbd.config.values import format_duration, split_address
 from dsdbd.limits import MAX_ZONE_CHARACTERS, MIN_MEMORY_BYTES
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 from dsdbd.text.typed_text import first_invisible
+
+_FRAME_ANCESTOR = re.compile(r"self|https?://[A-Za-z0-9][A-Za-z0-9.-]*(?::[0-9]{1,5})?")
 
 
 class BrokenRule(msgspec.Struct, frozen=True):
@@ -38,6 +41,7 @@ def broken_rules(config: Config) -> Iterator[BrokenRule]:
     yield from _zone(config)
     yield from _advertised(config)
     yield from _secret(config)
+    yield from _frames(config)
 
 
 def _key(section: str, key: str, index: int | None = None) -> KeyPath:
@@ -168,6 +172,14 @@ def _advertised(config: Config) -> Iterator[BrokenRule]:
             yield BrokenRule(
                 (key_path,), "other hosts cannot connect to a wildcard address; use a host name or IP address"
             )
+
+
+def _frames(config: Config) -> Iterator[BrokenRule]:
+    if not all(map(_FRAME_ANCESTOR.fullmatch, config.http.frame_ancestors)):
+        yield BrokenRule(
+            (_key("http", "frame-ancestors"),),
+            'each entry must be "self" or an origin without a path or a wildcard, such as "https://ha.example:8123"',
+        )
 
 
 def _secret(config: Config) -> Iterator[BrokenRule]:

@@ -76,7 +76,8 @@ class Applications:
         self._promql = QueryApi(services, self.auth, catch_up, self.descriptions)
         self._rewrites = RewritesHandler(node.metadata, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
-        self._page = PageFiles()
+        scheme = "https" if node.config.http.https_enabled else "http"
+        self._page = PageFiles(node.config.http.frame_ancestors, f"{scheme}://{node.addresses.http}")
         self._health = HealthPages(services, self.auth)
         self._cluster_admin = ClusterAdmin(services, self.auth)
         self._loss_admin = LossAdmin(services.node, self.auth)

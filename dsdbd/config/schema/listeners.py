@@ -101,6 +101,13 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
         string("shared-secret", "", "Secret used to verify bearer tokens. Empty: bearer tokens are disabled."),
         RELOADED,
     ]
+    frame_ancestors: Annotated[
+        tuple[str, ...],
+        strings(
+            "frame-ancestors",
+            'Sites that may show the web UI in a frame: "self", or origins such as "https://ha.example:8123".',
+        ),
+    ]
     log_enabled: Annotated[bool, boolean("log-enabled", True, "Log every request.")]
     https_enabled: Annotated[bool, boolean("https-enabled", False, "Serve the API over TLS.")]
     https_certificate: Annotated[Path | None, file("https-certificate", "/etc/ssl/dsdb.pem", PEM)]

@@ -52,7 +52,7 @@ _REMOTE_WRITE_TYPES = {
     "application/x-protobuf;proto=prometheus.WriteRequest": 1,
     "application/x-protobuf;proto=io.prometheus.write.v2.Request": 2,
 }
-_UNSUPPORTED = ("expect", "origin", "te", "sec-fetch-site")
+_UNSUPPORTED = ("expect", "origin", "te", "sec-fetch-site", "x-dsdb-embedded")
 """The headers that make a request bypass the fast path and go to aiohttp."""
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import hashlib
+import html
 import re
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,15 +13,16 @@ import msgspec
 from aiohttp import web
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 FILES = Path(__file__).parent / "files"
 _INDEX = "index.html"
+_POLICY = "Content-Security-Policy"
 _HEADERS = {
     # The web UI may communicate only with its own origin, and inline scripts are not allowed.
-    "Content-Security-Policy": (
+    _POLICY: (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
-        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+        "base-uri 'none'; form-action 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
@@ -41,8 +43,11 @@ class Asset(msgspec.Struct, frozen=True):
     etag: str
 
 
-def read_assets(folder: Path) -> dict[str, Asset]:
-    """Read the static files under ``folder``, and return them keyed by relative path."""
+def read_assets(folder: Path, embedded_api: str = "") -> dict[str, Asset]:
+    """Read the static files under ``folder``, and return them keyed by relative path.
+
+    ``embedded_api`` is the URL of the API if another application may embed the web UI.
+    """
     found = {}
     for path in sorted(folder.rglob("*")):
         if path.suffix not in _TYPES:
@@ -51,6 +56,8 @@ def read_assets(folder: Path) -> dict[str, Asset]:
         if path.suffix == ".js":
             # Browsers do not need doc comments. The line breaks remain, so that stack traces match the source files.
             content = _DOC_COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), content)
+        if embedded_api and path.name == _INDEX:
+            content = content.replace(b"<html ", f'<html data-embedded-api="{html.escape(embedded_api)}" '.encode(), 1)
         found[path.relative_to(folder).as_posix()] = Asset(
             content,
             gzip.compress(content, mtime=0),
@@ -61,9 +68,12 @@ def read_assets(folder: Path) -> dict[str, Asset]:
 
 
 class PageFiles:
-    """The HTTP handlers that serve the web UI."""
+    """The HTTP handlers that serve the web UI. Only ``frame_ancestors`` may show it in a frame."""
 
-    def __init__(self) -> None:
+    def __init__(self, frame_ancestors: Sequence[str] = (), api_url: str = "") -> None:
+        sources = " ".join("'self'" if one == "self" else one for one in frame_ancestors) or "'none'"
+        self._headers = {**_HEADERS, _POLICY: f"{_HEADERS[_POLICY]}; frame-ancestors {sources}"}
+        self._embedded_api = api_url if frame_ancestors else ""
         self._assets: Mapping[str, Asset] | None = None
 
     def routes(self) -> list[web.RouteDef]:
@@ -80,15 +90,15 @@ class PageFiles:
     def _respond(self, request: web.Request, path: str) -> web.StreamResponse:
         if self._assets is None:
             # Loaded lazily, because the web UI is never opened on most nodes.
-            self._assets = read_assets(FILES)
+            self._assets = read_assets(FILES, self._embedded_api)
         asset = self._assets.get(path)
         if asset is None:
             raise web.HTTPNotFound
         if asset.etag in {known.value for known in request.if_none_match or ()}:
-            response = web.Response(status=304, headers=_HEADERS)
+            response = web.Response(status=304, headers=self._headers)
         else:
             packs = "gzip" in request.headers.get("Accept-Encoding", "")
-            response = web.Response(body=asset.packed if packs else asset.content, headers=_HEADERS)
+            response = web.Response(body=asset.packed if packs else asset.content, headers=self._headers)
             response.content_type = asset.content_type
             response.charset = "utf-8"
             if packs:

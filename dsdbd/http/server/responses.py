@@ -63,6 +63,9 @@ def error_response(error: DSDBError, request: web.Request | None = None) -> web.
         is_pretty=is_formatted and normalize_params(request.query).get("pretty") == "true",
         name_realm=request.app.get(REALM),
     )
+    if "X-DSDB-Embedded" in request.headers:
+        # The embedded web UI sends cookies, so a challenge would make the browser show its own password dialog.
+        response.headers.pop("WWW-Authenticate", None)
     if request.path.startswith("/api/v2/"):  # The clients of InfluxDB 2.x show only this key.
         document = msgspec.json.decode(error_body(error))
         response.body = msgspec.json.encode(document | {"message": document["error"]}) + b"\n"

@@ -25,7 +25,15 @@ export function noteAddress(view, params, isStep = false) {
   history[isStep ? "pushState" : "replaceState"](null, "", address);
 }
 
-/** Returns the base URL of the API, which is also the base URL of the web UI. */
+/**
+ * The node's own URL if `[http] frame-ancestors` allows embedding and the page is in a frame or behind a path prefix.
+ * The application in front of the node may then require its own cookies, which other clients do not have.
+ */
+export const EMBEDDED_API = globalThis.document?.documentElement.dataset.embeddedApi &&
+  (window.top !== window || location.pathname !== "/") ? document.documentElement.dataset.embeddedApi : "";
+
+/** Returns the base URL of the API, which is also the base URL of the web UI unless that is embedded. */
 export function apiAddress() {
+  if (EMBEDDED_API) return EMBEDDED_API;
   return new URL(".", location.href.split("#")[0]).href.replace(/\/$/, "");
 }

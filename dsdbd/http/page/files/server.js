@@ -1,9 +1,13 @@
 /** Sends requests to the node that served the web UI, using only the public API. */
 
+import {EMBEDDED_API} from "./address.js";
 import {askLogin, authorization, userName} from "./login.js";
 import {identifier} from "./quoting.js";
 
 export const WARNING_HEADER = "X-DSDB-Warning";
+// Without "omit" or this header, the browser would show its own password dialog.
+const CREDENTIALS = EMBEDDED_API ? "same-origin" : "omit";
+const EMBEDDED = EMBEDDED_API ? {"X-DSDB-Embedded": "1"} : {};
 const MAY_READ = ["READ", "ALL PRIVILEGES"];
 
 /**
@@ -35,11 +39,10 @@ export async function send(path, options = {}) {
     const login = authorization();
     let response;
     try {
-      // Without "omit", the browser would show its own password dialog.
       response = await fetch(path, {
-        ...options, credentials: "omit",
+        ...options, credentials: CREDENTIALS,
         // X-DSDB-Page identifies the node's own page, even behind a proxy that rewrites the Host header.
-        headers: {...options.headers, "X-DSDB-Page": "1", ...(login && {Authorization: login})},
+        headers: {...options.headers, "X-DSDB-Page": "1", ...EMBEDDED, ...(login && {Authorization: login})},
       });
     } catch (error) {
       if (error.name === "AbortError") throw error;
@@ -127,7 +130,7 @@ export async function readableDatabases(signal) {
 
 /** Returns the node's /health document, which needs no login. A failing status is returned, not thrown. */
 export async function getHealth(signal) {
-  return (await fetch("health", {credentials: "omit", signal})).json();
+  return (await fetch("health", {credentials: CREDENTIALS, signal})).json();
 }
 
 /** Writes points in line protocol. */

@@ -57,7 +57,8 @@ function influxWays(database) {
   const user = userName();
   const address = apiAddress();
   const login = user ? ` -username ${shellWord(user)}` : "";
-  const host = ` -host ${location.host}${location.protocol === "https:" ? " -ssl" : ""}`;
+  const api = new URL(address);
+  const host = ` -host ${api.host}${api.protocol === "https:" ? " -ssl" : ""}`;
   const telegraf = ["[[outputs.influxdb]]", `  urls = ["${address}"]`, `  database = ${JSON.stringify(database)}`,
     ...(user ? [`  username = ${JSON.stringify(user)}`, '  password = "…"'] : [])];
   return [
@@ -100,7 +101,7 @@ function postgres(database, listener) {
   }
   const [bound] = listener.addresses;
   if (!bound) return card("This node could not open its PostgreSQL port. See its log, and check [sql] pgsql-bind-address.");
-  const host = ["", "0.0.0.0", "::"].includes(bound.host) ? location.hostname.replace(/[[\]]/g, "") : bound.host;
+  const host = ["", "0.0.0.0", "::"].includes(bound.host) ? new URL(apiAddress()).hostname.replace(/[[\]]/g, "") : bound.host;
   const url = `postgresql://${userName() ? `${encodeURIComponent(userName())}@` : ""}` +
     `${host.includes(":") ? `[${host}]` : host}:${bound.port}/${encodeURIComponent(database)}`;
   return card(["Run SQL with psql or a PostgreSQL driver. For BI tools, also set the option -c dsdb.dialect=postgresql.",
