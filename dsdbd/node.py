@@ -278,7 +278,6 @@ async def serve(
         work = {
             "live": _run_member(services, network, applications, inputs, provisioning),
             "loop-lag": node.loop_lag.watch(node.idleness),
-            "memory": shrink_when_idle(node.idleness),
             "activity": services.activity.run(),
             "detector": services.detector.run(),
             "events": services.event_journal.run(),
@@ -419,6 +418,7 @@ async def _run_member(
             Renaming(node, marks, services.own_vote, bootstrap).run(),
             follow_setting(node, services.membership),
             monitor_disks(services),
+            shrink_when_idle(node.idleness),
             catch_up(node, marks),
             check_single_node_join(node),
         ):

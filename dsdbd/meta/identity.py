@@ -129,10 +129,13 @@ def parse_identity(data: bytes) -> Identity | None:
 
 def save_identity(meta_dir: Path, identity: Identity) -> None:
     """Write the identity and its second copy atomically and durably."""
-    data = msgspec.json.format(msgspec.json.encode(identity), indent=2)
+    path, data = meta_dir / FILE_NAME, msgspec.json.format(msgspec.json.encode(identity), indent=2) + b"\n"
     with _WRITING:
-        write_atomic(meta_dir / FILE_NAME, data + b"\n", mode=0o640)
-        second_copy.store(meta_dir / FILE_NAME, data + b"\n")
+        if is_first := not path.exists():
+            second_copy.store(path, data)  # The file never exists without a copy, and the copy is never newer.
+        write_atomic(path, data, mode=0o640)
+        if not is_first:
+            second_copy.store(path, data)
 
 
 def is_being_renamed(identity: Identity) -> bool:

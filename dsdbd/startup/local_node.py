@@ -25,7 +25,7 @@ from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
 from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.origin import load_origin
-from dsdbd.startup.self_repair import is_single_host, repair_metadata
+from dsdbd.startup.self_repair import is_single_host, record_repairs, repair_metadata
 from dsdbd.startup.single_node_cluster import adopt_cluster_file, follow_join_list
 from dsdbd.startup.supervised import follow_supervisor
 from dsdbd.system.clock import SystemClock
@@ -34,6 +34,8 @@ from dsdbd.system.disk.durable_files import make_dirs
 from dsdbd.system.disk.free_space import Disks
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from dsdbd.cluster.disks.marks import DiskMarks
     from dsdbd.config import Config
     from dsdbd.meta.identity import Identity
@@ -45,14 +47,10 @@ log = structlog.get_logger("daemon")
 async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLink | None = None) -> LocalNode:
     """Create the ``LocalNode`` with its directories, identity, addresses and cluster secret."""
     meta_dir = config.meta.dir
-    directories.reject_unmounted([meta_dir])
-    try:
-        make_dirs(meta_dir)
-    except OSError as error:
-        raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
+    _create_directory(meta_dir)
     # A slow name lookup in the main thread would delay signal handlers.
     addresses, notes = await asyncio.to_thread(advertise, config, socket.gethostname())
-    repaired = await asyncio.to_thread(repair_metadata, config)
+    repaired = await asyncio.to_thread(repair_metadata, meta_dir)
     identity, file = load_identity(meta_dir), config.cluster_file
     join, is_detached = _join_list(config, identity)
     identity = identity if file is None or is_detached else adopt_cluster_file(identity, file, config)
@@ -101,9 +99,16 @@ async def create_local_node(config: Config, marks: DiskMarks, link: SupervisorLi
     if link is not None:
         follow_supervisor(node, link)
     await _take_address(node, marks)
-    for path in (*repaired, *marks.repaired):
-        node.events.record("file_repair", f"The damaged file {path} was repaired at startup.", node=addresses.tcp)
+    record_repairs(node, [*repaired, *marks.repaired])
     return node
+
+
+def _create_directory(meta_dir: Path) -> None:
+    directories.reject_unmounted([meta_dir])
+    try:
+        make_dirs(meta_dir)
+    except OSError as error:
+        raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
 
 
 def _secret(config: Config, identity: Identity | None, *, applies: bool) -> bytes:

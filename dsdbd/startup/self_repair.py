@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 from typing import TYPE_CHECKING
 
 import structlog
@@ -17,20 +18,21 @@ from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata
 from dsdbd.system.disk import second_copy
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
 
-    from dsdbd.config import Config
+    from dsdbd.cluster.local_node import LocalNode
     from dsdbd.meta.identity import Identity
 
 log = structlog.get_logger("daemon")
 
 
-def repair_metadata(config: Config) -> list[Path]:
+def repair_metadata(meta_dir: Path) -> list[Path]:
     """Repair the metadata directory before anything reads it, and return the repaired files. Raises StorageCorrupt.
 
     Damage that cannot be repaired is left for the code that reads the file, which explains it.
     """
-    meta_dir, repaired = config.meta.dir, []
+    repaired = []
     # IdentityError means that the node is already running, which binding its ports will report.
     with contextlib.suppress(OSError, IdentityError), contextlib.ExitStack() as stack:
         if (meta_dir / "raft").is_dir():
@@ -39,11 +41,17 @@ def repair_metadata(config: Config) -> list[Path]:
                 repaired += restore_from_copies(meta_dir / "raft")
             except CorruptData as error:
                 raise storage_error("Raft cannot start", error) from error
-        repaired += _repair_identity(meta_dir, may_found=not config.join)
+        repaired += _repair_identity(meta_dir)
         repaired += _repair_secret(meta_dir)
     for path in repaired:
         log.warning("damaged file repaired", path=str(path))
     return repaired
+
+
+def record_repairs(node: LocalNode, paths: Iterable[Path]) -> None:
+    """Add the repairs to the event history, because they suggest that the device is unreliable."""
+    for path in paths:
+        node.events.record("file_repair", f"The damaged file {path} was repaired at startup.", node=node.addresses.tcp)
 
 
 def is_single_host(identity: Identity, meta_dir: Path) -> bool:
@@ -56,23 +64,21 @@ def is_single_host(identity: Identity, meta_dir: Path) -> bool:
     return is_known and len(stored.voters) <= 1 and not hosts.other_addresses(stored.state, identity.uuid)
 
 
-def _repair_identity(meta_dir: Path, *, may_found: bool) -> list[Path]:
+def _repair_identity(meta_dir: Path) -> list[Path]:
     path = meta_dir / identity_file.FILE_NAME
     data = second_copy.read(path)
     if identity_file.parse_identity(data) is not None:
         second_copy.refresh(path)
         return []
-    if data.rstrip().endswith(b"}") and b"\0" not in data and data.startswith(b"{"):
+    with contextlib.suppress(ValueError, RecursionError):
+        json.loads(data)
         return []  # The file is complete, so an operator or a later version has written it.
     has_metadata = (meta_dir / "raft").exists() or (meta_dir / CACHE_NAME).exists()
-    copy = second_copy.read(second_copy.path_of(path))
-    if has_metadata and (identity := identity_file.parse_identity(copy)) and is_single_host(identity, meta_dir):
-        second_copy.replace_damaged(path, copy)
-        return [path]
-    if not has_metadata and may_found and path.exists():
-        path.unlink()  # The power failed during the first start, before anything was stored.
-        return [path]
-    return []
+    identity = identity_file.parse_identity(copy := second_copy.read(second_copy.path_of(path)))
+    if identity is None or not (has_metadata or path.exists()) or not is_single_host(identity, meta_dir):
+        return []
+    second_copy.replace_damaged(path, copy)
+    return [path]
 
 
 def _repair_secret(meta_dir: Path) -> list[Path]:

@@ -149,10 +149,8 @@ class Store:
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
         self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes, has_sync_points=settings.sync_interval_s > 0)
-        self._log_id = ""
-        self._is_recovered = False
-        self._trim_wanted = self._flush_after_roll = False
-        self._trim_failure = ""
+        self._log_id = self._trim_failure = ""
+        self._is_recovered = self._trim_wanted = self._flush_after_roll = False
         self._memory_returned_s = 0.0
         self._with_tombstones = ShardsWithTombstones(self.shard, self.changes.subscribe())
         self._create_workers(on_fatal, is_idle)

@@ -353,6 +353,8 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "usage.sketches._TAG_HASHES",
     ),
     "paces background work": (
+        "wal.allowances._LIMIT_DIVISOR",
+        "wal.allowances._MIN_BYTES",
         "background.compactor._EXISTING_SHARDS_PER_ROUND",
         "background.compactor._POSTPONED_ROUNDS",
         "index_release._RECOUNT_DELAY_FACTOR",

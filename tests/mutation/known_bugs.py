@@ -7,7 +7,7 @@ import ast
 from tests.mutation.mutants import PACKAGE, Mutant, span
 
 KNOWN_BUGS = {
-    "unsynced-append": ("storage/wal/log.py _append", "os.fdatasync(fd)", "None"),
+    "unsynced-append": ("storage/wal/log.py _write", "os.fdatasync(fd)", "None"),
     "unsynced-rename": ("system/disk/durable_files.py replacing", "os.fsync(fd)", "None"),
     "half-is-a-quorum": ("coordinator/writes/consistency.py required_acks", "owners // 2 + 1", "(owners + 1) // 2"),
     "shard-omitted": (

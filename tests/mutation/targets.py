@@ -14,6 +14,9 @@ TARGETS = {
         "system/disk/durable_files.py",
         "meta/raft/log/journal.py",
         "meta/raft/log/records.py",
+        "meta/raft/log/copies.py",
+        "meta/state/size_limits.py",
+        "startup/self_repair.py",
         "replication/handoff/queue.py",
     ),
     "quorums": (

@@ -179,7 +179,7 @@ class GroupCommit:
                 wait_s = min(SPACE_CHECK_S if self._log.full else math.inf, self._sync_due_s - time.monotonic())
                 self._work.wait(None if wait_s == math.inf else max(wait_s, 0.0))
             if self._settings.sync_delay_s and any(one.durability is Durability.SYNCED for one in self._queue):
-                self._work.wait_for(self._must_commit, self._settings.sync_delay_s)
+                self._await_more_records(time.monotonic() + self._settings.sync_delay_s)
             if not self._queue and not self._is_open:
                 return None
             group: list[PendingRecord] = []
@@ -190,8 +190,10 @@ class GroupCommit:
             self.queue_bytes -= size
         return [pending for pending in group if pending.done.set_running_or_notify_cancel()]
 
-    def _must_commit(self) -> bool:
-        return not self._is_open or self.queue_bytes >= self._settings.group_max_bytes
+    def _await_more_records(self, until_s: float) -> None:
+        while self._is_open and self.queue_bytes < self._settings.group_max_bytes:
+            if (left_s := until_s - time.monotonic()) <= 0 or not self._work.wait(left_s):
+                return
 
     def _commit(self, group: Sequence[PendingRecord]) -> None:
         """Write a group of records to the WAL with one sync, apply the records, and then complete their futures."""

@@ -141,6 +141,7 @@ def test_raft_data_without_identity_prevents_startup(cluster: InProcessCluster) 
     daemon = cluster.add().start()
     assert daemon.stop() == 0
     (daemon.root / "meta" / "node.json").unlink()
+    (daemon.root / "meta" / "node.json.copy").unlink()
     refused(daemon, 12, "node.json", str(daemon.root / "meta"))
 
 
@@ -173,6 +174,7 @@ def test_bit_flip_in_raft_journal_prevents_startup(cluster: InProcessCluster) ->
     assert place > 0
     raw[place] ^= 1
     journal.write_bytes(raw)
+    journal.with_name("raft.journal.copy").unlink()
     refused(daemon, 11, "raft.journal")
 
 

@@ -37,6 +37,7 @@ def test_code_in_requests_and_files_is_rejected_without_being_run(cluster, tmp_p
         path = max(node.root.glob(pattern))
         path.write_bytes(code)
         if pattern.startswith("meta"):
+            path.with_name(f"{path.name}.copy").write_bytes(code)
             assert node.start(wait=False).wait_exit() == 11
         else:
             node.start().query("SELECT v FROM m", db="d")
