@@ -6,7 +6,7 @@ STAMP := $(VENV)/.stamp
 RUN_STAMP := $(VENV)/.run-stamp
 TOOLS := build/tools
 
-.PHONY: help setup run test test-system check lint types layers compatibility reference clients mutation soak fault containers bench docs format dependencies deb dist distcheck clean
+.PHONY: help setup run test test-system check lint types layers compatibility reference clients mutation soak fault containers add-on arm64 bench docs format dependencies deb dist distcheck clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -102,6 +102,13 @@ fault: setup     ## inject faults into a cluster and verify its data: make fault
 containers: setup ## build the image and test it, the Compose file and the Helm chart; needs root
 	$(BIN)/pytest -s tests/containers/manual/*.py
 
+add-on: setup    ## build and test the Home Assistant add-on; needs root and HOME_ASSISTANT_PYTHON
+	$(BIN)/pytest -v tests/containers/add_on/manual.py
+
+arm64: setup     ## build the release files and the image for arm64, and test them under qemu-user; needs root
+	packaging/arm64.sh make dist
+	$(BIN)/pytest -v tests/packaging/manual/arm64.py
+
 bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
 	$(call install_extra,bench)
 	$(BIN)/python -m benchmarks.live --systems influxdb,victoria-metrics,dsdb-1,dsdb-p2,dsdb-3 --alternate --rounds 12 --seconds 2
@@ -110,6 +117,7 @@ bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; nee
 	$(BIN)/python -m benchmarks.tsbs --ingest --queries --restart --mixed --one-point --hours 12 --runs 10 --budget-s 1
 	$(BIN)/python -m benchmarks.tsbs --disk
 	$(BIN)/python -m benchmarks.household
+	$(BIN)/python -m benchmarks.small_host
 	$(BIN)/python -m benchmarks.downsampling
 	$(BIN)/python -m benchmarks.cardinality --systems dsdb
 	$(BIN)/python -m benchmarks.sql

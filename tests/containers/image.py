@@ -1,7 +1,8 @@
 """Builds the Dockerfile with buildah, on a base image from debootstrap, so that no image registry is needed.
 
 ``CONTAINER_CACHE`` is the directory for the base image and the layer cache. ``CONTAINER_SOURCE`` selects another
-checkout to build. ``python -m tests.containers.image`` only builds the image.
+checkout to build. ``python -m tests.containers.image [ARCHITECTURE]`` only builds the image. Another architecture than
+the host's needs qemu-user-static.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import os
 import shutil
 import ssl
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,7 +20,7 @@ from typing import Any
 from tests.fault.machine.sandbox import ROOT, command
 
 CACHE = Path(os.environ.get("CONTAINER_CACHE", "/var/cache/dsdb-containers"))
-_BASE, _NAME = "localhost/dsdb-base", "localhost/dsdb:test"
+_SOURCE = Path(os.environ.get("CONTAINER_SOURCE", ROOT))
 _NOT_IN_SLIM_IMAGES = ("usr/share/doc", "usr/share/info", "usr/share/locale", "usr/share/man")
 
 
@@ -39,17 +41,19 @@ def _buildah(*arguments: str) -> str:
     return done.stdout.strip()
 
 
-def _create_base() -> None:
-    tree = CACHE / "base"
+def _create_base(base: str, architecture: str) -> None:
+    tree = CACHE / f"base-{architecture}"
     if (tree / "debootstrap").exists() or not (tree / "etc/debian_version").exists():
         mirrors = command("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
-        subprocess.run(["debootstrap", "--variant=minbase", "bookworm", tree, *mirrors[:1]], check=True)
+        options = [f"--arch={architecture}", "--variant=minbase"]
+        subprocess.run(["debootstrap", *options, "bookworm", tree, *mirrors[:1]], check=True)
     for name in (*_NOT_IN_SLIM_IMAGES, "var/cache/apt", "var/lib/apt/lists"):
         shutil.rmtree(tree / name)
         (tree / name).mkdir()
     container = _buildah("from", "scratch")
     _buildah("add", container, str(tree), "/")
-    _buildah("commit", "--rm", container, _BASE)
+    _buildah("config", f"--arch={architecture}", container)
+    _buildah("commit", "--rm", container, base)
 
 
 def _pip_volumes() -> list[str]:
@@ -62,21 +66,23 @@ def _pip_volumes() -> list[str]:
     return [f"--volume={CACHE}/pip.conf:/etc/pip.conf:ro", f"--volume={certificates}:/run/host.crt:ro"]
 
 
-def build() -> Image:
-    """Build the image, reusing cached layers, and unpack it."""
+def build(source: Path = _SOURCE, architecture: str = "") -> Image:
+    """Build the image of a directory, reusing cached layers, and unpack it."""
+    architecture = architecture or command("dpkg", "--print-architecture").strip()
+    base, name = f"localhost/dsdb-base-{architecture}", f"localhost/dsdb:test-{architecture}"
     CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if _BASE not in _buildah("images", "--format", "{{.Name}}").split():
-        _create_base()
-    options = ["--isolation=chroot", "--format=docker", "--layers", "--pull-never", f"--build-arg=BASE_IMAGE={_BASE}"]
-    _buildah("build", *options, *_pip_volumes(), "--tag", _NAME, os.environ.get("CONTAINER_SOURCE", str(ROOT)))
-    details = json.loads(_buildah("inspect", "--type=image", _NAME))
+    if base not in _buildah("images", "--format", "{{.Name}}").split():
+        _create_base(base, architecture)
+    options = ["--isolation=chroot", "--format=docker", "--layers", "--pull-never", f"--build-arg=BASE_IMAGE={base}"]
+    _buildah("build", *options, f"--arch={architecture}", *_pip_volumes(), "--tag", name, str(source))
+    details = json.loads(_buildah("inspect", "--type=image", name))
     container = f"dsdb-{details['FromImageID'][:12]}"
     if container not in _buildah("containers", "--format", "{{.ContainerName}}").split():
-        _buildah("from", "--pull-never", "--name", container, _NAME)
+        _buildah("from", "--pull-never", "--name", container, name)
     layers = json.loads(details["Manifest"])["layers"]
     assert all(layer["mediaType"].endswith("tar") for layer in layers), "the layers are compressed"
     return Image(Path(_buildah("mount", container)), details["Docker"]["config"], sum(one["size"] for one in layers))
 
 
 if __name__ == "__main__":
-    print(build())
+    print(build(_SOURCE, *sys.argv[1:]))

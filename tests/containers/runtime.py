@@ -63,6 +63,7 @@ class Spec:
     args: Sequence[str] = ()
     user: str = ""
     memory_bytes: int = 1 << 30
+    capabilities: Sequence[str] = ()
 
 
 @dataclass
@@ -149,7 +150,13 @@ class Engine:
         group = self.stack.enter_context(ControlGroup(spec.memory_bytes))
         uid, gid = (spec.user or config["User"]).split(":")
         user = ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--no-new-privs", "--pdeathsig=keep"]
-        user += ["--bounding-set=-all", "env", "-i", "--chdir", config["WorkingDir"]]
+        user += [
+            "--bounding-set=" + ",+".join(["-all", *spec.capabilities]),
+            "env",
+            "-i",
+            "--chdir",
+            config["WorkingDir"],
+        ]
         user += ["HOME=/", *config["Env"], *map("=".join, spec.env.items())]
         steps = [
             ["cd", str(work)],

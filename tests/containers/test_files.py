@@ -66,3 +66,14 @@ def test_schema_lists_the_values_of_the_chart() -> None:
     for name, schema in schemas.items():
         if "properties" in schema:
             assert set(schema["properties"]) == set(values[name]), name
+
+
+def test_add_on_has_the_current_version_and_describes_every_option() -> None:
+    directory = ROOT / "packaging/home-assistant"
+    add_on = yaml.safe_load((directory / "config.yaml").read_text())
+    assert add_on["version"] == VERSION
+    assert set(yaml.safe_load((directory / "translations/en.yaml").read_text())["configuration"]) == set(
+        add_on["schema"]
+    )
+    assert set(add_on["options"]) == {name for name, kind in add_on["schema"].items() if not str(kind).endswith("?")}
+    assert {add_on["options"]["admin_password"], add_on["options"]["password"], *add_on["ports"].values()} == {None}
