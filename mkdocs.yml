@@ -50,6 +50,8 @@ nav:
       - Run a cluster:
           - guides/containers.md
           - guides/kubernetes.md
+          - guides/small-hosts.md
+          - guides/home-assistant.md
           - guides/sizing.md
           - guides/retention.md
           - guides/downsampling.md
