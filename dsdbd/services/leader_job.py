@@ -88,7 +88,7 @@ class LeaderJob:
     async def run_once(self) -> None:
         """Do the work that is due.
 
-        Called only on the leader, after a Raft barrier has brought the metadata up to date.
+        Called only on the leader, with metadata that is up to date.
         """
         raise NotImplementedError
 
@@ -117,13 +117,18 @@ class LeaderJob:
         raft = self._node.metadata.raft
         return raft is not None and raft.status().role == "leader"
 
+    async def _is_alone_and_current(self) -> bool:
+        """Return True if a single node can omit the barrier, which would cost it a sync."""
+        raft = self._node.metadata.raft
+        return self._node.is_alone and raft is not None and await raft.has_applied_all(_BARRIER_TIMEOUT_S)
+
     async def _run_if_leader(self) -> bool:
         """Run the job once if this node is the leader. Returns False if the run failed and should be retried soon."""
         if not self._is_leader() or not self.has_work():
             return True
         self.counters["checks"] += 1
         try:
-            if self._needs_barrier:
+            if self._needs_barrier and not await self._is_alone_and_current():
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             await self.run_once()
         except DSDBError as error:

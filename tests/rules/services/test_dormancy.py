@@ -26,6 +26,15 @@ def test_an_idle_node_wakes_up_rarely(cluster):
     assert 0 < len(wakeups) < 500  # Raft's heartbeats alone would be 1,200.
 
 
+def test_an_idle_node_does_not_write_its_raft_journal(cluster):
+    node = cluster.add(monitored=True).start()
+    cluster.advance(80)
+    journal = node.root / "meta/raft/raft.journal"
+    before = journal.read_bytes()
+    cluster.advance(130)
+    assert journal.read_bytes() == before
+
+
 def test_a_dormant_node_admits_peers_and_notices_their_failure(cluster):
     first = dormant(cluster)
     began_s = cluster.now_s
