@@ -98,6 +98,7 @@ nav:
       - reference/log.md
       - reference/import-values.md
       - reference/import-json.md
+      - reference/requirements.md
       - reference/limits.md
       - benchmarks.md
       - File formats:

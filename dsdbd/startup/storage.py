@@ -46,7 +46,7 @@ async def check_directories(node: LocalNode) -> None:
     missing = await asyncio.to_thread(check_file_systems, directories_of(node.config).values())
     required = [message for message, is_required in missing.items() if is_required]
     if required and node.identity is None:
-        raise ConfigError(f"{'; '.join(required)}. Use a local disk, or see docs/guides/small-hosts.md")
+        raise ConfigError(f"{'; '.join(required)}. Use a local disk, or see docs/reference/requirements.md")
     for message in missing:
         log.warning("file system lacks a feature", reason=message)
     node.health.register(lambda: [Check("storage", WARN if one in required else NOTICE, one) for one in missing])
